@@ -11,37 +11,27 @@
 //! **Not done here:** printing, files, threads, processes. A caller that wants a trace writes the
 //! events that the observer is given.
 
-mod autopsy;
 pub mod certify;
 mod chances;
 mod client;
-mod clock;
+mod cluster;
 mod counters;
 mod demand;
 pub mod explore;
 mod finding;
-mod heal;
-mod lifecycle;
-mod liveness;
 mod nemesis;
 mod options;
 mod panics;
-mod perform;
-mod phases;
 mod plan;
 mod progress;
 mod record;
 mod reseed;
+mod run;
 mod scope;
-mod send;
 pub mod shrink;
 mod signatures;
-mod slot;
 mod stage;
-mod submissions;
 mod swarm;
-mod timers;
-mod transport;
 mod twice;
 mod watch;
 mod workload;

@@ -3,6 +3,8 @@
 mod due;
 mod limits;
 mod report;
+pub(crate) mod send;
+pub(crate) mod wires;
 
 use checker::Founding;
 use history::Violation;
@@ -13,14 +15,14 @@ use trace::{Event, Kind};
 
 use crate::chances::Chances;
 use crate::client::Client;
+use crate::cluster::slot::{Slot, Slots};
 use crate::nemesis::{Nemesis, backup};
 use crate::options::node_config;
 use crate::record::Recorder;
 use crate::scope::Scope;
-use crate::slot::{Slot, Slots};
 use crate::stage::{Phase, Stage};
-use crate::transport::Transport;
 use crate::watch::Watch;
+use crate::world::wires::Transport;
 pub(crate) use due::Due;
 use limits::Steps;
 pub use report::Report;

@@ -1,5 +1,5 @@
 //! The main loop: it hands inputs to the node and performs the node's effects in their order. The
-//! simulator's counterpart is `testbed/src/perform.rs`.
+//! simulator's counterpart is `testbed/src/cluster/perform.rs`.
 //!
 //! * The node and its disk are on one thread. While an effect is under way the node takes no
 //!   input; what arrives meanwhile waits, is handed over together, and then `flush` is called

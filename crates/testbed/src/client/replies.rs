@@ -5,8 +5,8 @@ use system::{NodeId, Refusal, Reply, RequestId, Response, System};
 use trace::Kind;
 
 use super::{Awaits, BACKOFF, Operation};
-use crate::send::parts;
 use crate::world::World;
+use crate::world::send::parts;
 
 impl<S: System> World<'_, S> {
     /// A reply reaches its client.

@@ -6,9 +6,9 @@ use system::{Nanos, NodeId, Op, ReadMode, Request, SessionSeq, System};
 use trace::{Event, Kind};
 
 use super::{Awaits, BACKOFF, Operation};
-use crate::send::request_id;
 use crate::stage::Phase;
 use crate::workload::{key_name, look, own_key};
+use crate::world::send::request_id;
 use crate::world::{Due, World};
 
 impl<S: System> World<'_, S> {

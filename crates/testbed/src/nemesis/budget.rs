@@ -5,7 +5,7 @@ use sim::Stream;
 use sim::partition::Pair;
 use system::{NodeId, NodeSet, System};
 
-use crate::slot::{Slot, Status};
+use crate::cluster::slot::{Slot, Status};
 use crate::world::World;
 
 impl<S: System> World<'_, S> {

@@ -21,7 +21,7 @@ use trace::{FaultDetail, FaultId, Kind};
 use super::missed::MissReason;
 use super::target::draw_one;
 use super::{Inject, Injection};
-use crate::slot::{Slot, Status};
+use crate::cluster::slot::{Slot, Status};
 use crate::world::World;
 
 impl<S: System> Inject<S> for Disk {

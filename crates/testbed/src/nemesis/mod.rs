@@ -17,7 +17,6 @@ pub(crate) mod network;
 mod process;
 mod reconfigure;
 pub(crate) mod shape;
-mod stop;
 pub(crate) mod target;
 
 pub use reconfigure::describe;

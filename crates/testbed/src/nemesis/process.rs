@@ -11,8 +11,8 @@ use trace::{Event, FaultDetail, FaultId};
 
 use super::missed::MissReason;
 use super::{Inject, Injection};
+use crate::cluster::slot::{self, ArmedCrash, Status, Stopping};
 use crate::plan;
-use crate::slot::{self, ArmedCrash, Status, Stopping};
 use crate::world::{Due, World};
 
 /// Words of a fault's stream that belong to one turn of a crash loop.

@@ -5,7 +5,7 @@ use sim::Stream;
 use system::{NodeId, NodeSet, System};
 
 use super::missed::MissReason;
-use crate::slot::Status;
+use crate::cluster::slot::Status;
 use crate::world::World;
 
 impl<S: System> World<'_, S> {

@@ -3,7 +3,7 @@
 use system::{Input, NodeId, Reply, Request, RequestId};
 use trace::FaultId;
 
-use crate::transport::Arrival;
+use crate::world::wires::Arrival;
 
 /// Something that is due at a time.
 pub(crate) enum Due<M> {

@@ -7,13 +7,13 @@ use system::{Admin, ConfChange, Nanos, NodeSet, Refusal, Reply, Request, System}
 use trace::{Event, FaultId, Kind};
 
 use super::AdminOp;
+use crate::cluster::slot::Status;
 use crate::finding::Finding;
 use crate::nemesis;
 use crate::nemesis::members::{self, Roster};
 use crate::nemesis::missed::MissReason;
-use crate::send::request_id;
 use crate::signatures::Liveness;
-use crate::slot::Status;
+use crate::world::send::request_id;
 use crate::world::{Due, World};
 
 /// Between attempts.

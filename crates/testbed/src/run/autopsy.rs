@@ -11,9 +11,9 @@ use system::{Effect, Nanos, NodeId, Note, System};
 use trace::{Autopsy, Event, Kind};
 
 use crate::client::Client;
+use crate::cluster::slot::Status;
 use crate::finding::Finding;
 use crate::signatures::Liveness;
-use crate::slot::Status;
 use crate::stage::Phase;
 use crate::world::World;
 

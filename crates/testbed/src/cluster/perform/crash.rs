@@ -3,7 +3,7 @@
 use scenario::{EffectClass, EffectStage};
 use system::{Effect, NodeId, System};
 
-use crate::slot::ArmedCrash;
+use crate::cluster::slot::ArmedCrash;
 use crate::world::World;
 
 impl<S: System> World<'_, S> {

@@ -11,7 +11,7 @@
 use scenario::CrashHow;
 use system::{Input, Nanos, NodeId, System};
 
-use crate::slot::{Status, Stopping};
+use crate::cluster::slot::{Status, Stopping};
 use crate::world::{Due, World};
 
 /// How long a node may take to stop.
@@ -19,7 +19,7 @@ const TIMEOUT: Nanos = 5_000_000_000;
 
 impl<S: System> World<'_, S> {
     /// Asks a node to stop. One that was asked already is not asked again.
-    pub(super) fn ask_to_stop(&mut self, id: NodeId, stopping: Stopping, cause: u64) {
+    pub(crate) fn ask_to_stop(&mut self, id: NodeId, stopping: Stopping, cause: u64) {
         let overdue = self.now() + TIMEOUT;
         let slot = self.slot(id);
         assert!(slot.is_up(), "n{id} is not up");

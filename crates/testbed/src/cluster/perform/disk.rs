@@ -4,7 +4,7 @@ use system::{DiskError, DiskFailure, DiskFault, Effect, Input, Nanos, NodeId, Sy
 use trace::Kind;
 
 use super::Done;
-use crate::slot::Waiting;
+use crate::cluster::slot::Waiting;
 use crate::world::World;
 
 impl<S: System> World<'_, S> {

@@ -5,8 +5,8 @@
 
 use system::{DiskFailure, FileEffect, Input, NodeId, System};
 
-use crate::slot::Slot;
-use crate::submissions::Submission;
+use crate::cluster::slot::Slot;
+use crate::cluster::submissions::Submission;
 use crate::world::{Due, World};
 
 impl<S: System> Slot<S> {

@@ -10,8 +10,8 @@ use sim::{StreamName, partition};
 use system::{NodeId, NodeSet, System};
 use trace::{Event, FaultDetail, Kind};
 
+use crate::cluster::slot::Status;
 use crate::nemesis::missed::MissReason;
-use crate::slot::Status;
 use crate::stage::Phase;
 use crate::world::World;
 

@@ -4,7 +4,7 @@
 //! elect, commit and converge within a bound (*liveness*). Every key is read through a client. Every
 //! client completes a write, if the workload has writes, of a key of its own, so that it hides
 //! nothing of what was lost. At the end the power is cut everywhere, and the disks are read, by the
-//! system's own recovery or through its clients ([`crate::autopsy`]).
+//! system's own recovery or through its clients ([`crate::run::autopsy`]).
 
 use history::OpId;
 use scenario::{Heal, Scenario};

@@ -6,7 +6,7 @@ use system::{Input, NodeId, Refusal, Reply, Request, RequestId, System};
 use trace::{DropReason, FaultId, Kind, MessageId};
 
 use crate::panics::guard;
-use crate::transport::Arrival;
+use crate::world::wires::Arrival;
 use crate::world::{Due, World};
 
 /// After so long a transport reports a message as not delivered.

@@ -10,9 +10,9 @@ use system::{
 };
 use trace::{CrashKind, Kind, PanicInfo};
 
+use crate::cluster::slot::Status;
 use crate::panics::guard;
 use crate::reseed::NodeStream;
-use crate::slot::Status;
 use crate::world::{Due, World, learners, voters};
 
 /// How often it is checked whether a removed node must restart.

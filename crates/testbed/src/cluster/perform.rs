@@ -15,8 +15,8 @@ use options::SECOND;
 use system::{Effect, Input, Nanos, NodeId, Note, Role, System, Timer};
 use trace::{Event, Kind};
 
+use crate::cluster::slot::Waiting;
 use crate::panics::guard;
-use crate::slot::Waiting;
 use crate::world::{Due, World};
 
 /// How often a timer that fires once is tried again while timers are stalled.

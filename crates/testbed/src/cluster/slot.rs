@@ -12,10 +12,10 @@ use system::{
 };
 use trace::FaultId;
 
-use crate::clock::Clock;
+use crate::cluster::clock::Clock;
+use crate::cluster::submissions::Submissions;
+use crate::cluster::timers::Timers;
 use crate::panics::guard;
-use crate::submissions::Submissions;
-use crate::timers::Timers;
 
 /// Whether a node runs, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,6 @@
+//! The course of a run.
+
+mod autopsy;
+mod heal;
+mod liveness;
+mod phases;
