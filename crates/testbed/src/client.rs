@@ -25,7 +25,7 @@ pub(crate) use order::{Order, mean};
 const BACKOFF: Nanos = 10_000_000;
 
 pub(crate) struct Client {
-    pub(crate) id: ClientId,
+    id: ClientId,
     generator: Generator,
     /// What is left of its script; `None` if operations are drawn.
     script: Option<VecDeque<ScriptedOp>>,
@@ -38,7 +38,7 @@ pub(crate) struct Client {
     prefer: NodeId,
     operation: Option<Operation>,
     /// What a fault has it do.
-    pub(crate) order: Option<Order>,
+    order: Option<Order>,
     wake_at: Nanos,
     scheduled: Option<Nanos>,
     /// When the next operation of an open workload was due.
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Whether no operation is open.
-    pub(crate) fn is_idle(&self) -> bool {
+    fn is_idle(&self) -> bool {
         self.operation.is_none()
     }
 

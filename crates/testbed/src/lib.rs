@@ -4,7 +4,7 @@
 //! scenario + seed --plan()--> plan --run()--> events --> observer, hash, judge, history, counters
 //! ```
 //!
-//! A run is one loop ([`world`]): take what is due next, hand it to a node, a client or the
+//! A run is one loop ([`run()`]): take what is due next, hand it to a node, a client or the
 //! nemesis, perform the node's effects, record. One function records ([`record`]); everything
 //! that judges, hashes, counts or writes sees what it records and nothing else.
 //!
@@ -25,7 +25,6 @@ mod panics;
 mod plan;
 mod progress;
 mod record;
-mod reseed;
 mod run;
 mod scope;
 pub mod shrink;
@@ -47,8 +46,9 @@ pub use nemesis::shape::resolve as resolve_shape;
 pub use nemesis::target::resolve as resolve_target;
 pub use options::node_config;
 pub use plan::{PlannedOp, operations, plan};
+pub use run::{run, run_system};
 pub use scope::{LeftOut, Scope};
 pub use signatures::{checks, signatures};
 pub use twice::{Divergence, twice};
 pub use workload::{DrawnOp, Generator, key_name};
-pub use world::{Report, run, run_system};
+pub use world::Report;

@@ -4,7 +4,8 @@ use scenario::Plan;
 use system::System;
 use trace::Event;
 
-use crate::world::{Report, run_system};
+use crate::run::run_system;
+use crate::world::Report;
 
 /// Two runs of one plan that went different ways.
 #[derive(Clone, Debug)]

@@ -1,212 +1,221 @@
-//! The run: what is due next, and what takes it.
+//! What surrounds nodes and clients: time, chance, the wires, and the record of all that happens.
+//!
+//! The world knows no node, client or fault. They ask it for the time, schedule what is due later, send
+//! through it, and record in it.
 
 mod due;
 mod limits;
 mod report;
-pub(crate) mod send;
-pub(crate) mod wires;
+mod send;
+mod wires;
 
 use checker::Founding;
 use history::Violation;
-use scenario::Plan;
-use sim::{Chance, Disk, Network, Order, Queue};
-use system::{EffectKind, Nanos, NodeId, NodeSet, System};
-use trace::{Event, Kind};
+use scenario::{Plan, RandomSource, Scenario};
+use sim::{Chance, Network, Order, Queue};
+use system::{Nanos, NodeId, NodeSet, View};
+use trace::{Event, FaultId, Kind};
 
 use crate::chances::Chances;
-use crate::client::Client;
-use crate::cluster::slot::{Slot, Slots};
-use crate::nemesis::{Nemesis, backup};
-use crate::options::node_config;
+use crate::counters::Counters;
+use crate::nemesis::missed::{MissReason, Misses};
 use crate::record::Recorder;
 use crate::scope::Scope;
 use crate::stage::{Phase, Stage};
 use crate::watch::Watch;
-use crate::world::wires::Transport;
-pub(crate) use due::Due;
+pub(crate) use due::{Due, NodeDue};
 use limits::Steps;
+use report::ChosenLoss;
 pub use report::Report;
+pub(crate) use send::{parts, request_id};
+pub(crate) use wires::Arrival;
+use wires::Wires;
 
-/// Runs a plan with the node of this project. Every event is shown to `observer` as it happens.
-///
-/// # Panics
-///
-/// If the scenario plants a flaw: the crate `flaw` runs those.
-pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
-    assert_eq!(plan.scenario.flaw, None, "the testbed itself plants no flaw");
-    run_system::<node::RaftNode>(plan, &node_config(&plan.scenario), observer)
-}
-
-/// Runs a plan with any system.
-pub fn run_system<S: System>(
-    plan: &Plan,
-    config: &S::Config,
-    observer: &mut dyn FnMut(&Event),
-) -> Report {
-    let scope = Scope::new(plan, S::contract(config));
-    let mut world = World::<S>::new(&scope, config.clone(), observer);
-    world.begin();
-    while world.stage.phase() != Phase::Over {
-        if !world.step() {
-            break;
-        }
-    }
-    world.finish()
-}
-
-/// All that a run consists of. What belongs to nodes, clients and faults is changed by their own files.
-pub(crate) struct World<'a, S: System> {
-    /// What happens, as far as the contract of the system allows it.
-    pub(crate) plan: &'a Plan,
-    pub(crate) scope: &'a Scope<'a>,
-    pub(crate) config: S::Config,
-    pub(crate) chances: Chances,
-    pub(crate) queue: Queue<Due<S::Message>>,
-    pub(crate) recorder: Recorder<'a>,
-    pub(crate) stage: Stage,
-    pub(crate) slots: Slots<S>,
-    pub(crate) clients: Vec<Client>,
-    pub(crate) network: Network,
-    pub(crate) transport: Transport<S::Message>,
-    pub(crate) nemesis: Nemesis,
+/// The surroundings of nodes that exchange messages of type `M`.
+pub(crate) struct World<'a, M> {
+    plan: &'a Plan,
+    scope: &'a Scope<'a>,
+    chances: Chances,
+    queue: Queue<Due<M>>,
+    recorder: Recorder<'a>,
+    stage: Stage,
+    wires: Wires<M>,
     steps: Steps,
-    /// How many outcomes a loss of power had whose outcome the plan chooses.
-    outcomes: u64,
-    /// What a node would have done next, at the moment of a loss of power whose outcome the plan chooses.
-    pub(crate) next_effect: Option<EffectKind>,
+    chosen_loss: ChosenLoss,
     /// What the cluster did not do in time.
     liveness: Option<Violation>,
     /// Which limit ended the run, if one did.
     cut_off: Option<String>,
 }
 
-impl<'a, S: System> World<'a, S> {
-    fn new(scope: &'a Scope<'a>, config: S::Config, observer: &'a mut dyn FnMut(&Event)) -> Self {
+/// Time and events.
+impl<'a, M> World<'a, M> {
+    /// The world at time 0. Every event is shown to `observer`.
+    pub(crate) fn new(scope: &'a Scope<'a>, observer: &'a mut dyn FnMut(&Event)) -> Self {
         let (plan, contract) = (&*scope.plan, &scope.contract);
-        let scenario = &plan.scenario;
         let chance = Chance::new(plan.seed);
-        let cluster = &scenario.cluster;
         let founding = Founding { voters: voters(plan), learners: learners(plan) };
-        let nodes = cluster.nodes + cluster.learners + cluster.spares;
-        assert!(nodes <= NodeSet::MAX, "{nodes} nodes are more than {}", NodeSet::MAX);
-        let disks = (1..=nodes).map(|id| Disk::new(scenario.disk, id, &chance));
-        let network = crate::nemesis::network::network(scenario, &chance);
         let watch = Watch::new(plan, founding.voters, contract.capabilities.undisturbed);
         World {
             plan,
             scope,
-            config,
             queue: Queue::new(Order::Arrival),
             recorder: Recorder::new(founding, contract.files, watch, observer),
-            stage: Stage::storm(scenario.limits.storm),
-            slots: Slots::new(disks),
-            clients: (1..=cluster.clients)
-                .map(|id| Client::new(id, &scenario.workload, &chance))
-                .collect(),
-            network: if contract.link.loss { network } else { network.holding() },
-            transport: Transport::new(),
-            nemesis: Nemesis::default(),
+            stage: Stage::storm(plan.scenario.limits.storm),
+            wires: Wires::new(&plan.scenario, contract.link, &chance),
             steps: Steps::default(),
-            outcomes: 0,
-            next_effect: None,
+            chosen_loss: ChosenLoss::default(),
             liveness: None,
             cut_off: None,
             chances: Chances::new(chance, plan.reseed),
         }
     }
 
-    /// Starts nodes, clients, faults and the clock of the storm.
-    fn begin(&mut self) {
-        self.enter(Phase::Storm);
-        let members = self.plan.scenario.cluster.nodes + self.plan.scenario.cluster.learners;
-        for id in 1..=members {
-            self.start(id, Event::NO_CAUSE);
-        }
-        for client in 0..self.clients.len() {
-            self.begin_client(client);
-        }
-        for (at, fault) in backup::times(self.plan) {
-            self.queue.push(at, Due::Backup(fault));
-        }
-        for (number, fault) in (1..).zip(&self.plan.faults) {
-            match &fault.when {
-                Some(when) => self.recorder.conditions.wait(number, when.clone(), fault.at),
-                None => self.queue.push(fault.at, Due::FaultStart(number)),
-            }
-        }
-        self.queue.push(self.stage.ends(), Due::Phase);
-        self.queue.push(0, Due::Watch);
-    }
-
-    /// Takes what is due next. False when nothing is, or the run is too long.
-    fn step(&mut self) -> bool {
-        let Some((now, due)) = self.queue.pop() else { return false };
+    /// Moves the clock to what is due next, and takes that.
+    #[inline]
+    pub(crate) fn step(&mut self) -> Option<Due<M>> {
+        let (now, due) = self.queue.pop()?;
         self.steps.take(now);
         self.recorder.set_now(now);
-        if self.chances.branches(now) {
-            self.reseed();
-        }
-        match due {
-            Due::Arrival(arrival) => self.arrive(arrival),
-            Due::Timer { node, incarnation, generation } => {
-                self.fire(node, incarnation, generation);
-            }
-            Due::EffectDone { node, incarnation } => self.effect_done(node, incarnation),
-            Due::Submitted { node, incarnation } => self.submitted_done(node, incarnation),
-            Due::Request { to, id, request, cause } => self.take_request(to, id, *request, cause),
-            Due::Reply { id, from, reply, cause } => self.take_reply(id, from, *reply, cause),
-            Due::Notice { to, incarnation, input, cause } => {
-                self.take_notice(to, incarnation, *input, cause);
-            }
-            Due::Client { client } => self.wake_client(client),
-            Due::Admin { index } => self.wake_admin(index),
-            Due::Backup(fault) => self.back_up(fault),
-            Due::FaultStart(fault) => {
-                self.start_fault(fault);
-                self.watch_fault(fault);
-            }
-            Due::FaultEnd(fault) => {
-                self.end_fault(fault);
-                self.watch_fault(fault);
-                self.release();
-            }
-            Due::Flap { fault } => {
-                self.flap(fault);
-                self.watch_links();
-                self.release();
-            }
-            Due::CrashAgain { node, incarnation } => self.crash_again(node, incarnation),
-            Due::StopOverdue { node, incarnation } => self.stop_overdue(node, incarnation),
-            Due::Restart { node, incarnation } => {
-                self.restart(node, incarnation);
-                self.watch_links();
-            }
-            Due::Recall { node, incarnation } => self.recall(node, incarnation),
-            Due::Phase => self.check_phase(),
-            Due::Watch => self.check_liveness(),
-        }
-        self.is_within_limits()
+        Some(due)
     }
 
     pub(crate) fn now(&self) -> Nanos {
         self.queue.now()
     }
 
-    /// A loss of power whose outcome the plan may choose had so many.
-    pub(crate) fn saw_outcomes(&mut self, outcomes: u64) {
-        self.outcomes = self.outcomes.max(outcomes);
+    /// Something is due at a time, which is now or later.
+    #[inline]
+    pub(crate) fn schedule(&mut self, at: Nanos, due: Due<M>) {
+        self.queue.push(at, due);
     }
 
-    pub(crate) fn slot(&mut self, id: NodeId) -> &mut Slot<S> {
-        &mut self.slots[id]
-    }
-
+    /// Records what happened and returns its number, to be given as the cause of what follows.
     pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
         let seq = self.recorder.record(cause, kind);
         for met in self.recorder.conditions.take_met() {
-            self.queue.push(self.queue.now() + met.after, Due::FaultStart(met.fault));
+            self.schedule(self.now() + met.after, Due::FaultStart(met.fault));
         }
         seq
+    }
+
+    /// How many events there are.
+    pub(crate) fn events(&self) -> u64 {
+        self.recorder.events()
+    }
+
+    /// Another phase begins.
+    pub(crate) fn enter(&mut self, phase: Phase) {
+        self.stage.enter(phase);
+        let event = self.record(Event::NO_CAUSE, Kind::Phase { name: phase });
+        self.stage.began_with(event);
+    }
+
+    /// Gives the phase so much time from now on, unless it has more.
+    pub(crate) fn allow(&mut self, time: Nanos) {
+        self.stage.lasts_until(self.now() + time);
+    }
+
+    /// Each fault of the plan is due at its time, or waits for its condition.
+    pub(crate) fn schedule_faults(&mut self) {
+        for (number, fault) in (1..).zip(&self.plan.faults) {
+            match &fault.when {
+                Some(when) => self.recorder.conditions.wait(number, when.clone(), fault.at),
+                None => self.schedule(fault.at, Due::FaultStart(number)),
+            }
+        }
+    }
+
+    /// The event that let a fault begin; [`Event::NO_CAUSE`] if it began at its time.
+    pub(crate) fn cause_of(&self, fault: FaultId) -> u64 {
+        self.recorder.conditions.cause(fault)
+    }
+
+    /// The time to settle begins. All links are whole, and faults that still wait have done nothing.
+    pub(crate) fn end_storm(&mut self) {
+        self.enter(Phase::Settle);
+        self.stage.heal(self.now());
+        self.allow(self.scenario().limits.settle);
+        self.network_mut().heal_all();
+        self.recorder.misses.storm_ends(self.plan);
+        for (fault, seen) in self.recorder.conditions.storm_ends() {
+            self.recorder.misses.note(fault, MissReason::NotMet { seen });
+        }
+    }
+
+    /// Takes the other seed of a branch if it is time for it; true if that happens now.
+    pub(crate) fn branches(&mut self) -> bool {
+        let branches = self.chances.branches(self.now());
+        if branches && self.chances.changes(RandomSource::Links) {
+            self.wires.network_mut().reseed(self.chances.of(RandomSource::Links));
+        }
+        branches
+    }
+
+    /// Updates which nodes hear each other, given the view of each.
+    pub(crate) fn watch_links(&mut self, view: impl Fn(NodeId) -> View) {
+        if self.stage.is_storm() {
+            let (now, nodes) = (self.now(), self.nodes());
+            let is_cut = |from, to| self.wires.cut_by(from, to).is_some();
+            self.recorder.watch.check_links(now, nodes, is_cut, view);
+        }
+    }
+}
+
+/// Its parts, each of which keeps its own rules.
+impl<'a, M> World<'a, M> {
+    /// What happens, as far as the contract of the system allows it.
+    pub(crate) fn plan(&self) -> &'a Plan {
+        self.plan
+    }
+
+    pub(crate) fn scenario(&self) -> &'a Scenario {
+        &self.plan.scenario
+    }
+
+    pub(crate) fn scope(&self) -> &'a Scope<'a> {
+        self.scope
+    }
+
+    /// How many nodes there are, with those that have not started: the highest id.
+    pub(crate) fn nodes(&self) -> NodeId {
+        self.wires.nodes()
+    }
+
+    pub(crate) fn chances(&self) -> &Chances {
+        &self.chances
+    }
+
+    pub(crate) fn stage(&self) -> &Stage {
+        &self.stage
+    }
+
+    pub(crate) fn stage_mut(&mut self) -> &mut Stage {
+        &mut self.stage
+    }
+
+    pub(crate) fn wires_mut(&mut self) -> &mut Wires<M> {
+        &mut self.wires
+    }
+
+    pub(crate) fn network_mut(&mut self) -> &mut Network {
+        self.wires.network_mut()
+    }
+
+    pub(crate) fn watch(&self) -> &Watch {
+        &self.recorder.watch
+    }
+
+    pub(crate) fn watch_mut(&mut self) -> &mut Watch {
+        &mut self.recorder.watch
+    }
+
+    pub(crate) fn misses_mut(&mut self) -> &mut Misses {
+        &mut self.recorder.misses
+    }
+
+    pub(crate) fn counters_mut(&mut self) -> &mut Counters {
+        &mut self.recorder.counters
     }
 }
 

@@ -1,7 +1,6 @@
 //! What clients do after the storm: read every key, then complete a write each.
 
 use history::{OpId, Outcome};
-use system::System;
 
 use super::Client;
 use crate::demand;
@@ -60,35 +59,27 @@ impl Client {
             _ => {}
         }
     }
-}
 
-impl<S: System> World<'_, S> {
-    /// Lets the clients read every key, each its share; with their own ones, if `own` is set.
-    pub(crate) fn begin_last_reads(&mut self, own: bool) {
-        let (keys, clients) = (self.plan.scenario.workload.keys, self.clients.len());
-        let end = if own { keys + clients as u64 } else { keys };
-        for index in 0..clients {
-            self.clients[index].last_keys = (index as u64..end).step_by(clients).collect();
-            self.begin_phase(index);
-        }
+    /// Reads its share of the keys; the clients' own keys are among them if `own` is set.
+    pub(crate) fn begin_last_reads<M>(&mut self, world: &mut World<'_, M>, own: bool) {
+        let (keys, clients) = (world.scenario().workload.keys, world.scenario().cluster.clients);
+        let end = if own { keys + clients } else { keys };
+        self.last_keys = (self.id - 1..end).step_by(clients as usize).collect();
+        self.begin_phase(world);
     }
 
-    /// Lets each client write something, if clients of this workload write.
-    pub(crate) fn begin_final_writes(&mut self) {
-        let workload = &self.plan.scenario.workload;
-        for index in 0..self.clients.len() {
-            let client = &mut self.clients[index];
-            let write = client.generator.closing_write(workload, client.number + 1);
-            client.owes_write = write.is_some();
-            self.begin_phase(index);
-        }
+    /// Writes something, if clients of this workload write.
+    pub(crate) fn begin_final_write<M>(&mut self, world: &mut World<'_, M>) {
+        let write = self.generator.closing_write(&world.scenario().workload, self.number + 1);
+        self.owes_write = write.is_some();
+        self.begin_phase(world);
     }
 
     /// A phase after the storm begins: the client asks no node that stays broken.
-    fn begin_phase(&mut self, index: usize) {
-        if !self.stage.healed().contains(self.clients[index].prefer) {
-            self.ask_next(index, 0);
+    fn begin_phase<M>(&mut self, world: &mut World<'_, M>) {
+        if !world.stage().healed().contains(self.prefer) {
+            self.ask_next(world, 0);
         }
-        self.rest(index);
+        self.rest(world);
     }
 }

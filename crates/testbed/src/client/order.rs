@@ -4,6 +4,9 @@ use scenario::{NewPace, Pace};
 use system::{Nanos, NodeId};
 use trace::FaultId;
 
+use super::Client;
+use crate::world::World;
+
 /// What a fault has a client do.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Order {
@@ -29,6 +32,21 @@ impl Order {
     /// When the next operation may begin.
     pub(crate) fn earliest(&self) -> Nanos {
         if self.pace == NewPace::Lull { self.until } else { 0 }
+    }
+}
+
+impl Client {
+    /// Follows an order from its next operation on.
+    pub(crate) fn follow<M>(&mut self, world: &mut World<'_, M>, order: Order) {
+        self.order = Some(order);
+        if self.is_idle() {
+            self.rest(world);
+        }
+    }
+
+    /// Goes back to its workload, if the fault whose order it follows has ended.
+    pub(crate) fn end_order(&mut self, has_ended: impl FnOnce(FaultId) -> bool) {
+        self.order.take_if(|order| has_ended(order.fault));
     }
 }
 

@@ -2,20 +2,18 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::ops::{Index, IndexMut};
 use std::rc::Rc;
 
 use scenario::{CrashHow, EffectClass, EffectStage};
 use sim::{Disk, SharedDisk, Stream};
-use system::{
-    Effect, Effects, Input, Nanos, NodeId, NodeSet, RequestId, Role, Setup, System, View,
-};
+use system::{Effect, Effects, Input, Nanos, NodeId, RequestId, Role, Setup, System};
 use trace::FaultId;
 
-use crate::cluster::clock::Clock;
-use crate::cluster::submissions::Submissions;
-use crate::cluster::timers::Timers;
+use super::clock::Clock;
+use super::submissions::Submissions;
+use super::timers::Timers;
 use crate::panics::guard;
+use crate::world::{Due, NodeDue, World};
 
 /// Whether a node runs, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,125 +75,72 @@ pub(crate) struct Stopping {
     pub(crate) down: Nanos,
 }
 
-/// The nodes of a run, each in its slot.
-pub(crate) struct Slots<S: System>(Vec<Slot<S>>);
-
-impl<S: System> Slots<S> {
-    /// Nodes that have not started yet, on these disks; the first is `n1`.
-    pub(crate) fn new(disks: impl Iterator<Item = Disk>) -> Self {
-        Slots((1..).zip(disks).map(|(id, disk)| Slot::new(id, disk)).collect())
-    }
-
-    /// How many there are: the highest id.
-    pub(crate) fn len(&self) -> NodeId {
-        self.0.len() as NodeId
-    }
-
-    pub(crate) fn iter(&self) -> std::slice::Iter<'_, Slot<S>> {
-        self.0.iter()
-    }
-
-    pub(crate) fn iter_mut(&mut self) -> std::slice::IterMut<'_, Slot<S>> {
-        self.0.iter_mut()
-    }
-
-    /// The nodes whose slot is like this.
-    pub(crate) fn ids(&self, is_meant: impl Fn(&Slot<S>) -> bool) -> NodeSet {
-        self.iter().filter(|slot| is_meant(slot)).map(|slot| slot.id).collect()
-    }
-
-    /// The view of a node; that of a new one if it does not run.
-    pub(crate) fn view(&self, id: NodeId) -> View {
-        self[id].program.as_ref().map(System::view).unwrap_or_default()
-    }
-
-    /// The leader of the highest term among `nodes`.
-    pub(crate) fn leader_of(&self, nodes: NodeSet) -> Option<NodeId> {
-        let leaders = self.iter().filter(|slot| slot.is_leader() && nodes.contains(slot.id));
-        leaders.max_by_key(|slot| slot.term).map(|slot| slot.id)
-    }
-}
-
-impl<S: System> Index<NodeId> for Slots<S> {
-    type Output = Slot<S>;
-
-    fn index(&self, id: NodeId) -> &Slot<S> {
-        &self.0[id as usize - 1]
-    }
-}
-
-impl<S: System> IndexMut<NodeId> for Slots<S> {
-    fn index_mut(&mut self, id: NodeId) -> &mut Slot<S> {
-        &mut self.0[id as usize - 1]
-    }
-}
-
 /// What belongs to one node.
 pub(crate) struct Slot<S: System> {
-    pub(crate) id: NodeId,
-    pub(crate) status: Status,
+    pub(super) id: NodeId,
+    pub(super) status: Status,
     /// Counts starts; the next start gets this number.
-    pub(crate) incarnation: u64,
-    pub(crate) program: Option<S>,
-    pub(crate) effects: Effects<S::Message>,
-    pub(crate) disk: Rc<RefCell<Disk>>,
+    pub(super) incarnation: u64,
+    pub(super) program: Option<S>,
+    pub(super) effects: Effects<S::Message>,
+    pub(super) disk: Rc<RefCell<Disk>>,
     /// Whether the node has sent anything: if so, it must not start as a new one again.
-    pub(crate) has_lived: bool,
+    pub(super) has_lived: bool,
     /// Until when the disk is stalled, and by which fault.
-    pub(crate) stall: (Nanos, FaultId),
+    pub(super) stall: (Nanos, FaultId),
     /// Whether the budget of data loss was spent on this node.
-    pub(crate) at_risk: bool,
+    pub(super) at_risk: bool,
     /// Whether the budget of silent loss was spent on it.
-    pub(crate) forgets: bool,
-    pub(crate) mailbox: VecDeque<Waiting<S::Message>>,
+    pub(super) forgets: bool,
+    pub(super) mailbox: VecDeque<Waiting<S::Message>>,
     /// Requests that the node took and has not answered, with the moment.
-    pub(crate) unanswered: Vec<(RequestId, Nanos)>,
+    pub(super) unanswered: Vec<(RequestId, Nanos)>,
     /// Whether an effect is under way; the node takes no input meanwhile.
-    pub(crate) busy: bool,
+    pub(super) busy: bool,
     /// The file effect that is under way.
-    pub(crate) current: Option<Effect<S::Message>>,
+    pub(super) current: Option<Effect<S::Message>>,
     /// File effects that are performed while the node goes on.
-    pub(crate) submissions: Submissions,
+    pub(super) submissions: Submissions,
     /// Time that performed effects have cost and that has not been waited for yet.
-    pub(crate) debt: Nanos,
-    pub(crate) timers: Timers,
-    pub(crate) crash: Option<ArmedCrash>,
-    pub(crate) looping: Option<CrashLoop>,
+    pub(super) debt: Nanos,
+    pub(super) timers: Timers,
+    pub(super) crash: Option<ArmedCrash>,
+    pub(super) looping: Option<CrashLoop>,
     /// Set while the node has been asked to stop and has not gone.
-    pub(crate) stopping: Option<Stopping>,
+    pub(super) stopping: Option<Stopping>,
     /// The fault that stopped the process; 0 if it runs.
-    pub(crate) paused: u32,
+    pub(super) paused: u32,
     /// The fault that keeps timers from firing; 0 if they do.
-    pub(crate) stalled: u32,
+    pub(super) stalled: u32,
     /// The machine's clock; goes on over restarts.
-    pub(crate) clock: Clock,
+    pub(super) clock: Clock,
     /// What the node's options were changed to.
-    pub(crate) setup: Setup,
+    pub(super) setup: Setup,
     /// The event that caused the effects that wait.
-    pub(crate) cause: u64,
+    pub(super) cause: u64,
     /// What the program draws from, once it has started.
-    pub(crate) random: Option<Rc<RefCell<Stream>>>,
+    pub(super) random: Option<Rc<RefCell<Stream>>>,
     /// As the node last reported them.
-    pub(crate) role: Role,
-    pub(crate) term: u64,
+    pub(super) role: Role,
+    pub(super) term: u64,
     /// What the program has ever reported of itself.
-    pub(crate) reports: Reports,
+    pub(super) reports: Reports,
 }
 
 /// What a program reports of itself: more is judged of one that reports more.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Reports {
+pub(super) struct Reports {
     /// Its role, by notes of this life; otherwise its view is asked. A leader may start again and go on
     /// as one.
-    pub(crate) role_notes: bool,
+    pub(super) role_notes: bool,
     /// Its role, by notes or in its view.
-    pub(crate) role: bool,
+    pub(super) role: bool,
     /// What it recovered.
-    pub(crate) recovery: bool,
+    pub(super) recovery: bool,
 }
 
 impl<S: System> Slot<S> {
-    pub(crate) fn new(id: NodeId, disk: Disk) -> Self {
+    pub(super) fn new(id: NodeId, disk: Disk) -> Self {
         let disk = Rc::new(RefCell::new(disk));
         Slot {
             id,
@@ -230,8 +175,38 @@ impl<S: System> Slot<S> {
         }
     }
 
+    pub(crate) fn id(&self) -> NodeId {
+        self.id
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.status
+    }
+
+    /// The program, while it runs.
+    pub(crate) fn program(&self) -> Option<&S> {
+        self.program.as_ref()
+    }
+
+    /// Requests that the node took and has not answered, with the moment.
+    pub(crate) fn unanswered(&self) -> &[(RequestId, Nanos)] {
+        &self.unanswered
+    }
+
+    /// Something is due after so long, in this life of the node.
+    #[inline]
+    pub(super) fn schedule(
+        &self,
+        world: &mut World<'_, S::Message>,
+        after: Nanos,
+        due: NodeDue<S::Message>,
+    ) {
+        let (node, incarnation) = (self.id, self.incarnation);
+        world.schedule(world.now() + after, Due::Node { node, incarnation, due });
+    }
+
     /// A fresh list of effects over the node's files.
-    pub(crate) fn new_effects(&self) -> Effects<S::Message> {
+    pub(super) fn new_effects(&self) -> Effects<S::Message> {
         Effects::new(Rc::new(SharedDisk(Rc::clone(&self.disk))))
     }
 
@@ -240,7 +215,7 @@ impl<S: System> Slot<S> {
     }
 
     /// Whether it can take inputs and perform effects now.
-    pub(crate) fn may_work(&self) -> bool {
+    pub(super) fn may_work(&self) -> bool {
         self.is_up() && !self.busy && self.paused == 0
     }
 
@@ -250,7 +225,7 @@ impl<S: System> Slot<S> {
     }
 
     /// Takes role and term from the node's view, if it has reported them by no notes since it started.
-    pub(crate) fn look(&mut self) {
+    pub(super) fn look(&mut self) {
         if !self.reports.role_notes
             && let Some(program) = &self.program
         {
@@ -265,7 +240,7 @@ impl<S: System> Slot<S> {
     }
 
     /// Takes everything of a running program away; the disk stays.
-    pub(crate) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.effects.clear();
         self.effects.set_submitting(false);
         // What a program does when it is dropped, a process that is killed does not.
@@ -286,7 +261,7 @@ impl<S: System> Slot<S> {
         self.reports.role_notes = false;
     }
 
-    pub(crate) fn post(&mut self, input: Input<S::Message>, cause: u64) {
+    pub(super) fn post(&mut self, input: Input<S::Message>, cause: u64) {
         self.mailbox.push_back(Waiting { input, cause });
     }
 }

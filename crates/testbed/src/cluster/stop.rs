@@ -9,46 +9,47 @@
 //! What reaches the mailbox after the request gets no answer if the node has ended by then.
 
 use scenario::CrashHow;
-use system::{Input, Nanos, NodeId, System};
+use system::{Input, Nanos, System};
 
-use crate::cluster::slot::{Status, Stopping};
-use crate::world::{Due, World};
+use super::slot::{Slot, Status, Stopping};
+use crate::world::{NodeDue, World};
 
 /// How long a node may take to stop.
 const TIMEOUT: Nanos = 5_000_000_000;
 
-impl<S: System> World<'_, S> {
+impl<S: System> Slot<S> {
     /// Asks a node to stop. One that was asked already is not asked again.
-    pub(crate) fn ask_to_stop(&mut self, id: NodeId, stopping: Stopping, cause: u64) {
-        let overdue = self.now() + TIMEOUT;
-        let slot = self.slot(id);
-        assert!(slot.is_up(), "n{id} is not up");
-        if slot.stopping.is_some() {
+    pub(super) fn ask_to_stop(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        stopping: Stopping,
+        cause: u64,
+    ) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+        if self.stopping.is_some() {
             return;
         }
-        slot.stopping = Some(stopping);
-        slot.post(Input::Stop, cause);
-        let incarnation = slot.incarnation;
-        self.queue.push(overdue, Due::StopOverdue { node: id, incarnation });
-        self.serve(id);
+        self.stopping = Some(stopping);
+        self.schedule(world, TIMEOUT, NodeDue::StopOverdue);
+        self.take(world, Input::Stop, cause);
     }
 
     /// A node has stopped as it was asked to: it starts again when its time has come.
-    pub(crate) fn stopped(&mut self, id: NodeId, stopping: Stopping, cause: u64) {
-        let slot = self.slot(id);
-        slot.status = Status::Down;
-        slot.cause = cause;
-        self.restart_after(id, stopping.down);
+    pub(super) fn stopped(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        stopping: Stopping,
+        cause: u64,
+    ) {
+        self.status = Status::Down;
+        self.cause = cause;
+        self.restart_after(world, stopping.down);
     }
 
     /// A node that was asked to stop has had its time.
-    pub(crate) fn stop_overdue(&mut self, id: NodeId, incarnation: u64) {
-        let slot = self.slot(id);
-        if slot.incarnation != incarnation {
-            return;
-        }
-        if let Some(Stopping { fault, down }) = slot.stopping {
-            self.crash(id, CrashHow::Kill, fault, down);
+    pub(super) fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(Stopping { fault, down }) = self.stopping {
+            self.crash(world, CrashHow::Kill, fault, down);
         }
     }
 }

@@ -7,8 +7,8 @@ use sim::disk::DiskCopy;
 use system::{Nanos, NodeId, System};
 use trace::FaultId;
 
+use super::Injector;
 use crate::plan;
-use crate::world::World;
 
 /// The copies for each fault, by node: `n1` first.
 pub(super) type Backups = BTreeMap<FaultId, Vec<DiskCopy>>;
@@ -25,14 +25,14 @@ pub(crate) fn times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultId)> {
     })
 }
 
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// Copies all disks for a fault: whose it will need is not known yet.
     pub(crate) fn back_up(&mut self, number: FaultId) {
         assert!(
-            matches!(plan::fault(self.plan, number).fault, Fault::Disk(_)),
+            matches!(plan::fault(self.world.plan(), number).fault, Fault::Disk(_)),
             "f{number} is of no disk"
         );
-        let copies = self.slots.iter().map(|slot| slot.disk.borrow().copy()).collect();
+        let copies = self.cluster.iter().map(|slot| slot.disk().copy()).collect();
         self.nemesis.backups.insert(number, copies);
     }
 
@@ -45,15 +45,15 @@ impl<S: System> World<'_, S> {
         fault: &DiskFaultOptions,
         down: Nanos,
     ) {
-        if self.slot(id).is_up() {
-            self.crash(id, CrashHow::Kill, number, down);
+        if self.cluster[id].is_up() {
+            self.cluster[id].crash(self.world, CrashHow::Kill, number, down);
         }
         let from = fault.from.unwrap_or(id);
         let copy = match self.nemesis.backups.get(&number) {
             Some(copies) => copies[from as usize - 1].clone(),
-            None => self.slots[from].disk.borrow().copy(),
+            None => self.cluster[from].disk().copy(),
         };
-        self.slot(id).disk.borrow_mut().restore(&copy);
-        self.record_struck(id, number);
+        self.cluster[id].disk_mut().restore(&copy);
+        self.cluster[id].record_struck(self.world, number);
     }
 }

@@ -5,13 +5,13 @@ use sim::Stream;
 use sim::partition::Pair;
 use system::{NodeId, NodeSet, System};
 
-use crate::cluster::slot::{Slot, Status};
-use crate::world::World;
+use super::Injector;
+use crate::cluster::{Slot, Status};
 
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// Those of the victims that the budget lets go, drawn if it is not all of them.
-    pub(crate) fn afford(&self, victims: NodeSet, stream: &mut Stream) -> NodeSet {
-        let Some(budget) = self.plan.scenario.budget.unavailable else { return victims };
+    pub(super) fn afford(&self, victims: NodeSet, stream: &mut Stream) -> NodeSet {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
         let gone = self.unavailable(&[]);
         let mut left = budget.saturating_sub(gone.len() as u64);
         let mut taken = victims.intersection(gone);
@@ -31,29 +31,24 @@ impl<S: System> World<'_, S> {
     }
 
     /// Whether the budget allows that these links are cut as well.
-    pub(crate) fn affords_cut(&self, pairs: &[Pair]) -> bool {
-        let Some(budget) = self.plan.scenario.budget.unavailable else { return true };
+    pub(super) fn affords_cut(&self, pairs: &[Pair]) -> bool {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return true };
         let gone = self.unavailable(pairs).len() as u64;
         gone <= budget || gone == self.unavailable(&[]).len() as u64
     }
 
     /// Members that are down, paused, about to crash or to stop, on a disk that fails or has failed, or
     /// that do not hear and reach a majority. These links count as cut, besides those of faults.
-    pub(crate) fn unavailable(&self, cut: &[Pair]) -> NodeSet {
+    pub(super) fn unavailable(&self, cut: &[Pair]) -> NodeSet {
         self.unavailable_without(NodeSet::EMPTY, cut)
     }
 
     fn unavailable_without(&self, taken: NodeSet, cut: &[Pair]) -> NodeSet {
-        let is_member = |slot: &&Slot<S>| !matches!(slot.status, Status::New | Status::Removed);
-        let members: NodeSet = self.slots.iter().filter(is_member).map(|slot| slot.id).collect();
-        let now = self.queue.now();
-        let works = |id: NodeId| {
-            let slot = &self.slots[id];
-            let is_sound = !slot.at_risk && slot.stall.0 <= now && !slot.disk.borrow().is_faulty();
-            let is_awake = slot.paused == 0 && slot.stopping.is_none();
-            let is_left_alone = is_awake && slot.crash.is_none() && slot.looping.is_none();
-            slot.is_up() && is_sound && is_left_alone
-        };
+        let is_member = |slot: &&Slot<S>| !matches!(slot.status(), Status::New | Status::Removed);
+        let members: NodeSet =
+            self.cluster.iter().filter(is_member).map(|slot| slot.id()).collect();
+        let now = self.world.now();
+        let works = |id: NodeId| self.cluster[id].is_available(now);
         let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
         unavailable(members, up, |pair| cut.contains(&pair) || self.nemesis.cuts.contain(pair))
     }

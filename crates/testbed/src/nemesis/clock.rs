@@ -5,36 +5,40 @@ use system::System;
 use trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
-use super::{Inject, Injection};
-use crate::world::World;
+use super::{Inject, Injection, Injector};
 
 /// Each clock of the target gets a rate of its own.
 impl<S: System> Inject<S> for Drift {
     const DISTURBS: bool = true;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
         let stream = &mut run.stream;
         let mut changes = Vec::new();
-        for id in world.meant(self.target, stream)?.iter() {
+        for id in injector.meant(self.target, stream)?.iter() {
             let amount = stream.between(self.rate.0.into(), self.rate.1.into());
             changes.push((id, signed(amount, *stream.pick(&self.directions))));
         }
         let mut detail = FaultDetail::default();
-        let now = world.now();
+        let now = injector.world.now();
         for &(id, rate) in &changes {
-            world.slot(id).clock.drift(now, rate, run.number);
+            injector.cluster[id].clock_mut().drift(now, rate, run.number);
             detail = detail.with(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }
-        world.fault_started(run.number, "drift", detail);
+        injector.fault_started(run.number, "drift", detail);
         Ok(())
     }
 
     /// The clocks whose rate this fault changed run true again; what they have gained stays.
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        let now = world.now();
-        for slot in world.slots.iter_mut().filter(|slot| slot.clock.fault == number) {
-            slot.clock.drift(now, 0, 0);
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        let now = injector.world.now();
+        let clocks = injector.cluster.iter_mut().map(|slot| slot.clock_mut());
+        for clock in clocks.filter(|clock| clock.fault == number) {
+            clock.drift(now, 0, 0);
         }
     }
 }
@@ -43,41 +47,47 @@ impl<S: System> Inject<S> for Drift {
 impl<S: System> Inject<S> for Jump {
     const DISTURBS: bool = true;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
         let stream = &mut run.stream;
-        let now = world.now();
+        let now = injector.world.now();
         let mut detail = FaultDetail::default();
-        for id in world.meant(self.target, stream)?.iter() {
+        for id in injector.meant(self.target, stream)?.iter() {
             let amount = stream.between(self.by.0, self.by.1);
             let by = signed(amount, *stream.pick(&self.directions));
-            world.slot(id).clock.jump(now, by);
+            injector.cluster[id].clock_mut().jump(now, by);
             detail = detail.with(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
-        world.fault_started(run.number, "jump", detail);
+        injector.fault_started(run.number, "jump", detail);
         Ok(())
     }
 
-    fn end(&self, _: &mut World<'_, S>, _: FaultId) {}
+    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 /// The timers of the target stop firing.
 impl<S: System> Inject<S> for TickStall {
     const DISTURBS: bool = true;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
-        let victims = world.meant(self.target, &mut run.stream)?;
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let victims = injector.meant(self.target, &mut run.stream)?;
         for id in victims.iter() {
-            world.slot(id).stalled = run.number;
+            injector.cluster[id].stall_timers(run.number);
         }
-        world.fault_started(run.number, "tick-stall", FaultDetail::of_nodes("", victims));
+        injector.fault_started(run.number, "tick-stall", FaultDetail::of_nodes("", victims));
         Ok(())
     }
 
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        for slot in world.slots.iter_mut().filter(|slot| slot.stalled == number) {
-            slot.stalled = 0;
-        }
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.cluster.iter_mut().for_each(|slot| slot.resume_timers(number));
     }
 }
 

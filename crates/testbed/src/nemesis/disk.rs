@@ -15,27 +15,30 @@
 
 use scenario::{CrashHow, Disk, DiskFaultKind, DiskFaultOptions, Loss, Target};
 use sim::{Rates, Stream, Trouble};
-use system::{DiskFault, NodeId, NodeSet, System};
-use trace::{FaultDetail, FaultId, Kind};
+use system::{NodeId, NodeSet, System};
+use trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
 use super::target::draw_one;
-use super::{Inject, Injection};
-use crate::cluster::slot::{Slot, Status};
-use crate::world::World;
+use super::{Inject, Injection, Injector};
+use crate::cluster::{Slot, Status};
 
 impl<S: System> Inject<S> for Disk {
     const DISTURBS: bool = true;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
         let Disk { target, fault } = self;
-        let meant = world.targets(*target, &mut run.stream);
-        let meant = meant.union(world.idle_disk(*target, fault.kind));
-        let afforded = world.afford(meant, &mut run.stream);
-        let victims = world.losers(afforded, *target, fault.loss(), &mut run.stream);
+        let meant = injector.targets(*target, &mut run.stream);
+        let meant = meant.union(injector.idle_disk(*target, fault.kind));
+        let afforded = injector.afford(meant, &mut run.stream);
+        let victims = injector.losers(afforded, *target, fault.loss(), &mut run.stream);
         if victims.is_empty() {
             return Err(if meant.is_empty() {
-                world.why_no_victim(*target)
+                injector.why_no_victim(*target)
             } else if afforded.is_empty() {
                 MissReason::Budget
             } else {
@@ -57,28 +60,28 @@ impl<S: System> Inject<S> for Disk {
         if let Some(files) = &fault.files {
             detail = detail.with_word("files", files.text().to_owned());
         }
-        world.fault_started(run.number, "disk", detail);
+        injector.fault_started(run.number, "disk", detail);
         for id in victims.iter() {
-            world.strike_one(run, id, fault);
+            injector.strike_one(run, id, fault);
         }
         Ok(())
     }
 
     /// What the fault did stays.
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        for slot in world.slots.iter_mut() {
-            slot.disk.borrow_mut().clear_fault(number);
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        for slot in injector.cluster.iter_mut() {
+            slot.disk_mut().clear_fault(number);
         }
     }
 }
 
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// A named node that is down, if its disk can be damaged meanwhile: what has no duration needs
     /// no process, for the disk is there.
     fn idle_disk(&self, target: Target, what: DiskFaultKind) -> NodeSet {
         let Target::Node(named) = target else { return NodeSet::EMPTY };
-        let is_idle = |slot: &&Slot<S>| slot.id == named && slot.status == Status::Down;
-        let down = self.slots.iter().filter(is_idle).map(|slot| slot.id);
+        let is_idle = |slot: &&Slot<S>| slot.id() == named && slot.status() == Status::Down;
+        let down = self.cluster.iter().filter(is_idle).map(|slot| slot.id());
         if what.is_lasting() { NodeSet::EMPTY } else { down.collect() }
     }
 
@@ -95,17 +98,17 @@ impl<S: System> World<'_, S> {
             DiskFaultKind::Misdirect => rates.misdirect = chance,
             DiskFaultKind::Full | DiskFaultKind::Slow => {}
             DiskFaultKind::Stall => {
-                let until = (self.now() + lasts).min(self.stage.ends());
-                self.slot(id).stall = (until, number);
+                let until = (self.world.now() + lasts).min(self.world.stage().ends());
+                self.cluster[id].stall_disk(number, until);
                 return;
             }
             DiskFaultKind::BitRot => {
-                self.slot(id).disk.borrow_mut().rot(stream, fault.count, files);
-                return self.record_struck(id, number);
+                self.cluster[id].disk_mut().rot(stream, fault.count, files);
+                return self.cluster[id].record_struck(self.world, number);
             }
             DiskFaultKind::Unreadable => {
-                self.slot(id).disk.borrow_mut().lose_sectors(stream, fault.count, files);
-                return self.record_struck(id, number);
+                self.cluster[id].disk_mut().lose_sectors(stream, fault.count, files);
+                return self.cluster[id].record_struck(self.world, number);
             }
             DiskFaultKind::Restore => return self.restore_disk(number, id, fault, lasts),
             DiskFaultKind::Wipe => return self.replace_disk(number, id, fault.unnoticed, lasts),
@@ -117,34 +120,17 @@ impl<S: System> World<'_, S> {
             sync: fault.sync,
             files: fault.files.clone(),
         };
-        self.slot(id).disk.borrow_mut().set_fault(number, trouble);
+        self.cluster[id].disk_mut().set_fault(number, trouble);
     }
 
     /// The disk breaks, and the node with it; after a while the node is started with a new one. A
     /// node that is down finds it when it starts.
     fn replace_disk(&mut self, number: FaultId, id: NodeId, unnoticed: bool, down: u64) {
-        if self.slot(id).is_up() {
-            self.crash(id, CrashHow::Power, number, down);
+        if self.cluster[id].is_up() {
+            self.cluster[id].crash(self.world, CrashHow::Power, number, down);
         }
-        let slot = self.slot(id);
-        slot.disk.borrow_mut().wipe();
-        if unnoticed {
-            slot.has_lived = false;
-            slot.forgets = true;
-        }
-        self.record_struck(id, number);
-    }
-
-    /// Records what has struck a disk since this was called last. `number` is the fault where the
-    /// disk does not know it.
-    pub(crate) fn record_struck(&mut self, id: NodeId, number: FaultId) {
-        let slot = self.slot(id);
-        let cause = slot.cause;
-        let struck = slot.disk.borrow_mut().take_injected();
-        for sim::InjectedFault { what, fault, path, bytes } in struck {
-            let fault = if fault == 0 { number } else { fault };
-            self.record(cause, Kind::DiskFault { node: id, fault, what, path, bytes });
-        }
+        self.cluster[id].wipe(unnoticed);
+        self.cluster[id].record_struck(self.world, number);
     }
 
     /// Those of the victims that may lose what the fault takes.
@@ -161,71 +147,38 @@ impl<S: System> World<'_, S> {
         let mut victims: NodeSet = wanted.iter().filter(|&id| self.may_lose(id)).collect();
         if victims.is_empty() && !matches!(target, Target::Node(_)) {
             // The budget is spent: then it is one of those that it was spent on.
-            let up = self.slots.iter().filter(|slot| slot.is_up() && slot.at_risk);
-            victims = draw_one(up.map(|slot| slot.id).collect(), stream).into_iter().collect();
+            let up = self.cluster.iter().filter(|slot| slot.is_up() && slot.is_at_risk());
+            victims = draw_one(up.map(|slot| slot.id()).collect(), stream).into_iter().collect();
         }
         victims
     }
 
     /// Whether a node may lose durable data; if so, the budget is spent on it.
     fn may_lose(&mut self, id: NodeId) -> bool {
-        let spent = self.slots.iter().filter(|slot| slot.at_risk).count() as u64;
-        let scenario = &self.plan.scenario;
+        let spent = self.cluster.iter().filter(|slot| slot.is_at_risk()).count() as u64;
+        let scenario = &self.world.scenario();
         let budget = scenario.budget.data_loss;
         let is_meant = budget >= NodeSet::first(scenario.cluster.nodes).majority() as u64;
         let is_borne = is_meant || self.is_dispensable(id);
-        let slot = self.slot(id);
-        slot.at_risk |= spent < budget && is_borne;
-        slot.at_risk
+        let slot = &mut self.cluster[id];
+        if spent < budget && is_borne {
+            slot.put_at_risk();
+        }
+        slot.is_at_risk()
     }
 
     /// Nodes whose disks hold all that they should, but for this one.
     pub(super) fn sound_without(&self, id: NodeId) -> NodeSet {
-        let sound = |slot: &&Slot<S>| !slot.at_risk && slot.id != id;
-        self.slots.iter().filter(sound).map(|slot| slot.id).collect()
+        let sound = |slot: &&Slot<S>| !slot.is_at_risk() && slot.id() != id;
+        self.cluster.iter().filter(sound).map(|slot| slot.id()).collect()
     }
 
     /// Whether every configuration that is in force, or may come into force, has a majority of sound
     /// nodes without this one: a cluster that has shrunk to a few nodes can lose fewer than before.
     fn is_dispensable(&self, id: NodeId) -> bool {
         let sound = self.sound_without(id);
-        let (voters, outgoing) = self.recorder.watch.configuration();
+        let (voters, outgoing) = self.world.watch().configuration();
         let configurations = self.nemesis.admin.asked_for().iter().chain([&voters, &outgoing]);
         configurations.filter(|set| !set.is_empty()).all(|set| set.has_majority_in(sound))
     }
-
-    /// Whether a node that could start must not: it would take part without something that it
-    /// promised, and the budget does not allow that.
-    pub(crate) fn must_stay_out(&mut self, id: NodeId) -> bool {
-        let spent = self.slots.iter().filter(|slot| slot.forgets).count() as u64;
-        let budget = self.plan.scenario.budget.silent_loss;
-        let slot = self.slot(id);
-        if !slot.disk.borrow().has_lost_silently() {
-            return false;
-        }
-        slot.forgets |= spent < budget;
-        !slot.forgets
-    }
-
-    /// Takes a node out of service for good.
-    pub(crate) fn keep_out(&mut self, id: NodeId) {
-        let slot = self.slot(id);
-        slot.clear();
-        slot.status = Status::Halted;
-        let cause = slot.cause;
-        let path = String::new().into();
-        let what = DiskFault::KeptOut;
-        self.record(cause, Kind::DiskFault { node: id, fault: 0, what, path, bytes: 0 });
-    }
-
-    /// A supervisor starts a node again that ended itself over its disk.
-    pub(crate) fn restart_later(&mut self, id: NodeId) {
-        if self.scope.allows_restarts() {
-            self.slot(id).status = Status::Down;
-            self.restart_after(id, SUPERVISOR);
-        }
-    }
 }
-
-/// After so long a supervisor starts a node again, in nanoseconds.
-const SUPERVISOR: u64 = 500_000_000;

@@ -5,24 +5,23 @@ use system::{NodeSet, System};
 use trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
-use super::{Inject, Injection};
+use super::{Inject, Injection, Injector};
 use crate::client::{Order, mean};
-use crate::world::World;
 
 impl<S: System> Inject<S> for Load {
     const DISTURBS: bool = true;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
         let orders = &self.orders;
-        let until = (world.now() + run.lasts).min(world.stage.ends());
+        let until = (injector.world.now() + run.lasts).min(injector.world.stage().ends());
         let order = Order { fault: run.number, pace: orders.pace, to: orders.to, until };
-        for index in 0..world.clients.len() {
-            let client = &mut world.clients[index];
-            if orders.clients.is_empty() || orders.clients.contains(&client.id) {
-                client.order = Some(order);
-                if client.is_idle() {
-                    world.rest(index);
-                }
+        for (id, client) in (1..).zip(injector.clients.iter_mut()) {
+            if orders.clients.is_empty() || orders.clients.contains(&id) {
+                client.follow(injector.world, order);
             }
         }
         let how = match orders.pace {
@@ -39,13 +38,11 @@ impl<S: System> Inject<S> for Load {
             let names: Vec<String> = orders.clients.iter().map(|id| format!("c{id}")).collect();
             detail = detail.with_word("clients", names.join(" "));
         }
-        world.fault_started(run.number, "load", detail);
+        injector.fault_started(run.number, "load", detail);
         Ok(())
     }
 
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        for client in &mut world.clients {
-            client.order = client.order.filter(|order| order.fault != number);
-        }
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.clients.iter_mut().for_each(|client| client.end_order(|fault| fault == number));
     }
 }

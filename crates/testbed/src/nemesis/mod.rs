@@ -30,6 +30,8 @@ use sim::{Stream, StreamName};
 use system::{Nanos, System};
 use trace::{Event, FaultDetail, FaultId, Kind};
 
+use crate::client::Client;
+use crate::cluster::Cluster;
 use crate::plan;
 use crate::world::{Due, World};
 
@@ -44,6 +46,26 @@ pub(crate) struct Nemesis {
     admin: Administration,
 }
 
+/// The nemesis at work, with what it may strike.
+pub(crate) struct Injector<'r, 'a, S: System> {
+    nemesis: &'r mut Nemesis,
+    world: &'r mut World<'a, S::Message>,
+    cluster: &'r mut Cluster<S>,
+    clients: &'r mut [Client],
+}
+
+impl Nemesis {
+    /// Lets the nemesis act on the other parts of a run.
+    pub(crate) fn on<'r, 'a, S: System>(
+        &'r mut self,
+        world: &'r mut World<'a, S::Message>,
+        cluster: &'r mut Cluster<S>,
+        clients: &'r mut [Client],
+    ) -> Injector<'r, 'a, S> {
+        Injector { nemesis: self, world, cluster, clients }
+    }
+}
+
 /// What a fault does to the world.
 pub(crate) trait Inject<S: System> {
     /// Whether it keeps nodes from their work in a way that the watch does not see. While it lasts,
@@ -51,10 +73,14 @@ pub(crate) trait Inject<S: System> {
     const DISTURBS: bool;
 
     /// It begins, or does nothing.
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason>;
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason>;
 
     /// It ends, if it lasts ([`Fault::is_lasting`]).
-    fn end(&self, world: &mut World<'_, S>, number: FaultId);
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId);
 }
 
 /// A fault that begins.
@@ -67,50 +93,51 @@ pub(crate) struct Injection {
     stream: Stream,
 }
 
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// A fault of the plan begins, or does nothing, which is noted.
     pub(crate) fn start_fault(&mut self, number: FaultId) {
-        if let Some(why) = self.scope.rules_out(number) {
-            return self.recorder.misses.note(number, MissReason::Outside(why));
+        if let Some(why) = self.world.scope().rules_out(number) {
+            return self.world.misses_mut().note(number, MissReason::Outside(why));
         }
-        let planned = plan::fault(self.plan, number);
+        let planned = plan::fault(self.world.plan(), number);
         let (fault, lasts) = (&planned.fault, planned.lasts);
         let name = StreamName::Target(planned.stream_number(number));
-        let stream = self.chances.of(RandomSource::Nemesis).stream(name);
+        let stream = self.world.chances().of(RandomSource::Nemesis).stream(name);
         let mut run = Injection { number, lasts, stream };
-        let begun = match self.stage.is_storm() {
+        let begun = match self.world.stage().is_storm() {
             true => for_fault!(fault, one => one.begin(self, &mut run)),
             false => Err(MissReason::Over),
         };
         if let Err(why) = begun {
-            return self.recorder.misses.note(number, why);
+            return self.world.misses_mut().note(number, why);
         }
         if fault.is_lasting() {
-            self.queue.push(self.queue.now() + lasts, Due::FaultEnd(number));
+            self.world.schedule(self.world.now() + lasts, Due::FaultEnd(number));
         }
         if missed::waits(fault) {
-            self.recorder.misses.wait(number);
+            self.world.misses_mut().wait(number);
         }
     }
 
     fn fault_started(&mut self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
         let detail = Box::new(detail);
-        let cause = self.recorder.conditions.cause(fault);
-        self.record(cause, Kind::FaultStart { fault, name: name.into(), detail })
+        let cause = self.world.cause_of(fault);
+        self.world.record(cause, Kind::FaultStart { fault, name: name.into(), detail })
     }
 
     /// A fault that lasted ends.
     pub(crate) fn end_fault(&mut self, number: FaultId) {
-        if !self.stage.is_storm() {
+        if !self.world.stage().is_storm() {
             return;
         }
         self.nemesis.cuts.end(number);
-        let fault = &plan::fault(self.plan, number).fault;
+        let fault = &plan::fault(self.world.plan(), number).fault;
         for_fault!(fault, one => one.end(self, number));
-        self.record(Event::NO_CAUSE, Kind::FaultEnd { fault: number, name: fault.kind().into() });
+        self.world
+            .record(Event::NO_CAUSE, Kind::FaultEnd { fault: number, name: fault.kind().into() });
         // What the nodes do then comes after the end.
         if let Fault::Pause(_) = fault {
-            self.resume(number);
+            self.cluster.iter_mut().for_each(|slot| slot.resume(self.world, number));
         }
     }
 
@@ -124,22 +151,9 @@ impl<S: System> World<'_, S> {
 
     /// Ends all faults of nodes; the network heals itself.
     pub(crate) fn calm(&mut self) {
-        let now = self.now();
+        let now = self.world.now();
         self.nemesis.cuts = Cuts::default();
-        for client in &mut self.clients {
-            client.order = None;
-        }
-        for slot in self.slots.iter_mut() {
-            slot.crash = None;
-            slot.looping = None;
-            if let Some(stopping) = &mut slot.stopping {
-                stopping.down = 0;
-            }
-            slot.stall = (0, 0);
-            slot.disk.borrow_mut().heal();
-            slot.paused = 0;
-            slot.stalled = 0;
-            slot.clock.drift(now, 0, 0);
-        }
+        self.clients.iter_mut().for_each(|client| client.end_order(|_| true));
+        self.cluster.iter_mut().for_each(|slot| slot.calm(now));
     }
 }

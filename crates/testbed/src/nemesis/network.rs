@@ -1,15 +1,15 @@
 //! Faults of the network: which links a shape means at this moment, and what happens to them.
 
-use scenario::{Clog, Flap, LinkOptions, Links, Partition, Scenario, Shape, Target};
+use scenario::{Clog, Flap, Links, Partition, Shape, Target};
+use sim::Stream;
 use sim::network::Scope;
 use sim::partition::Pair;
-use sim::{Chance, Network, Stream, StreamName};
-use system::{MessageKind, Nanos, NodeSet, System};
+use system::{Nanos, NodeSet, System};
 use trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
-use super::{Inject, Injection, shape};
-use crate::world::{Due, World};
+use super::{Inject, Injection, Injector, shape};
+use crate::world::Due;
 
 /// What faults do to links at present.
 #[derive(Default)]
@@ -43,14 +43,18 @@ impl Cuts {
 impl<S: System> Inject<S> for Partition {
     const DISTURBS: bool = false;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
-        let pairs = world.trouble(run, &self.shape, "partition", None)?;
-        world.network.cut(run.number, pairs);
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let pairs = injector.trouble(run, &self.shape, "partition", None)?;
+        injector.world.network_mut().cut(run.number, pairs);
         Ok(())
     }
 
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        world.network.heal(number);
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.world.network_mut().heal(number);
     }
 }
 
@@ -58,22 +62,26 @@ impl<S: System> Inject<S> for Partition {
 impl<S: System> Inject<S> for Links {
     const DISTURBS: bool = true;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
         let (links, mut detail) = match &self.shape {
-            Some(shape) => world.links_of(shape, &mut run.stream).map(|(l, d)| (Some(l), d))?,
+            Some(shape) => injector.links_of(shape, &mut run.stream).map(|(l, d)| (Some(l), d))?,
             None => (None, FaultDetail::new("all links")),
         };
         for kind in &self.kinds {
             detail = detail.with_word("kind", kind.name());
         }
-        let scope = Scope { links, kinds: kinds(&self.kinds) };
-        world.network.set_quality(run.number, &scope, self.quality);
-        world.fault_started(run.number, "links", detail);
+        let scope = Scope { links, kinds: shape::kinds(&self.kinds) };
+        injector.world.network_mut().set_quality(run.number, &scope, self.quality);
+        injector.fault_started(run.number, "links", detail);
         Ok(())
     }
 
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        world.network.clear_quality(number);
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.world.network_mut().clear_quality(number);
     }
 }
 
@@ -81,72 +89,55 @@ impl<S: System> Inject<S> for Links {
 impl<S: System> Inject<S> for Clog {
     const DISTURBS: bool = true;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
-        let pairs = world.trouble(run, &self.shape, "clog", None)?;
-        world.network.clog(run.number, pairs, world.queue.now() + run.lasts);
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let pairs = injector.trouble(run, &self.shape, "clog", None)?;
+        let until = injector.world.now() + run.lasts;
+        injector.world.network_mut().clog(run.number, pairs, until);
         Ok(())
     }
 
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        world.network.unclog(number);
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.world.network_mut().unclog(number);
     }
 }
 
 impl<S: System> Inject<S> for Flap {
     const DISTURBS: bool = false;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
-        let pairs = world.trouble(run, &self.shape, "flap", Some(self.period))?;
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let pairs = injector.trouble(run, &self.shape, "flap", Some(self.period))?;
         let (fault, period) = (run.number, self.period);
-        world.nemesis.cuts.flapping.push(Flapping { fault, pairs, period, on: false });
-        world.flap(fault);
+        injector.nemesis.cuts.flapping.push(Flapping { fault, pairs, period, on: false });
+        injector.flap(fault);
         Ok(())
     }
 
-    fn end(&self, world: &mut World<'_, S>, number: FaultId) {
-        world.network.heal(number);
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.world.network_mut().heal(number);
     }
 }
 
-/// Kinds of message as the network knows them; all if there are none.
-fn kinds(kinds: &[MessageKind]) -> u64 {
-    match kinds {
-        [] => u64::MAX,
-        some => some.iter().fold(0, |bits, &kind| bits | 1 << kind as u64),
-    }
-}
-
-/// The network that a scenario has before the first fault.
-pub(crate) fn network(scenario: &Scenario, chance: &Chance) -> Network {
-    let mut network = Network::new(scenario.net, chance);
-    let cluster = &scenario.cluster;
-    let all = NodeSet::first(cluster.nodes + cluster.learners + cluster.spares);
-    // Named nodes need no chance.
-    let mut unused = chance.stream(StreamName::Target(0));
-    for LinkOptions { shape, kinds: some, quality } in &scenario.links {
-        let named = |target, _: &mut Stream| match target {
-            Target::Node(id) => Some(id),
-            _ => None,
-        };
-        let (links, _) = shape::resolve(shape, all, named, &mut unused);
-        network.place_quality(&Scope { links: Some(links), kinds: kinds(some) }, *quality);
-    }
-    network
-}
-
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// The partition of this fault comes, or goes for a moment.
     pub(crate) fn flap(&mut self, fault: FaultId) {
-        let now = self.now();
+        let now = self.world.now();
         let mut flapping = self.nemesis.cuts.flapping.iter_mut();
         let Some(flapping) = flapping.find(|flapping| flapping.fault == fault) else { return };
         flapping.on = !flapping.on;
         if flapping.on {
-            self.network.cut(fault, flapping.pairs.iter().copied());
+            self.world.network_mut().cut(fault, flapping.pairs.iter().copied());
         } else {
-            self.network.heal(fault);
+            self.world.network_mut().heal(fault);
         }
-        self.queue.push(now + flapping.period, Due::Flap { fault });
+        self.world.schedule(now + flapping.period, Due::Flap { fault });
     }
 
     /// Finds the links of a shape and records the fault, unless the budget does not allow it.
@@ -173,7 +164,7 @@ impl<S: System> World<'_, S> {
         shape: &Shape,
         stream: &mut Stream,
     ) -> Result<(Vec<Pair>, FaultDetail), MissReason> {
-        let all: NodeSet = self.slots.iter().map(|slot| slot.id).collect();
+        let all: NodeSet = self.cluster.iter().map(|slot| slot.id()).collect();
         if all.len() < 2 {
             return Err(MissReason::NoLink);
         }

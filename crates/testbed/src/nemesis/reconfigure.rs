@@ -5,53 +5,64 @@ use system::{Admin, ConfChange, System};
 use trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
-use super::{Inject, Injection, members};
-use crate::world::World;
+use super::{Inject, Injection, Injector, members};
 
 impl<S: System> Inject<S> for Reconfigure {
     const DISTURBS: bool = false;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
         let (changes, transition) = (self.changes.clone(), self.transition);
-        world.ask_for(run, vec![Admin::Reconfigure { changes, transition }], "");
+        injector.ask_for(run, vec![Admin::Reconfigure { changes, transition }], "");
         Ok(())
     }
 
-    fn end(&self, _: &mut World<'_, S>, _: FaultId) {}
+    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 impl<S: System> Inject<S> for Transfer {
     const DISTURBS: bool = false;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
-        world.ask_for(run, vec![Admin::Transfer { to: self.to }], "");
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        injector.ask_for(run, vec![Admin::Transfer { to: self.to }], "");
         Ok(())
     }
 
-    fn end(&self, _: &mut World<'_, S>, _: FaultId) {}
+    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 /// Finds a change that makes sense at this moment, and asks for it.
 impl<S: System> Inject<S> for Membership {
     const DISTURBS: bool = false;
 
-    fn begin(&self, world: &mut World<'_, S>, run: &mut Injection) -> Result<(), MissReason> {
-        let roster = world.roster();
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let roster = injector.roster();
         let steps = members::steps(&self.change, roster);
         // An operator does not leave it to nodes that have lost their disk.
-        let sound = world.sound_without(0);
+        let sound = injector.sound_without(0);
         let mut voters = members::each_after(&steps, roster).into_iter();
         if steps.is_empty() || !voters.all(|voters| voters.has_majority_in(sound)) {
             return Err(MissReason::NoChange);
         }
-        world.ask_for(run, steps, self.change.kind.name());
+        injector.ask_for(run, steps, self.change.kind.name());
         Ok(())
     }
 
-    fn end(&self, _: &mut World<'_, S>, _: FaultId) {}
+    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// Asks for changes, one after the other.
     fn ask_for(&mut self, run: &Injection, steps: Vec<Admin>, kind: &'static str) {
         let detail = FaultDetail::of_changes(kind, &steps);

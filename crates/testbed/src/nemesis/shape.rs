@@ -3,7 +3,7 @@
 use scenario::{Shape, Target};
 use sim::partition::Pair;
 use sim::{Stream, partition};
-use system::{NodeId, NodeSet};
+use system::{MessageKind, NodeId, NodeSet};
 use trace::FaultDetail;
 
 /// The directed links that a shape cuts among these nodes, and the shape as data. `victim` finds
@@ -80,4 +80,12 @@ pub fn resolve(
     };
     let links = pairs.clone();
     (pairs, FaultDetail { links, ..detail })
+}
+
+/// Kinds of message as the network knows them; all if there are none.
+pub(crate) fn kinds(kinds: &[MessageKind]) -> u64 {
+    match kinds {
+        [] => u64::MAX,
+        some => some.iter().fold(0, |bits, &kind| bits | 1 << kind as u64),
+    }
 }

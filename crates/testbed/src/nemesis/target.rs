@@ -4,11 +4,11 @@ use scenario::Target;
 use sim::Stream;
 use system::{NodeId, NodeSet, System};
 
+use super::Injector;
 use super::missed::MissReason;
-use crate::cluster::slot::Status;
-use crate::world::World;
+use crate::cluster::Status;
 
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// The nodes that fit a target at this moment, or why there are none.
     pub(super) fn meant(&self, target: Target, stream: &mut Stream) -> Result<NodeSet, MissReason> {
         let meant = self.targets(target, stream);
@@ -18,7 +18,7 @@ impl<S: System> World<'_, S> {
     /// Why no node fits a target at this moment.
     pub(super) fn why_no_victim(&self, target: Target) -> MissReason {
         let Target::Node(node) = target else { return MissReason::NobodyUp };
-        match self.slots[node].status {
+        match self.cluster[node].status() {
             Status::Up | Status::Down => MissReason::Down(node),
             Status::Halted => MissReason::Halted(node),
             Status::New | Status::Removed => MissReason::NoMember(node),
@@ -27,8 +27,8 @@ impl<S: System> World<'_, S> {
 
     /// The nodes that fit a target at this moment; none if all are down.
     pub(super) fn targets(&self, target: Target, stream: &mut Stream) -> NodeSet {
-        let up = self.slots.iter().filter(|slot| slot.is_up()).map(|slot| slot.id).collect();
-        resolve(target, up, || self.leader(), stream)
+        let up = self.cluster.iter().filter(|slot| slot.is_up()).map(|slot| slot.id()).collect();
+        resolve(target, up, || self.cluster.leader(), stream)
     }
 }
 

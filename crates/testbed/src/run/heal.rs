@@ -10,28 +10,19 @@ use sim::{StreamName, partition};
 use system::{NodeId, NodeSet, System};
 use trace::{Event, FaultDetail, Kind};
 
-use crate::cluster::slot::Status;
-use crate::nemesis::missed::MissReason;
-use crate::stage::Phase;
-use crate::world::World;
+use super::Run;
+use crate::cluster::Status;
 
 /// The number under which the links of broken nodes are cut; no fault has it.
 const FOR_EVER: u32 = 0;
 
-impl<S: System> World<'_, S> {
+impl<S: System> Run<'_, S> {
     /// Ends every fault, and restarts the nodes that are to be healed.
-    pub(crate) fn heal(&mut self) {
-        self.enter(Phase::Settle);
-        self.stage.heal(self.now());
-        self.stage.lasts_until(self.now() + self.plan.scenario.limits.settle);
-        self.network.heal_all();
-        self.calm();
-        self.recorder.misses.storm_ends(self.plan);
-        for (fault, seen) in self.recorder.conditions.storm_ends() {
-            self.recorder.misses.note(fault, MissReason::NotMet { seen });
-        }
-        match self.plan.scenario.limits.heal {
-            Heal::All => self.heal_nodes(NodeSet::first(self.slots.len())),
+    pub(super) fn heal(&mut self) {
+        self.world.end_storm();
+        self.injector().calm();
+        match self.world.scenario().limits.heal {
+            Heal::All => self.heal_nodes(NodeSet::first(self.cluster.len())),
             Heal::Quorum => {
                 let quorum = self.draw_quorum();
                 self.heal_nodes(quorum);
@@ -39,45 +30,43 @@ impl<S: System> World<'_, S> {
             }
         }
         // Paused nodes go on.
-        for id in 1..=self.slots.len() {
-            self.serve(id);
-        }
-        self.release();
+        self.cluster.iter_mut().for_each(|slot| slot.serve(&mut self.world));
+        self.cluster.release(&mut self.world);
     }
 
     /// Heals these nodes; what was healed before stays so.
     fn heal_nodes(&mut self, nodes: NodeSet) {
-        self.stage.add_healed(nodes);
-        let all = NodeSet::first(self.slots.len());
-        let broken = all.difference(self.stage.healed());
+        self.world.stage_mut().add_healed(nodes);
+        let all = NodeSet::first(self.cluster.len());
+        let broken = all.difference(self.world.stage().healed());
         if !broken.is_empty() {
             let detail = Box::new(FaultDetail::of_nodes("", broken));
             let kind = Kind::FaultStart { fault: FOR_EVER, name: "broken".into(), detail };
-            self.record(Event::NO_CAUSE, kind);
+            self.world.record(Event::NO_CAUSE, kind);
         }
-        self.network.heal(FOR_EVER);
+        self.world.network_mut().heal(FOR_EVER);
         for node in broken.iter() {
-            self.network.cut(FOR_EVER, partition::isolate(node, all));
+            self.world.network_mut().cut(FOR_EVER, partition::isolate(node, all));
         }
-        let only_some = self.plan.scenario.limits.heal == Heal::Quorum;
+        let only_some = self.world.scenario().limits.heal == Heal::Quorum;
         for id in nodes.iter() {
-            let status = self.slot(id).status;
+            let status = self.cluster[id].status();
             if status == Status::Down || only_some && status == Status::Removed {
-                self.start(id, Event::NO_CAUSE);
+                self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
             }
         }
     }
 
     /// Heals the nodes that the quorum needs as well. True if there were any.
-    pub(crate) fn heal_missing(&mut self) -> bool {
-        if self.plan.scenario.limits.heal == Heal::All {
+    pub(super) fn heal_missing(&mut self) -> bool {
+        if self.world.scenario().limits.heal == Heal::All {
             return false;
         }
         let mut missing = NodeSet::EMPTY;
-        for id in self.stage.healed().iter() {
-            let view = self.slots.view(id);
+        for id in self.world.stage().healed().iter() {
+            let view = self.cluster.view(id);
             for voters in [view.voters, view.outgoing] {
-                let there = self.stage.healed().union(missing);
+                let there = self.world.stage().healed().union(missing);
                 missing = missing.union(self.to_majority(voters, there));
             }
         }
@@ -85,15 +74,15 @@ impl<S: System> World<'_, S> {
             return false;
         }
         self.heal_nodes(missing);
-        self.release();
-        self.stage.lasts_until(self.now() + self.plan.scenario.limits.settle);
+        self.cluster.release(&mut self.world);
+        self.world.allow(self.world.scenario().limits.settle);
         true
     }
 
     /// A majority of each half of the newest configuration, drawn.
     fn draw_quorum(&self) -> NodeSet {
-        let (voters, outgoing) = self.recorder.watch.configuration();
-        let mut stream = self.chances.first().stream(StreamName::Target(0));
+        let (voters, outgoing) = self.world.watch().configuration();
+        let mut stream = self.world.chances().first().stream(StreamName::Target(0));
         let mut order: Vec<NodeId> = voters.union(outgoing).iter().collect();
         for i in (1..order.len()).rev() {
             order.swap(i, stream.below(i as u64 + 1) as usize);
@@ -122,24 +111,24 @@ impl<S: System> World<'_, S> {
 
     /// Whether the newest configuration has a quorum of nodes that run or can be restarted. If changes
     /// of the membership and lost disks left none, nothing can be demanded.
-    pub(crate) fn could_decide(&self) -> bool {
-        self.is_quorum(self.slots.ids(|slot| slot.is_up() || self.can_run(slot.id)))
+    pub(super) fn could_decide(&self) -> bool {
+        self.is_quorum(self.cluster.ids(|slot| slot.is_up() || self.can_run(slot.id())))
     }
 
     /// Whether a quorum has disks that lost nothing. What the others hold may be gone for good, and
     /// with it what clients want to read.
-    pub(crate) fn has_whole_quorum(&self) -> bool {
-        self.is_quorum(self.slots.ids(|slot| self.can_run(slot.id)))
+    pub(super) fn has_whole_quorum(&self) -> bool {
+        self.is_quorum(self.cluster.ids(|slot| self.can_run(slot.id())))
     }
 
     fn is_quorum(&self, able: NodeSet) -> bool {
-        let (voters, outgoing) = self.recorder.watch.configuration();
+        let (voters, outgoing) = self.world.watch().configuration();
         voters.has_majority_in(able) && (outgoing.is_empty() || outgoing.has_majority_in(able))
     }
 
     fn can_run(&self, id: NodeId) -> bool {
-        let slot = &self.slots[id];
+        let slot = &self.cluster[id];
         // A node whose disk lost something may be down for good at its next start.
-        slot.status != Status::Halted && !slot.at_risk
+        slot.status() != Status::Halted && !slot.is_at_risk()
     }
 }

@@ -4,105 +4,103 @@
 use system::{Nanos, NodeId, NodeSet, Role, System, Table, TableBound, View};
 use trace::FaultId;
 
+use super::Run;
 use crate::finding::Finding;
+use crate::nemesis::Injector;
 use crate::plan;
 use crate::signatures::Liveness;
-use crate::world::{Due, World};
+use crate::world::Due;
 
 /// How often the liveness of the cluster is checked.
 const CHECK_EVERY: Nanos = 50_000_000;
 
-impl<S: System> World<'_, S> {
+impl<S: System> Run<'_, S> {
     /// Checks which nodes could decide, and whether they did.
-    pub(crate) fn check_liveness(&mut self) {
-        if !self.stage.is_storm() {
+    pub(super) fn check_liveness(&mut self) {
+        if !self.world.stage().is_storm() {
             return;
         }
         self.watch_links();
         self.watch_nodes();
-        let now = self.now();
-        let watch = &self.recorder.watch;
-        if let Some((quorum, bound)) = watch.due_quorum(now, |id| self.slots.view(id)) {
-            self.recorder.counters.demands += 1;
+        let now = self.world.now();
+        let watch = self.world.watch();
+        if let Some((quorum, bound)) = watch.due_quorum(now, |id| self.cluster.view(id)) {
+            self.world.counters_mut().demands += 1;
             if let Some(mut finding) = self.missing(quorum, bound) {
                 finding.message = self.stuck(&finding.message, quorum, bound);
-                return self.not_live(finding.of_nodes(quorum.iter()));
+                return self.world.not_live(finding.of_nodes(quorum.iter()));
             }
         }
         if let Some(finding) = self.overfull() {
-            return self.not_live(finding);
+            return self.world.not_live(finding);
         }
-        self.queue.push(now + CHECK_EVERY, Due::Watch);
+        self.world.schedule(now + CHECK_EVERY, Due::Watch);
     }
 
     /// What this quorum could have done within the bound, and did not.
-    fn missing(&self, quorum: NodeSet, bound: Nanos) -> Option<Finding> {
-        let (now, watch) = (self.queue.now(), &self.recorder.watch);
+    fn missing(&mut self, quorum: NodeSet, bound: Nanos) -> Option<Finding> {
+        let (now, watch) = (self.world.now(), self.world.watch());
         if !watch.has_answered(now, bound) {
             let finding = Finding::new(Liveness::NoProgress, "no client got an answer".to_owned());
             return Some(finding.since(watch.answered.still));
         }
-        watch.demand.unmet(now, bound).or_else(|| self.overdue_change(quorum, bound))
+        watch.demand.unmet(now, bound).or_else(|| self.injector().overdue_change(quorum, bound))
     }
 
     /// Updates how far each node is.
-    pub(crate) fn watch_nodes(&mut self) {
-        let (now, events) = (self.queue.now(), self.recorder.events());
-        self.recorder.watch.check_answers(now, events);
-        for slot in self.slots.iter() {
-            if let Some(program) = &slot.program {
-                self.recorder.watch.check_node(now, events, slot.id, &program.view());
+    pub(super) fn watch_nodes(&mut self) {
+        let (now, events) = (self.world.now(), self.world.events());
+        self.world.watch_mut().check_answers(now, events);
+        for slot in self.cluster.iter() {
+            if let Some(program) = slot.program() {
+                self.world.watch_mut().check_node(now, events, slot.id(), &program.view());
             }
         }
     }
 
     /// Updates which nodes hear each other.
-    pub(crate) fn watch_links(&mut self) {
-        if self.stage.is_storm() {
-            let is_cut = |from, to| self.network.is_cut(from, to).is_some();
-            let view = |id| self.slots.view(id);
-            self.recorder.watch.check_links(self.queue.now(), self.slots.len(), is_cut, view);
-        }
+    pub(super) fn watch_links(&mut self) {
+        self.world.watch_links(|id| self.cluster.view(id));
     }
 
     /// A fault has begun or ended.
-    pub(crate) fn watch_fault(&mut self, number: FaultId) {
-        if self.scope.rules_out(number).is_some() {
+    pub(super) fn watch_fault(&mut self, number: FaultId) {
+        if self.world.scope().rules_out(number).is_some() {
             return;
         }
-        let fault = plan::fault(self.plan, number);
-        let ends = (fault.at + fault.lasts).max(self.queue.now());
-        self.recorder.watch.disturb(ends, !Self::disturbs(&fault.fault));
+        let fault = plan::fault(self.world.plan(), number);
+        let ends = (fault.at + fault.lasts).max(self.world.now());
+        self.world.watch_mut().disturb(ends, !Injector::<S>::disturbs(&fault.fault));
         self.watch_links();
     }
 
     /// A node that keeps more of something than it declares.
     fn overfull(&self) -> Option<Finding> {
-        self.slots.iter().find_map(|slot| {
-            let tables = slot.program.as_ref()?.tables();
+        self.cluster.iter().find_map(|slot| {
+            let tables = slot.program()?.tables();
             let most = |table: &Table| match table.most {
                 TableBound::Size(most) => most,
-                TableBound::Requests => slot.unanswered.len() as u64,
+                TableBound::Requests => slot.unanswered().len() as u64,
             };
             let table = tables.into_iter().find(|table| table.size > most(table))?;
             let why = match table.most {
                 TableBound::Size(most) => format!("it declares at most {most}"),
                 TableBound::Requests => {
-                    format!("only {} requests wait for its answer", slot.unanswered.len())
+                    format!("only {} requests wait for its answer", slot.unanswered().len())
                 }
             };
-            let message = format!("n{} keeps {} {}, and {why}", slot.id, table.size, table.name);
-            let since = self.recorder.watch.node(slot.id).commit.still;
-            Some(Finding::new(Liveness::Backlog, message).since(since).of_nodes([slot.id]))
+            let message = format!("n{} keeps {} {}, and {why}", slot.id(), table.size, table.name);
+            let since = self.world.watch().node(slot.id()).commit.still;
+            Some(Finding::new(Liveness::Backlog, message).since(since).of_nodes([slot.id()]))
         })
     }
 
     /// What did not happen, and since when each node waits for what.
     fn stuck(&self, what: &str, quorum: NodeSet, bound: Nanos) -> String {
-        let waits = self.slots.iter().filter_map(|slot| {
-            let view = slot.program.as_ref()?.view();
-            let since = self.recorder.watch.node(slot.id).commit.at;
-            Some(format!("n{} {}", slot.id, waiting(slot.id, &view, since)))
+        let waits = self.cluster.iter().filter_map(|slot| {
+            let view = slot.program()?.view();
+            let since = self.world.watch().node(slot.id()).commit.at;
+            Some(format!("n{} {}", slot.id(), waiting(slot.id(), &view, since)))
         });
         let waits: Vec<String> = waits.collect();
         let bound = trace::text::time(bound);

@@ -9,29 +9,23 @@
 use history::OpId;
 use scenario::{Heal, Scenario};
 use system::{Nanos, System};
-use trace::{Event, Kind};
 
+use super::Run;
 use crate::client::Client;
 use crate::finding::Finding;
 use crate::progress::Progress;
 use crate::signatures::Liveness;
 use crate::stage::Phase;
-use crate::world::{Due, World};
+use crate::world::Due;
 
 /// How often it is checked whether a phase is over.
 const CHECK_EVERY: Nanos = 20_000_000;
 
-impl<S: System> World<'_, S> {
-    pub(crate) fn enter(&mut self, phase: Phase) {
-        self.stage.enter(phase);
-        let event = self.record(Event::NO_CAUSE, Kind::Phase { name: phase });
-        self.stage.began_with(event);
-    }
-
+impl<S: System> Run<'_, S> {
     /// Whether the phase is over is looked at every now and then.
-    pub(crate) fn check_phase(&mut self) {
+    pub(super) fn check_phase(&mut self) {
         self.watch_nodes();
-        match self.stage.phase() {
+        match self.world.stage().phase() {
             Phase::Storm => self.heal(),
             Phase::Settle => self.check_settled(),
             Phase::FinalReads => self.check_final_reads(),
@@ -40,8 +34,8 @@ impl<S: System> World<'_, S> {
             Phase::Heal | Phase::StartAllOver | Phase::Over => {}
             Phase::Autopsy => self.check_read_back(),
         }
-        if self.stage.phase() != Phase::Over {
-            self.queue.push(self.queue.now() + CHECK_EVERY, Due::Phase);
+        if self.world.stage().phase() != Phase::Over {
+            self.world.schedule(self.world.now() + CHECK_EVERY, Due::Phase);
         }
     }
 
@@ -52,11 +46,14 @@ impl<S: System> World<'_, S> {
         }
         match self.unsettled() {
             None => {
-                self.stage.converged(self.now());
-                self.enter(Phase::FinalReads);
-                self.begin_last_reads(false);
+                let now = self.world.now();
+                self.world.stage_mut().converged(now);
+                self.world.enter(Phase::FinalReads);
+                for client in &mut self.clients {
+                    client.begin_last_reads(&mut self.world, false);
+                }
             }
-            Some(_) if self.now() < self.stage.ends() => {}
+            Some(_) if self.world.now() < self.world.stage().ends() => {}
             Some(_) if !self.could_decide() => self.autopsy(),
             Some(missing) => self.not_settled(missing),
         }
@@ -64,47 +61,47 @@ impl<S: System> World<'_, S> {
 
     /// What keeps the cluster from being settled.
     fn unsettled(&self) -> Option<Finding> {
-        let healed = self.stage.healed();
+        let healed = self.world.stage().healed();
         let waits = self.clients.iter().find_map(Client::waits_for);
         let waits = waits.map(|id| {
             let message = format!("c{} still waits for an answer", id.client);
             Finding::new(Liveness::NoCommit, message).of_op(id)
         });
-        let Some(leader) = self.slots.leader_of(healed) else {
-            if !self.slots.iter().any(|slot| slot.reports.role) {
+        let Some(leader) = self.cluster.leader_of(healed) else {
+            if !self.cluster.shows_roles() {
                 // Nobody can see who leads: all that shows is whether clients get answers.
                 return waits;
             }
             let finding = Finding::new(Liveness::NoLeader, "no node leads".to_owned());
             return Some(finding.of_nodes(healed.iter()));
         };
-        let view = self.slots.view(leader);
+        let view = self.cluster.view(leader);
         if waits.is_some() {
             return waits;
         }
         if view.commit < view.last_index || !view.outgoing.is_empty() {
             let (commit, last) = (view.commit, view.last_index);
-            let Progress { at, still, .. } = self.recorder.watch.node(leader).commit;
+            let Progress { at, still, .. } = self.world.watch().node(leader).commit;
             let since = trace::text::time(at);
             let message =
                 format!("n{leader} has committed {commit} of {last}, no more since {since}");
             return Some(Finding::new(Liveness::NoCommit, message).since(still).of_nodes([leader]));
         }
         for id in view.voters.union(view.learners).intersection(healed).iter() {
-            let slot = &self.slots[id];
-            if slot.program.is_none() {
-                if slot.at_risk {
+            let slot = &self.cluster[id];
+            if slot.program().is_none() {
+                if slot.is_at_risk() {
                     // It lost what it promised, and rightly stays down.
                     continue;
                 }
                 let finding = Finding::new(Liveness::NotConverged, format!("n{id} is down"));
                 return Some(finding.of_nodes([id]));
             }
-            let other = self.slots.view(id);
+            let other = self.cluster.view(id);
             let follows = view.leader == 0 || other.leader == leader;
             if other.applied != view.applied || !follows {
                 let (applied, of) = (other.applied, view.applied);
-                let Progress { at, still, .. } = self.recorder.watch.node(id).applied;
+                let Progress { at, still, .. } = self.world.watch().node(id).applied;
                 let since = trace::text::time(at);
                 let message = format!("n{id} has applied {applied} of {of}, no more since {since}");
                 return Some(
@@ -117,13 +114,13 @@ impl<S: System> World<'_, S> {
 
     /// The time to settle is over, and this is missing.
     fn not_settled(&mut self, mut missing: Finding) {
-        let after = trace::text::time(self.now() - self.stage.healed_at());
-        let healed = match self.plan.scenario.limits.heal {
+        let after = trace::text::time(self.world.now() - self.world.stage().healed_at());
+        let healed = match self.world.scenario().limits.heal {
             Heal::All => "all was healed".to_owned(),
-            Heal::Quorum => format!("{} were healed", self.stage.healed()),
+            Heal::Quorum => format!("{} were healed", self.world.stage().healed()),
         };
         missing.message = format!("{}, {after} after {healed}", missing.message);
-        self.not_live(missing);
+        self.world.not_live(missing);
     }
 
     fn check_final_reads(&mut self) {
@@ -132,28 +129,28 @@ impl<S: System> World<'_, S> {
             self.autopsy();
         } else if let Some(id) = failed {
             let message = format!("{id} could not read a key at the end");
-            self.not_live(Finding::new(Liveness::NoRead, message).of_op(id));
+            self.world.not_live(Finding::new(Liveness::NoRead, message).of_op(id));
         } else if self.clients.iter().all(Client::has_read_all) {
-            self.enter(Phase::FinalWrites);
+            self.world.enter(Phase::FinalWrites);
             // A network may lose some messages all the time, and some clients wait long for each.
-            let tries = 4 * self.plan.scenario.workload.op_timeout;
-            self.stage.lasts_until(self.now() + self.patience() + tries);
-            self.begin_final_writes();
+            let tries = 4 * self.world.scenario().workload.op_timeout;
+            self.world.allow(self.patience() + tries);
+            self.clients.iter_mut().for_each(|client| client.begin_final_write(&mut self.world));
         }
     }
 
     fn check_final_writes(&mut self) {
         let write = self.clients.iter().find_map(Client::missing_write);
         if let Some(missing) = write.or_else(|| self.unsettled()) {
-            if self.now() >= self.stage.ends() {
+            if self.world.now() >= self.world.stage().ends() {
                 self.not_settled(missing);
             }
             return;
         }
         match self.unanswered() {
             None => self.autopsy(),
-            Some((taken, finding)) if self.now() >= taken + self.patience() => {
-                self.not_live(finding);
+            Some((taken, finding)) if self.world.now() >= taken + self.patience() => {
+                self.world.not_live(finding);
             }
             Some(_) => {}
         }
@@ -162,17 +159,18 @@ impl<S: System> World<'_, S> {
     /// How long a node may take to answer a request that it cannot serve: it may have to notice that
     /// by its own clock.
     fn patience(&self) -> u64 {
-        let Scenario { limits, node, .. } = &self.plan.scenario;
+        let Scenario { limits, node, .. } = &self.world.scenario();
         limits.settle.max(30 * node.tick * u64::from(node.election_ticks))
     }
 
     /// The oldest request that a healed node has not answered, with when it was taken.
     fn unanswered(&self) -> Option<(Nanos, Finding)> {
-        if !self.scope.contract.capabilities.answers {
+        if !self.world.scope().contract.capabilities.answers {
             return None;
         }
-        let owing = self.slots.iter().filter(|slot| self.stage.healed().contains(slot.id));
-        let owed = owing.flat_map(|slot| slot.unanswered.iter().map(|owed| (slot.id, *owed)));
+        let owing =
+            self.cluster.iter().filter(|slot| self.world.stage().healed().contains(slot.id()));
+        let owed = owing.flat_map(|slot| slot.unanswered().iter().map(|owed| (slot.id(), *owed)));
         let (node, (request, taken)) = owed.min_by_key(|(_, (_, taken))| *taken)?;
         let id = OpId::of(request);
         let at = trace::text::time(taken);

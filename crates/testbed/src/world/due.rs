@@ -1,9 +1,9 @@
 //! What waits in the queue for its time.
 
-use system::{Input, NodeId, Reply, Request, RequestId};
+use system::{ClientId, Input, NodeId, Reply, Request, RequestId};
 use trace::FaultId;
 
-use crate::world::wires::Arrival;
+use super::wires::Arrival;
 
 /// Something that is due at a time.
 pub(crate) enum Due<M> {
@@ -13,16 +13,10 @@ pub(crate) enum Due<M> {
     Request { to: NodeId, id: RequestId, request: Box<Request>, cause: u64 },
     /// A reply reaches a client.
     Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
-    /// The transport reports something to a node.
-    Notice { to: NodeId, incarnation: u64, input: Box<Input<M>>, cause: u64 },
-    /// The effect under way at a node ends.
-    EffectDone { node: NodeId, incarnation: u64 },
-    /// A submitted effect of a node ends.
-    Submitted { node: NodeId, incarnation: u64 },
-    /// A timer of a node fires.
-    Timer { node: NodeId, incarnation: u64, generation: u64 },
+    /// Something for a node, if it still runs as it did when this was scheduled.
+    Node { node: NodeId, incarnation: u64, due: NodeDue<M> },
     /// A client may have something to do.
-    Client { client: usize },
+    Client { client: ClientId },
     /// The nemesis has a change of the cluster under way.
     Admin { index: usize },
     /// The disks are copied for a fault that is to come.
@@ -33,10 +27,6 @@ pub(crate) enum Due<M> {
     FaultEnd(FaultId),
     /// A flapping partition begins or ends.
     Flap { fault: FaultId },
-    /// A node in a crash loop crashes again.
-    CrashAgain { node: NodeId, incarnation: u64 },
-    /// A node that was asked to stop should have stopped.
-    StopOverdue { node: NodeId, incarnation: u64 },
     /// A crashed node restarts.
     Restart { node: NodeId, incarnation: u64 },
     /// A removed node restarts if another node still counts it as a member.
@@ -45,4 +35,20 @@ pub(crate) enum Due<M> {
     Phase,
     /// The liveness of the cluster is checked.
     Watch,
+}
+
+/// What is due at a node that runs.
+pub(crate) enum NodeDue<M> {
+    /// A timer fires.
+    Timer { generation: u64 },
+    /// The effect under way ends.
+    EffectDone,
+    /// A submitted effect ends.
+    Submitted,
+    /// The transport reports something.
+    Notice { input: Box<Input<M>>, cause: u64 },
+    /// It is in a crash loop, and crashes again.
+    CrashAgain,
+    /// It was asked to stop, and should have stopped.
+    StopOverdue,
 }

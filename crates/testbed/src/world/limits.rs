@@ -3,7 +3,7 @@
 use history::linearizability::Limits;
 use history::{OpId, Violation};
 use sim::StreamName;
-use system::{Nanos, System};
+use system::Nanos;
 use trace::{Event, Kind};
 
 use super::World;
@@ -16,8 +16,8 @@ const INSTANT_STEPS_MAX: u64 = 1_000_000;
 
 /// How many steps a run has taken.
 #[derive(Default)]
-pub(crate) struct Steps {
-    pub(crate) total: u64,
+pub(super) struct Steps {
+    pub(super) total: u64,
     /// The moment of the last step, and how many were taken in it.
     instant: Nanos,
     within_instant: u64,
@@ -32,10 +32,10 @@ impl Steps {
     }
 }
 
-impl<S: System> World<'_, S> {
+impl<M> World<'_, M> {
     /// Whether the run may go on. A limit that is reached is no finding: it ends the run without a
     /// verdict. A livelock is a finding.
-    pub(super) fn is_within_limits(&mut self) -> bool {
+    pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
         if limits.stop_on_violation && self.recorder.is_broken(limits.check_max) {
             return self.cut_off(None);

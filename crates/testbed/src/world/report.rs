@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use checker::Reached;
 use history::History;
-use system::{EffectKind, Nanos, System};
+use system::{EffectKind, Nanos};
 use trace::{Histogram, Verdict};
 
 use super::World;
@@ -54,9 +54,27 @@ pub struct Report {
 const VACUOUS: &str = "nothing that matters was exercised: no write succeeded (does [workload] mix \
                        have any?), and no node reported a vote or a log entry";
 
-impl<S: System> World<'_, S> {
+/// What is known of a loss of power whose outcome the plan chooses.
+#[derive(Default)]
+pub(super) struct ChosenLoss {
+    outcomes: u64,
+    next_effect: Option<EffectKind>,
+}
+
+impl<M> World<'_, M> {
+    /// A disk has lost its power.
+    pub(crate) fn count_loss(&mut self, loss: &sim::Loss) {
+        self.chosen_loss.outcomes = self.chosen_loss.outcomes.max(loss.outcomes);
+        self.recorder.counters.lost_names += u64::from(loss.lost_names);
+    }
+
+    /// What a node would have done next, at a loss of power whose outcome the plan chooses.
+    pub(crate) fn set_next_effect(&mut self, next: Option<EffectKind>) {
+        self.chosen_loss.next_effect = next;
+    }
+
     /// Judges the run.
-    pub(super) fn finish(mut self) -> Report {
+    pub(crate) fn finish(mut self) -> Report {
         let at = self.queue.now();
         let history = std::mem::take(&mut self.recorder.history).finish();
         let missed = std::mem::take(&mut self.recorder.misses).report(self.plan);
@@ -94,8 +112,8 @@ impl<S: System> World<'_, S> {
             recovery: self.stage.recovery(),
             recoveries: self.recorder.watch.recoveries,
             missed,
-            outcomes: self.outcomes,
-            next_effect: self.next_effect,
+            outcomes: self.chosen_loss.outcomes,
+            next_effect: self.chosen_loss.next_effect,
             left_out: self.scope.left_out.clone(),
             knobs: self.plan.knobs.clone(),
         }

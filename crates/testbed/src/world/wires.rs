@@ -1,10 +1,12 @@
-//! What the transport of the nodes remembers of their links.
+//! The wires: the network, and what the transports of the nodes remember of their links.
 
-use system::{MessageKind, NodeSet};
-use trace::MessageId;
+use scenario::{LinkOptions, Scenario, Target};
+use sim::network::Scope;
+use sim::{Chance, Network, Stream, StreamName};
+use system::{LinkContract, MessageKind, NodeId, NodeSet};
+use trace::{FaultId, MessageId};
 
-/// Ends of links: nodes have ids from 1 to 63.
-const ENDS: usize = 64;
+use crate::nemesis::shape;
 
 /// A message on its way.
 pub(crate) struct Arrival<M> {
@@ -18,8 +20,10 @@ pub(crate) struct Arrival<M> {
     pub(crate) damage: Option<u64>,
 }
 
-/// The memory of all transports.
-pub(crate) struct Transport<M> {
+/// All links.
+pub(crate) struct Wires<M> {
+    network: Network,
+    nodes: NodeId,
     /// The highest number that arrived, for each directed link.
     arrived: Vec<u64>,
     /// For each sender, the receivers that it has noticed to be down.
@@ -28,19 +32,40 @@ pub(crate) struct Transport<M> {
     held: Vec<Arrival<M>>,
 }
 
-impl<M> Transport<M> {
-    /// Transports that have seen nothing.
-    pub(crate) fn new() -> Self {
-        Transport {
-            arrived: vec![0; ENDS * ENDS],
-            noticed_down: vec![NodeSet::EMPTY; ENDS],
+impl<M> Wires<M> {
+    /// The wires of a scenario before the first fault.
+    pub(super) fn new(scenario: &Scenario, link: LinkContract, chance: &Chance) -> Self {
+        let cluster = &scenario.cluster;
+        let nodes = cluster.nodes + cluster.learners + cluster.spares;
+        assert!(nodes <= NodeSet::MAX, "{nodes} nodes are more than {}", NodeSet::MAX);
+        let network = network(scenario, NodeSet::first(nodes), chance);
+        let ends = nodes as usize + 1;
+        Wires {
+            network: if link.loss { network } else { network.holding() },
+            nodes,
+            arrived: vec![0; ends * ends],
+            noticed_down: vec![NodeSet::EMPTY; ends],
             held: Vec::new(),
         }
     }
 
+    /// The highest id of a node.
+    pub(super) fn nodes(&self) -> NodeId {
+        self.nodes
+    }
+
+    pub(super) fn network_mut(&mut self) -> &mut Network {
+        &mut self.network
+    }
+
+    /// The fault that cuts a link, if one does.
+    pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultId> {
+        self.network.is_cut(from, to)
+    }
+
     /// A message arrives. True if a later one of its link was faster.
-    pub(crate) fn is_overtaken(&mut self, message: MessageId) -> bool {
-        let last = &mut self.arrived[message.from as usize * ENDS + message.to as usize];
+    pub(super) fn is_overtaken(&mut self, message: MessageId) -> bool {
+        let last = &mut self.arrived[(message.from * (self.nodes + 1) + message.to) as usize];
         let overtaken = message.number < *last;
         *last = message.number.max(*last);
         overtaken
@@ -67,4 +92,20 @@ impl<M> Transport<M> {
         }
         is_news
     }
+}
+
+/// The network that a scenario has before the first fault.
+fn network(scenario: &Scenario, all: NodeSet, chance: &Chance) -> Network {
+    let mut network = Network::new(scenario.net, chance);
+    // Named nodes need no chance.
+    let mut unused = chance.stream(StreamName::Target(0));
+    for LinkOptions { shape, kinds: some, quality } in &scenario.links {
+        let named = |target, _: &mut Stream| match target {
+            Target::Node(id) => Some(id),
+            _ => None,
+        };
+        let (links, _) = shape::resolve(shape, all, named, &mut unused);
+        network.place_quality(&Scope { links: Some(links), kinds: shape::kinds(some) }, *quality);
+    }
+    network
 }

@@ -1,18 +1,22 @@
 //! Crashes that wait for an effect: before it, inside it or after it.
 
 use scenario::{EffectClass, EffectStage};
-use system::{Effect, NodeId, System};
+use system::{Effect, System};
 
-use crate::cluster::slot::ArmedCrash;
+use crate::cluster::slot::{ArmedCrash, Slot};
 use crate::world::World;
 
-impl<S: System> World<'_, S> {
+impl<S: System> Slot<S> {
     /// Counts down to the crash that is armed; true if the node crashed at this effect.
-    pub(super) fn crashes_at<M>(&mut self, id: NodeId, effect: &Effect<M>) -> bool {
-        let Some(armed) = self.count_down(id, effect) else { return false };
+    pub(super) fn crashes_at<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<M>,
+    ) -> bool {
+        let Some(armed) = self.count_down(effect) else { return false };
         let mut goes_on = false;
         if effect.is_disk() {
-            let mut disk = self.slots[id].disk.borrow_mut();
+            let mut disk = self.disk.borrow_mut();
             match armed.place {
                 EffectStage::Before => {}
                 EffectStage::Inside => {
@@ -22,27 +26,32 @@ impl<S: System> World<'_, S> {
                 EffectStage::After => goes_on = disk.perform(effect).is_ok() && !effect.is_sync(),
             }
         }
-        self.fall(id, armed, effect, goes_on);
+        self.fall(world, armed, effect, goes_on);
         true
     }
 
     /// The same for an effect of the node's own list, which may be a message.
-    pub(super) fn crashes_at_own(&mut self, id: NodeId, effect: &Effect<S::Message>) -> bool {
-        let Effect::Send { to, message, .. } = effect else { return self.crashes_at(id, effect) };
-        let Some(armed) = self.count_down(id, effect) else { return false };
+    pub(super) fn crashes_at_own(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<S::Message>,
+    ) -> bool {
+        let Effect::Send { to, message, .. } = effect else {
+            return self.crashes_at(world, effect);
+        };
+        let Some(armed) = self.count_down(effect) else { return false };
         // It would have waited for the writes before it.
-        let is_late = self.slot(id).debt > 0;
+        let is_late = self.debt > 0;
         if armed.place == EffectStage::After {
-            self.slot(id).has_lived = true;
-            self.send(id, *to, message.clone(), None);
+            self.send(world, *to, message.clone(), None);
         }
-        self.fall(id, armed, effect, armed.place == EffectStage::After && !is_late);
+        self.fall(world, armed, effect, armed.place == EffectStage::After && !is_late);
         true
     }
 
     /// The crash that is armed, if it falls on this effect.
-    fn count_down<M>(&mut self, id: NodeId, effect: &Effect<M>) -> Option<ArmedCrash> {
-        let armed = self.slot(id).crash.as_mut().expect("a crash is armed");
+    fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
+        let armed = self.crash.as_mut().expect("a crash is armed");
         if !is_of(armed.of, effect) {
             return None;
         }
@@ -51,18 +60,23 @@ impl<S: System> World<'_, S> {
     }
 
     /// The node ends. If it `goes_on`, its next effect would have come at this moment.
-    fn fall<M>(&mut self, id: NodeId, armed: ArmedCrash, effect: &Effect<M>, goes_on: bool) {
+    fn fall<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        armed: ArmedCrash,
+        effect: &Effect<M>,
+        goes_on: bool,
+    ) {
         if goes_on && armed.outcome.is_some() {
-            let slot = self.slot(id);
-            let waits = slot.submissions.is_busy();
-            let next = slot
+            let waits = self.submissions.is_busy();
+            let next = self
                 .effects
                 .pop()
                 .filter(|next| is_of(EffectClass::Any, next) && !(waits && next.is_disk()));
-            self.next_effect = next.map(|next| next.kind());
+            world.set_next_effect(next.map(|next| next.kind()));
         }
-        self.end(id, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
-        self.restart_after(id, armed.down);
+        self.end(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
+        self.restart_after(world, armed.down);
     }
 }
 

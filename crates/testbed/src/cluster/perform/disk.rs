@@ -1,42 +1,49 @@
 //! File effects: what they cost, and what the node learns of those that fail.
 
-use system::{DiskError, DiskFailure, DiskFault, Effect, Input, Nanos, NodeId, System};
-use trace::Kind;
+use system::{DiskError, DiskFailure, DiskFault, Effect, Input, Nanos, System};
+use trace::{FaultId, Kind};
 
 use super::Done;
-use crate::cluster::slot::Waiting;
+use crate::cluster::slot::{Slot, Waiting};
 use crate::world::World;
 
-impl<S: System> World<'_, S> {
-    pub(super) fn perform_disk(&mut self, id: NodeId, effect: Effect<S::Message>) -> Done {
+impl<S: System> Slot<S> {
+    pub(super) fn perform_disk(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: Effect<S::Message>,
+    ) -> Done {
         if !is_answered(&effect)
-            && let Some(failure) = self.slots[id].submissions.failure().cloned()
+            && let Some(failure) = self.submissions.failure().cloned()
         {
-            self.drop_effects(id, failure);
+            self.drop_effects(failure);
             return Done::Yes;
         }
         if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
-            self.compute(id, data.len() as u64);
+            self.compute(world, data.len() as u64);
         }
-        let debt = self.slots[id].debt;
-        let (latency, takes_time) = self.time_of(id, &effect, debt);
-        let slot = self.slot(id);
-        if takes_time && latency + slot.debt > 0 {
-            slot.current = Some(effect);
-            return self.wait(id, latency);
+        let debt = self.debt;
+        let (latency, takes_time) = self.time_of(world, &effect, debt);
+        if takes_time && latency + self.debt > 0 {
+            self.current = Some(effect);
+            return self.wait(world, latency);
         }
-        slot.debt += latency;
-        self.complete_disk(id, &effect);
+        self.debt += latency;
+        self.complete_disk(world, &effect);
         Done::Yes
     }
 
     /// A file effect has taken its time: now it changes the disk.
-    pub(super) fn complete_disk(&mut self, id: NodeId, effect: &Effect<S::Message>) {
-        let cause = self.slots[id].cause;
-        if let Err(error) = self.change_disk(id, effect, cause)
+    pub(super) fn complete_disk(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<S::Message>,
+    ) {
+        let cause = self.cause;
+        if let Err(error) = self.change_disk(world, effect, cause)
             && !is_answered(effect)
         {
-            self.drop_effects(id, DiskFailure::of(effect, error));
+            self.drop_effects(DiskFailure::of(effect, error));
         }
     }
 
@@ -44,18 +51,17 @@ impl<S: System> World<'_, S> {
     /// disk only then.
     pub(super) fn time_of<M>(
         &mut self,
-        id: NodeId,
+        world: &mut World<'_, S::Message>,
         effect: &Effect<M>,
         debt: Nanos,
     ) -> (Nanos, bool) {
-        let now = self.now();
-        let slot = self.slot(id);
-        let latency = slot.disk.borrow_mut().latency(effect);
-        let (until, fault) = slot.stall;
+        let now = world.now();
+        let latency = self.disk.borrow_mut().latency(effect);
+        let (until, fault) = self.stall;
         let stalled = until.saturating_sub(now + debt);
         if stalled > 0 {
-            let (cause, path, what) = (slot.cause, effect.path().clone(), DiskFault::Stall);
-            self.record(cause, Kind::DiskFault { node: id, fault, what, path, bytes: 0 });
+            let (cause, path, what) = (self.cause, effect.path().clone(), DiskFault::Stall);
+            world.record(cause, Kind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
         }
         (latency + stalled, stalled > 0 || effect.is_sync())
     }
@@ -63,29 +69,38 @@ impl<S: System> World<'_, S> {
     /// Changes the disk, and records the result.
     pub(super) fn change_disk<M>(
         &mut self,
-        id: NodeId,
+        world: &mut World<'_, S::Message>,
         effect: &Effect<M>,
         cause: u64,
     ) -> Result<(), DiskError> {
-        let slot = self.slot(id);
-        let result = slot.disk.borrow_mut().perform(effect);
-        if !slot.disk.borrow().is_quiet() {
-            self.record_struck(id, 0);
+        let result = self.disk.borrow_mut().perform(effect);
+        if !self.disk.borrow().is_quiet() {
+            self.record_struck(world, 0);
         }
         let (bytes, error) = (result.unwrap_or(0), result.err());
         let path = effect.path().clone();
-        self.record(cause, Kind::Disk { node: id, act: effect.kind(), path, bytes, error });
+        world.record(cause, Kind::Disk { node: self.id, act: effect.kind(), path, bytes, error });
         result.map(|_| ())
     }
 
+    /// Records what has struck a disk since this was called last. `number` is the fault where the
+    /// disk does not know it.
+    pub(crate) fn record_struck(&mut self, world: &mut World<'_, S::Message>, number: FaultId) {
+        let cause = self.cause;
+        let struck = self.disk.borrow_mut().take_injected();
+        for sim::InjectedFault { what, fault, path, bytes } in struck {
+            let fault = if fault == 0 { number } else { fault };
+            world.record(cause, Kind::DiskFault { node: self.id, fault, what, path, bytes });
+        }
+    }
+
     /// Effects after a failed one are not performed, and the node gets the failure.
-    fn drop_effects(&mut self, id: NodeId, failure: DiskFailure) {
-        let slot = self.slot(id);
-        let dropped = slot.effects.len();
-        slot.effects.clear();
+    fn drop_effects(&mut self, failure: DiskFailure) {
+        let dropped = self.effects.len();
+        self.effects.clear();
         let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
-        let cause = slot.cause;
-        slot.mailbox.push_front(Waiting { input, cause });
+        let cause = self.cause;
+        self.mailbox.push_front(Waiting { input, cause });
     }
 }
 

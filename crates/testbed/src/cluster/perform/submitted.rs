@@ -3,105 +3,99 @@
 //! They take the time that they would take in the node's own list, and faults and crashes strike them
 //! alike. An effect of that list that touches a file waits for them.
 
-use system::{DiskFailure, FileEffect, Input, NodeId, System};
+use system::{DiskFailure, FileEffect, Input, System};
 
 use crate::cluster::slot::Slot;
 use crate::cluster::submissions::Submission;
-use crate::world::{Due, World};
+use crate::world::{NodeDue, World};
 
 impl<S: System> Slot<S> {
     /// The node learns how a submission ended.
     fn post_end(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
         self.post(Input::Completed { token: submission.token, failure }, submission.cause);
     }
-}
 
-impl<S: System> World<'_, S> {
     /// An effect of the node's own list waits until all that was submitted has ended.
-    pub(super) fn await_submissions(&mut self, id: NodeId) {
-        let slot = self.slot(id);
-        assert!(slot.submissions.is_busy() && !slot.busy, "n{id} waits for nothing");
-        slot.busy = true;
-        slot.submissions.is_awaited = true;
+    pub(super) fn await_submissions(&mut self) {
+        assert!(self.submissions.is_busy() && !self.busy, "n{} waits for nothing", self.id);
+        self.busy = true;
+        self.submissions.is_awaited = true;
     }
 
     /// The node hands file effects over.
-    pub(super) fn submit(&mut self, id: NodeId, token: u64, effects: Vec<FileEffect>) {
-        let slot = self.slot(id);
-        let submission = Submission { token, effects: effects.into(), cause: slot.cause };
-        if let Some(failure) = slot.submissions.failure.clone() {
+    pub(super) fn submit(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        token: u64,
+        effects: Vec<FileEffect>,
+    ) {
+        let submission = Submission { token, effects: effects.into(), cause: self.cause };
+        if let Some(failure) = self.submissions.failure.clone() {
             let dropped = submission.effects.len();
-            return slot.post_end(&submission, Some(DiskFailure { dropped, ..failure }));
+            return self.post_end(&submission, Some(DiskFailure { dropped, ..failure }));
         }
-        let is_idle = !slot.submissions.is_busy();
-        slot.submissions.waiting.push_back(submission);
-        slot.effects.set_submitting(true);
+        let is_idle = !self.submissions.is_busy();
+        self.submissions.waiting.push_back(submission);
+        self.effects.set_submitting(true);
         if is_idle {
-            self.work_off(id);
+            self.work_off(world);
         }
     }
 
     /// The time has passed that a submitted effect takes.
-    pub(crate) fn submitted_done(&mut self, id: NodeId, incarnation: u64) {
-        let Some(slot) = self.slot(id).running(incarnation) else { return };
-        if let Some(effect) = slot.submissions.current.take() {
-            self.complete_submitted(id, &effect);
+    pub(super) fn submitted_done(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(effect) = self.submissions.current.take() {
+            self.complete_submitted(world, &effect);
         }
-        self.work_off(id);
-        self.serve(id);
+        self.work_off(world);
+        self.serve(world);
     }
 
     /// Performs what was submitted until something takes time.
-    fn work_off(&mut self, id: NodeId) {
-        while let Some(first) = self.slot(id).submissions.waiting.front_mut() {
+    fn work_off(&mut self, world: &mut World<'_, S::Message>) {
+        while let Some(first) = self.submissions.waiting.front_mut() {
             let next = first.effects.pop_front();
-            let debt = self.slots[id].submissions.debt;
+            let debt = self.submissions.debt;
             if let Some(effect) = next {
-                if self.slots[id].crash.is_some() && self.crashes_at(id, &effect) {
+                if self.crash.is_some() && self.crashes_at(world, &effect) {
                     return;
                 }
-                let (latency, takes_time) = self.time_of(id, &effect, debt);
-                let submissions = &mut self.slot(id).submissions;
+                let (latency, takes_time) = self.time_of(world, &effect, debt);
+                let submissions = &mut self.submissions;
                 submissions.debt += latency;
                 if takes_time && submissions.debt > 0 {
                     submissions.current = Some(effect);
-                    return self.pass_time(id);
+                    return self.pass_time(world);
                 }
-                self.complete_submitted(id, &effect);
+                self.complete_submitted(world, &effect);
             } else if debt > 0 {
-                return self.pass_time(id);
+                return self.pass_time(world);
             } else {
-                let slot = self.slot(id);
-                let ended = slot.submissions.waiting.pop_front().expect("one is under way");
-                slot.post_end(&ended, None);
+                let ended = self.submissions.waiting.pop_front().expect("one is under way");
+                self.post_end(&ended, None);
             }
         }
-        let slot = self.slot(id);
-        slot.effects.set_submitting(false);
-        if std::mem::take(&mut slot.submissions.is_awaited) {
-            slot.busy = false;
+        self.effects.set_submitting(false);
+        if std::mem::take(&mut self.submissions.is_awaited) {
+            self.busy = false;
         }
     }
 
-    fn pass_time(&mut self, id: NodeId) {
-        let now = self.now();
-        let slot = self.slot(id);
-        let at = now + std::mem::take(&mut slot.submissions.debt);
-        let incarnation = slot.incarnation;
-        self.queue.push(at, Due::Submitted { node: id, incarnation });
+    fn pass_time(&mut self, world: &mut World<'_, S::Message>) {
+        let after = std::mem::take(&mut self.submissions.debt);
+        self.schedule(world, after, NodeDue::Submitted);
     }
 
     /// A submitted effect changes the disk. If it fails, nothing that was submitted after it is
     /// performed.
-    fn complete_submitted(&mut self, id: NodeId, effect: &FileEffect) {
-        let cause = self.slots[id].submissions.waiting.front().expect("it was submitted").cause;
-        let Err(error) = self.change_disk(id, effect, cause) else { return };
+    fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
+        let cause = self.submissions.waiting.front().expect("it was submitted").cause;
+        let Err(error) = self.change_disk(world, effect, cause) else { return };
         let failure = DiskFailure::of(effect, error);
-        let slot = self.slot(id);
-        for submission in std::mem::take(&mut slot.submissions.waiting) {
+        for submission in std::mem::take(&mut self.submissions.waiting) {
             let dropped = submission.effects.len();
-            slot.post_end(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
+            self.post_end(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
         }
-        slot.submissions.failure = Some(failure);
+        self.submissions.failure = Some(failure);
     }
 }

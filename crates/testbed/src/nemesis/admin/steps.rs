@@ -7,14 +7,13 @@ use system::{Admin, ConfChange, Nanos, NodeSet, Refusal, Reply, Request, System}
 use trace::{Event, FaultId, Kind};
 
 use super::AdminOp;
-use crate::cluster::slot::Status;
+use crate::cluster::Status;
 use crate::finding::Finding;
-use crate::nemesis;
 use crate::nemesis::members::{self, Roster};
 use crate::nemesis::missed::MissReason;
+use crate::nemesis::{self, Injector};
 use crate::signatures::Liveness;
-use crate::world::send::request_id;
-use crate::world::{Due, World};
+use crate::world::{Due, request_id};
 
 /// Between attempts.
 const RETRY: Nanos = 100_000_000;
@@ -22,7 +21,7 @@ const RETRY: Nanos = 100_000_000;
 /// Attempts from which a change is demanded.
 const ATTEMPTS_MIN: u32 = 8;
 
-impl<S: System> World<'_, S> {
+impl<S: System> Injector<'_, '_, S> {
     /// Begins changes that follow each other. Together they have this long.
     pub(crate) fn begin_admin(
         &mut self,
@@ -31,7 +30,7 @@ impl<S: System> World<'_, S> {
         lasts: Nanos,
         cause: u64,
     ) {
-        let deadline = self.now() + lasts.max(RETRY);
+        let deadline = self.world.now() + lasts.max(RETRY);
         let roster = self.roster();
         self.nemesis.admin.asked_for.extend(members::each_after(&steps, roster));
         self.begin_step(steps.into(), fault, deadline, cause);
@@ -47,12 +46,13 @@ impl<S: System> World<'_, S> {
         let admin = steps.pop_front().expect("there is a step");
         let index = self.nemesis.admin.operations.len();
         let id = OpId { client: 0, number: index as u64 + 1 };
-        let cause = self.record(cause, Kind::AdminInvoke { id, admin: Box::new(admin.clone()) });
+        let cause =
+            self.world.record(cause, Kind::AdminInvoke { id, admin: Box::new(admin.clone()) });
         self.nemesis.admin.operations.push(AdminOp {
             admin,
             next: steps,
             fault,
-            begun: self.now(),
+            begun: self.world.now(),
             deadline,
             attempt: 0,
             done: false,
@@ -64,31 +64,37 @@ impl<S: System> World<'_, S> {
     }
 
     pub(crate) fn wake_admin(&mut self, index: usize) {
-        let now = self.now();
-        let leader = self.leader();
+        let now = self.world.now();
+        let leader = self.cluster.leader();
         let op = &mut self.nemesis.admin.operations[index];
         if op.done {
             return;
         }
-        if now >= op.deadline || !self.stage.is_storm() {
+        if now >= op.deadline || !self.world.stage().is_storm() {
             return self.end_admin(index, Some("gave up"), Event::NO_CAUSE);
         }
         let to = if op.hint > 0 { Some(std::mem::take(&mut op.hint)) } else { leader };
         for node in joiners(&self.nemesis.admin.operations[index].admin).iter() {
-            if matches!(self.slot(node).status, Status::New | Status::Removed) {
-                self.start(node, self.nemesis.admin.operations[index].cause);
+            if matches!(self.cluster[node].status(), Status::New | Status::Removed) {
+                self.cluster.start(self.world, node, self.nemesis.admin.operations[index].cause);
             }
         }
         let op = &mut self.nemesis.admin.operations[index];
-        if let Some(to) = to.filter(|&to| to <= self.slots.len()) {
+        if let Some(to) = to.filter(|&to| to <= self.cluster.len()) {
             op.attempt += 1;
             let (attempt, admin, cause) = (op.attempt, op.admin.clone(), op.cause);
             let number = index as u64 + 1;
             let id = OpId { client: 0, number };
-            let cause = self.record(cause, Kind::Attempt { id, to, attempt });
-            self.send_request(0, to, request_id(0, number, attempt), Request::Admin(admin), cause);
+            let cause = self.world.record(cause, Kind::Attempt { id, to, attempt });
+            self.world.send_request(
+                0,
+                to,
+                request_id(0, number, attempt),
+                Request::Admin(admin),
+                cause,
+            );
         }
-        self.queue.push(now + RETRY, Due::Admin { index });
+        self.world.schedule(now + RETRY, Due::Admin { index });
     }
 
     pub(crate) fn take_admin_reply(&mut self, number: u64, reply: Reply, cause: u64) {
@@ -124,16 +130,16 @@ impl<S: System> World<'_, S> {
             None => Kind::AdminDone { id },
             Some(error) => Kind::AdminFailed { id, error: error.into() },
         };
-        let cause = self.record(cause, kind);
+        let cause = self.world.record(cause, kind);
         let may_be_done =
             error.is_none() || repeated && error == Some(Refusal::InvalidChange.name());
         if may_be_done && !next.is_empty() {
             return self.begin_step(next, fault, deadline, cause);
         }
         if !may_be_done {
-            self.recorder.misses.note(fault, MissReason::NotDone(refused));
+            self.world.misses_mut().note(fault, MissReason::NotDone(refused));
         }
-        self.record(cause, Kind::FaultEnd { fault, name: "admin".into() });
+        self.world.record(cause, Kind::FaultEnd { fault, name: "admin".into() });
     }
 
     /// A change that was asked for during the whole bound, that this quorum could have made, and that
@@ -142,7 +148,7 @@ impl<S: System> World<'_, S> {
         let roster = self.roster();
         let mut operations = self.nemesis.admin.operations.iter().zip(1..);
         let (op, number) = operations.find(|(op, _)| {
-            let is_overdue = !op.done && op.begun + bound <= self.now();
+            let is_overdue = !op.done && op.begun + bound <= self.world.now();
             is_overdue && op.attempt >= ATTEMPTS_MIN && is_possible(&op.admin, quorum, roster)
         })?;
         let kind = match op.admin {
@@ -158,8 +164,8 @@ impl<S: System> World<'_, S> {
 
     /// The members as the leader sees them, or else the node that has applied most.
     pub(crate) fn roster(&self) -> Roster {
-        let views = self.slots.iter().filter_map(|slot| {
-            let view = slot.program.as_ref()?.view();
+        let views = self.cluster.iter().filter_map(|slot| {
+            let view = slot.program()?.view();
             Some((slot.is_leader(), view.term, view.applied, view))
         });
         let best = views.max_by_key(|&(leads, term, applied, _)| (leads, term, applied));
@@ -168,8 +174,8 @@ impl<S: System> World<'_, S> {
         Roster {
             voters: view.voters,
             learners: view.learners,
-            outsiders: self.slots.ids(|slot| slot.status != Status::Halted).difference(members),
-            leader: self.leader().unwrap_or(0),
+            outsiders: self.cluster.ids(|slot| slot.status() != Status::Halted).difference(members),
+            leader: self.cluster.leader().unwrap_or(0),
         }
     }
 }
