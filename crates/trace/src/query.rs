@@ -16,6 +16,7 @@
 //! | `word`, `"some text"` | its line for people contains the text, whatever the case |
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use history::OpId;
 use history::line::{parse_op_id, parse_tagged};
@@ -141,10 +142,12 @@ fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
 
 /// A kind of event, or a family of kinds.
 fn kind(value: &str) -> Result<Test, String> {
-    let all: Vec<&str> = Kind::kinds().iter().map(|kind| kind.name).collect();
-    match all.iter().any(|name| is_in_family(name, value)) {
+    // The names come from the schema, which takes as long to make as a short run.
+    static ALL: LazyLock<Vec<&str>> =
+        LazyLock::new(|| Kind::kinds().iter().map(|kind| kind.name).collect());
+    match ALL.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Test::Kind(value.into())),
-        false => Err(unknown("kind of event", value, &all)),
+        false => Err(unknown("kind of event", value, &ALL)),
     }
 }
 
@@ -257,24 +260,24 @@ pub fn duration(text: &str) -> Option<Nanos> {
 impl Test {
     fn holds(&self, event: &Event) -> bool {
         let kind = &event.kind;
-        let about = kind.about();
+        let about = || kind.about();
         match self {
             Test::Node(id) => has_node(kind, *id),
-            Test::From(id) => about.message.is_some_and(|message| message.from == *id),
-            Test::To(id) => about.message.is_some_and(|message| message.to == *id),
-            Test::Client(id) => about.op.is_some_and(|op| op.client == *id),
+            Test::From(id) => about().message.is_some_and(|message| message.from == *id),
+            Test::To(id) => about().message.is_some_and(|message| message.to == *id),
+            Test::Client(id) => about().op.is_some_and(|op| op.client == *id),
             Test::Op(id) => match kind {
                 Kind::Violation { found } => found.ops.contains(id),
-                _ => about.op == Some(*id),
+                _ => about().op == Some(*id),
             },
-            Test::Message(id) => about.message == Some(*id),
-            Test::Fault(id) => about.fault.is_some_and(|fault| u64::from(fault) == *id),
+            Test::Message(id) => about().message == Some(*id),
+            Test::Fault(id) => about().fault.is_some_and(|fault| u64::from(fault) == *id),
             Test::Kind(family) => is_in_family(kind.name(), family),
-            Test::Type(kind) => about.message_kind == Some(*kind),
+            Test::Type(kind) => about().message_kind == Some(*kind),
             Test::Number(Number::Seq, range) => range.holds(Some(event.seq)),
             Test::Number(Number::Time, range) => range.holds(Some(event.at)),
-            Test::Number(Number::Term, range) => range.holds(about.term),
-            Test::Number(Number::Index, range) => range.holds(about.index),
+            Test::Number(Number::Term, range) => range.holds(about().term),
+            Test::Number(Number::Index, range) => range.holds(about().index),
             Test::Text(text) => event_line(event).to_lowercase().contains(text.as_str()),
         }
     }
