@@ -18,18 +18,17 @@ const OVERWRITTEN: Reply = Reply::Failed(Refusal::Dropped);
 impl RaftNode {
     /// Takes committed entries to be applied, now or later.
     pub(crate) fn deliver(&mut self, entries: Vec<Entry>, effects: &Effects) {
-        if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
-            let next = self.applied + self.waiting.len() as u64 + 1;
-            assert!(first.index == next, "entry {} is delivered instead of {next}", first.index);
-            let committed = self.raw.raft.raft_log.committed;
-            assert!(
-                last.index <= committed,
-                "{} is delivered, but {committed} is the commit",
-                last.index
-            );
-            let saved = self.raw.store().last_index();
-            assert!(last.index <= saved, "{} is delivered, but {saved} is saved", last.index);
-        }
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        let next = self.applied + self.waiting.len() as u64 + 1;
+        assert!(first.index == next, "entry {} is delivered instead of {next}", first.index);
+        let committed = self.raw.raft.raft_log.committed;
+        assert!(
+            last.index <= committed,
+            "{} is delivered, but {committed} is the commit",
+            last.index
+        );
+        let saved = self.raw.store().last_index();
+        assert!(last.index <= saved, "{} is delivered, but {saved} is saved", last.index);
         if self.config.semantics.acknowledge == Acknowledge::Committed {
             self.acknowledge(&entries, effects);
         }

@@ -19,7 +19,18 @@ pub(crate) struct Reported {
 impl RaftNode {
     /// Reports a new role or vote. To be called after each call of the library, so that none is
     /// missed.
+    #[inline]
     pub(crate) fn observe(&mut self, effects: &Effects) {
+        let raft = &self.raw.raft;
+        if (self.role(), raft.term, raft.leader_id) != self.reported.role
+            || (raft.term, raft.vote) != self.reported.vote
+        {
+            self.note_election(effects);
+        }
+    }
+
+    #[cold]
+    fn note_election(&mut self, effects: &Effects) {
         let role = (self.role(), self.raw.raft.term, self.raw.raft.leader_id);
         let raft = &self.raw.raft;
         let vote = (raft.term, raft.vote);

@@ -128,6 +128,7 @@ impl System for RaftNode {
         crate::boot::boot(config, boot, effects)
     }
 
+    #[inline]
     fn handle(&mut self, now: Nanos, input: Input<Box<Message>>, effects: &Effects) {
         match (self.lifecycle, input) {
             // Its end was among the effects that were dropped after the one that failed.
@@ -157,11 +158,11 @@ impl System for RaftNode {
             }
             (Lifecycle::Leaving { .. }, Input::Message { message, .. }) => {
                 if !self.leads() {
-                    self.step(*message, effects);
+                    self.step(message, effects);
                 }
             }
             (Lifecycle::Leaving { .. }, _) => {}
-            (Lifecycle::Member, Input::Message { message, .. }) => self.step(*message, effects),
+            (Lifecycle::Member, Input::Message { message, .. }) => self.step(message, effects),
             (Lifecycle::Member, Input::Request { id, request }) => {
                 self.request(now, id, request, effects);
             }
@@ -267,7 +268,7 @@ impl RaftNode {
     }
 
     /// Hands a message to the library, unless it must not be.
-    fn step(&mut self, message: Message, effects: &Effects) {
+    fn step(&mut self, message: Box<Message>, effects: &Effects) {
         let Some(message) = self.take_piece_message(message, effects) else { return };
         if !message::is_acceptable(&message, self.id) || self.is_repeated_read(&message) {
             return;
@@ -293,7 +294,7 @@ impl RaftNode {
             return;
         }
         // What the library refuses was meant for another configuration.
-        let _ = self.raw.step(message);
+        let _ = self.raw.step(*message);
         self.observe(effects);
     }
 

@@ -24,15 +24,17 @@ impl RaftNode {
             self.begin_reads(now);
             self.observe(effects);
             self.offer_snapshot();
-            if !self.raw.has_ready() {
-                if self.leads_without_vote() {
-                    let term = self.raw.raft.term;
-                    self.raw.raft.become_follower(term, raft::INVALID_ID);
-                    continue;
-                }
+            if !self.raw.raft.msgs.is_empty() && self.has_only_messages() {
+                self.send_without_ready(effects);
+            } else if self.raw.has_ready() {
+                self.cycle(effects);
+            } else if self.leads_without_vote() {
+                let term = self.raw.raft.term;
+                self.raw.raft.become_follower(term, raft::INVALID_ID);
+                continue;
+            } else {
                 break;
             }
-            self.cycle(effects);
             self.answer_reads(effects);
         }
         self.pieces.offered = None;
@@ -46,6 +48,26 @@ impl RaftNode {
         self.leave_if_removed(effects);
     }
 
+    /// Whether all is durable, and a Ready would hold nothing but messages. Most turns are like this.
+    fn has_only_messages(&mut self) -> bool {
+        let messages = std::mem::take(&mut self.raw.raft.msgs);
+        let has_more = self.raw.has_ready();
+        self.raw.raft.msgs = messages;
+        !has_more && self.unsaved.is_empty()
+    }
+
+    /// Sends the library's messages, and leaves it their buffer.
+    fn send_without_ready(&mut self, effects: &Effects) {
+        self.assert_saved();
+        let mut messages = std::mem::take(&mut self.raw.raft.msgs);
+        self.send_each(&mut messages, effects);
+        assert!(self.raw.raft.msgs.is_empty(), "sending made new messages");
+        self.raw.raft.msgs = messages;
+        // A new leader may leave a joint configuration in this call.
+        self.raw.advance_apply_to(self.applied);
+    }
+
+    #[inline(never)]
     fn cycle(&mut self, effects: &Effects) {
         let ready = self.raw.ready();
         if self.may_go_on(&ready) {
@@ -179,18 +201,24 @@ impl RaftNode {
     }
 
     /// Sends messages in the order of their receivers; the library's own order is that of a map.
+    #[inline]
     pub(crate) fn send(&mut self, mut messages: Vec<Message>, effects: &Effects) {
+        if !messages.is_empty() {
+            self.send_each(&mut messages, effects);
+        }
+    }
+
+    fn send_each(&mut self, messages: &mut Vec<Message>, effects: &Effects) {
         messages.sort_by_key(|message| message.to);
-        for message in messages {
+        for message in messages.drain(..).map(Box::new) {
             let to = message.to;
             assert!(to != self.id && to != 0, "n{} sends a message to n{to}", self.id);
             if message.get_msg_type() == MessageType::MsgSnapshot
                 && let Some(state) = self.pieces.offered.clone()
             {
-                self.begin_sending(message, state, effects);
+                self.begin_sending(*message, state, effects);
                 continue;
             }
-            let message = Box::new(message);
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 let index = message.get_snapshot().get_metadata().index;
                 effects.note(Note::SnapshotSent { to, index });

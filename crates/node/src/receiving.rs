@@ -16,9 +16,9 @@ impl RaftNode {
     /// Takes a message about pieces. Gives back one that is for the library.
     pub(crate) fn take_piece_message(
         &mut self,
-        message: Message,
+        message: Box<Message>,
         effects: &Effects,
-    ) -> Option<Message> {
+    ) -> Option<Box<Message>> {
         let kind = message.get_msg_type();
         let is_piece = kind == MessageType::MsgSnapshot && !message.context.is_empty();
         if !is_piece && kind != MessageType::MsgSnapStatus {
@@ -31,7 +31,7 @@ impl RaftNode {
         }
         if is_piece {
             let place = PiecePlace::decode(&message.context)?;
-            return self.take_piece(message, place, effects);
+            return self.take_piece(*message, place, effects).map(Box::new);
         }
         let about = Place { index: message.index, term: message.log_term };
         self.take_progress(message.from, about, Progress::decode(&message.context)?, effects);
