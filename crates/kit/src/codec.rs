@@ -1,14 +1,39 @@
-//! Compact binary: variable-length integers and counted bytes, for commands and snapshots.
+//! Commands and snapshots as bytes: the wire format of `postcard`, read without copying keys and values.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// Appends a value.
+///
+/// # Panics
+///
+/// If it is or holds a sequence of unknown length.
+#[inline]
+pub fn put(out: &mut Vec<u8>, value: &impl Serialize) {
+    postcard::serialize_with_flavor(value, Appender(out)).expect("the value has a known length");
+}
+
+/// Lets `postcard` write at the end of a buffer that it does not own.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appender<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
+}
 
 /// Writes an integer in groups of seven bits, the lowest first.
-pub fn put_u64(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+pub fn put_u64(out: &mut Vec<u8>, value: u64) {
+    put(out, &value);
 }
 
 /// Writes the number of bytes, then the bytes.
@@ -20,18 +45,8 @@ pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 /// The integer at the beginning of `bytes`, as [`put_u64`] wrote it, and how many bytes it has.
 #[must_use]
 pub fn read_u64(bytes: &[u8]) -> Option<(u64, usize)> {
-    let mut value = 0;
-    for (position, byte) in bytes.iter().enumerate().take(10) {
-        let bits = u64::from(byte & 0x7f);
-        if position == 9 && bits > 1 {
-            return None;
-        }
-        value |= bits << (7 * position);
-        if byte & 0x80 == 0 {
-            return Some((value, position + 1));
-        }
-    }
-    None
+    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
+    Some((value, bytes.len() - rest.len()))
 }
 
 /// Reads what [`put_u64`] and [`put_bytes`] wrote. `None` means that the bytes are not of this form.
@@ -44,18 +59,23 @@ impl Reader {
         Reader(bytes)
     }
 
+    /// What [`put`] wrote.
+    #[inline]
+    pub fn take<T: DeserializeOwned>(&mut self) -> Option<T> {
+        let (value, rest) = postcard::take_from_bytes(&self.0).ok()?;
+        let read = self.0.len() - rest.len();
+        self.0.advance(read);
+        Some(value)
+    }
+
     /// One byte.
     pub fn u8(&mut self) -> Option<u8> {
-        let byte = *self.0.first()?;
-        self.skip(1);
-        Some(byte)
+        self.take()
     }
 
     /// What [`put_u64`] wrote.
     pub fn u64(&mut self) -> Option<u64> {
-        let (value, digits) = read_u64(&self.0)?;
-        self.skip(digits);
-        Some(value)
+        self.take()
     }
 
     /// What [`put_bytes`] wrote, sharing its memory.
@@ -68,10 +88,6 @@ impl Reader {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-
-    fn skip(&mut self, count: usize) {
-        let _ = self.0.split_to(count);
     }
 }
 

@@ -1,17 +1,19 @@
 //! The content of an entry of the log: a command, and the proposal that it came from.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use system::{Answer, NodeId, Op, OpKind, Refusal, Request, SessionSeq, Value};
 
-use crate::codec::{Reader, put_bytes, put_u64};
+use crate::codec::{Reader, put, put_bytes};
 use crate::machine::check_size;
 
 /// Names a proposal: unique over nodes, restarts and retries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProposalId {
     /// The node that took the request.
     pub origin: NodeId,
     /// Random, one for each start of the node.
+    #[serde(with = "postcard::fixint::le")]
     pub nonce: u64,
     /// Counts the node's proposals since it started, from 1.
     pub counter: u64,
@@ -20,19 +22,12 @@ pub struct ProposalId {
 impl ProposalId {
     /// Appends the name to `out`.
     pub fn encode(self, out: &mut Vec<u8>) {
-        put_u64(out, self.origin);
-        out.extend_from_slice(&self.nonce.to_le_bytes());
-        put_u64(out, self.counter);
+        put(out, &self);
     }
 
     /// Reads what [`ProposalId::encode`] wrote.
     pub fn decode(reader: &mut Reader) -> Option<Self> {
-        let origin = reader.u64()?;
-        let mut nonce = [0; 8];
-        for byte in &mut nonce {
-            *byte = reader.u8()?;
-        }
-        Some(ProposalId { origin, nonce: u64::from_le_bytes(nonce), counter: reader.u64()? })
+        reader.take()
     }
 }
 
@@ -100,8 +95,7 @@ impl Command {
         out.push(code | flag);
         self.id.encode(&mut out);
         if let Some(SessionSeq { session, seq }) = self.session {
-            put_u64(&mut out, session);
-            put_u64(&mut out, seq);
+            put(&mut out, &(session, seq));
         }
         if let Action::Op(op) = &self.action {
             let arguments = [Some(op.key()), op.expect().flatten(), op.value()];

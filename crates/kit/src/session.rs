@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use system::{Digest, Output, Refusal, SessionSeq};
 
-use crate::codec::{Reader, put_bytes, put_u64};
+use crate::codec::{Reader, put, put_bytes, put_u64};
 
 /// The table of open sessions.
 pub struct Sessions {
@@ -108,9 +108,7 @@ impl Sessions {
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.table.len() as u64);
         for (name, session) in &self.table {
-            for number in [*name, session.used, session.seq, session.index] {
-                put_u64(out, number);
-            }
+            put(out, &[*name, session.used, session.seq, session.index]);
             encode_answer(&session.answer, out);
         }
     }
@@ -119,8 +117,7 @@ impl Sessions {
     pub fn decode(max: u64, reader: &mut Reader) -> Option<Sessions> {
         let mut sessions = Sessions::new(max);
         for _ in 0..reader.u64()? {
-            let name = reader.u64()?;
-            let [used, seq, index] = [reader.u64()?, reader.u64()?, reader.u64()?];
+            let [name, used, seq, index] = reader.take::<[u64; 4]>()?;
             let answer = decode_answer(reader)?;
             sessions.insert(name, Session { used, seq, index, answer });
         }
