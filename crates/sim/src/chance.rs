@@ -174,7 +174,12 @@ impl Stream {
     pub fn seek(&mut self, position: u64) {
         assert!(position < 1 << 63, "position {position} is beyond the stream");
         // The generator counts 32-bit words.
-        self.rng.set_word_pos(u128::from(position) * 2);
+        let target = u128::from(position) * 2;
+        match target.checked_sub(self.rng.get_word_pos()) {
+            // To set the position computes 64 of them again.
+            Some(ahead @ ..=16) => (0..ahead).for_each(|_| _ = self.rng.next_u32()),
+            _ => self.rng.set_word_pos(target),
+        }
     }
 }
 

@@ -59,7 +59,7 @@ pub(super) struct MessageDraws {
 }
 
 impl MessageDraws {
-    #[inline]
+    #[inline(always)]
     pub(super) fn draw(stream: &mut Stream) -> Self {
         let halves = |word: u64| [(word >> 32) as u32, word as u32];
         let [loss, duplicate] = halves(stream.next_u64());
@@ -97,7 +97,7 @@ impl Link {
         Some(self.free_at)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn arrive(
         &mut self,
         departure: Nanos,
