@@ -27,4 +27,4 @@ pub use disk::{
 };
 pub use network::{Fate, LossCause, Network, NetworkOptions, Quality, Sent, damage};
 pub use options::{Delay, Ppm};
-pub use queue::{Order, Queue};
+pub use queue::Queue;

@@ -1,7 +1,7 @@
 //! Where time comes from: a queue of what is due, and a clock that shows the time of the last item
 //! taken.
 //!
-//! The order is total: (time, tie), and no two items have the same tie. Small keys move in the
+//! The order is total: by time, then by the number of the push. Small keys move in the
 //! heap, the payloads stay where they are.
 
 use std::cmp::Reverse;
@@ -9,16 +9,8 @@ use std::collections::BinaryHeap;
 
 use system::Nanos;
 
-use crate::chance::mix;
-
-/// In which order items of the same time are taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
-    /// As they were pushed.
-    Arrival,
-    /// Permuted by a hash of this seed and the number of the push.
-    Shuffled(u64),
-}
+/// Bits of a key that name a slot.
+const SLOT_BITS: u32 = 26;
 
 /// What is due, by virtual time.
 ///
@@ -31,41 +23,42 @@ pub struct Queue<T> {
     free: Vec<u32>,
     now: Nanos,
     pushed: u64,
-    /// Turns the number of a push into its tie. `None`: the number itself.
-    shuffle: Option<u64>,
 }
 
-/// The place of an item in the order, and of its payload in the slab.
+/// Time, number of the push and slot of an item, from the highest bits down: one comparison orders two
+/// items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
-    at: Nanos,
-    tie: u64,
-    slot: u32,
+struct Key(u128);
+
+impl Key {
+    #[inline]
+    fn new(at: Nanos, number: u64, slot: u32) -> Self {
+        assert!(number >> (64 - SLOT_BITS) == 0, "more than 2^38 items were pushed");
+        Key(u128::from(at) << 64 | u128::from(number << SLOT_BITS | u64::from(slot)))
+    }
+
+    fn at(self) -> Nanos {
+        (self.0 >> 64) as Nanos
+    }
+
+    fn slot(self) -> u32 {
+        self.0 as u32 & ((1 << SLOT_BITS) - 1)
+    }
+}
+
+/// An empty queue at time 0.
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        Queue { heap: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), now: 0, pushed: 0 }
+    }
 }
 
 impl<T> Queue<T> {
-    /// An empty queue at time 0.
-    #[must_use]
-    pub fn new(order: Order) -> Self {
-        let shuffle = match order {
-            Order::Arrival => None,
-            Order::Shuffled(seed) => Some(mix(seed)),
-        };
-        Queue {
-            heap: BinaryHeap::new(),
-            slots: Vec::new(),
-            free: Vec::new(),
-            now: 0,
-            pushed: 0,
-            shuffle,
-        }
-    }
-
     /// Adds an item that is due at `at`.
     ///
     /// # Panics
     ///
-    /// If `at` is before [`Queue::now`].
+    /// If `at` is before [`Queue::now`], 2^26 items wait, or 2^38 were pushed.
     #[inline]
     pub fn push(&mut self, at: Nanos, item: T) {
         assert!(at >= self.now, "due at {at}, but it is {} already", self.now);
@@ -76,15 +69,14 @@ impl<T> Queue<T> {
                 slot
             }
             None => {
-                let slot = u32::try_from(self.slots.len()).expect("fewer than 2^32 items wait");
+                let slot = self.slots.len() as u32;
+                assert!(slot >> SLOT_BITS == 0, "more than 2^26 items wait");
                 self.slots.push(Some(item));
                 slot
             }
         };
-        // `mix` is a bijection: two pushes never share a tie.
-        let tie = self.shuffle.map_or(self.pushed, |key| mix(self.pushed ^ key));
+        self.heap.push(Reverse(Key::new(at, self.pushed, slot)));
         self.pushed += 1;
-        self.heap.push(Reverse(Key { at, tie, slot }));
         self.assert_slots();
     }
 
@@ -92,16 +84,15 @@ impl<T> Queue<T> {
     #[inline]
     pub fn pop(&mut self) -> Option<(Nanos, T)> {
         let Reverse(key) = self.heap.pop()?;
-        assert!(key.at >= self.now, "time went from {} back to {}", self.now, key.at);
-        self.now = key.at;
+        assert!(key.at() >= self.now, "time went from {} back to {}", self.now, key.at());
+        self.now = key.at();
         if let Some(Reverse(next)) = self.heap.peek() {
-            let order = ((key.at, key.tie), (next.at, next.tie));
-            assert!(order.0 < order.1, "{:?} is taken before {:?}", order.0, order.1);
+            assert!(key < *next, "{key:?} is taken before {next:?}");
         }
-        self.free.push(key.slot);
-        let item = self.slots[key.slot as usize].take().expect("a key has a payload");
+        self.free.push(key.slot());
+        let item = self.slots[key.slot() as usize].take().expect("a key has a payload");
         self.assert_slots();
-        Some((key.at, item))
+        Some((key.at(), item))
     }
 
     /// The time of the last item taken; 0 at first. Nanoseconds.
@@ -115,7 +106,7 @@ impl<T> Queue<T> {
     #[inline]
     #[must_use]
     pub fn peek_at(&self) -> Option<Nanos> {
-        self.heap.peek().map(|Reverse(key)| key.at)
+        self.heap.peek().map(|Reverse(key)| key.at())
     }
 
     /// Each slot of the slab is free, or one key leads to it.

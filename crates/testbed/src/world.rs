@@ -12,7 +12,7 @@ mod wires;
 use checker::Founding;
 use history::Violation;
 use scenario::{Plan, RandomSource, Scenario};
-use sim::{Chance, Network, Order, Queue};
+use sim::{Chance, Network, Queue};
 use system::{Nanos, NodeId, NodeSet, View};
 use trace::{Event, FaultId, Kind};
 
@@ -59,7 +59,7 @@ impl<'a, M> World<'a, M> {
         World {
             plan,
             scope,
-            queue: Queue::new(Order::Arrival),
+            queue: Queue::default(),
             recorder: Recorder::new(founding, contract.files, watch, observer),
             stage: Stage::storm(plan.scenario.limits.storm),
             wires: Wires::new(&plan.scenario, contract.link, &chance),
