@@ -186,7 +186,7 @@ pub struct Exercised {
 
 impl Exercised {
     /// Takes in one event.
-    #[inline]
+    #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
             Kind::Note { note, .. } => self.note(note),

@@ -66,7 +66,15 @@ impl Findings {
     }
 
     /// Gives what an event showed the time of the event and the index that it names.
+    #[inline]
     pub(crate) fn place(&mut self, event: &Event) {
+        if self.placed < self.found.len() {
+            self.place_new(event);
+        }
+    }
+
+    #[cold]
+    fn place_new(&mut self, event: &Event) {
         for violation in &mut self.found[self.placed..] {
             violation.at = event.at;
             violation.indexes.extend(event.kind.about().index);

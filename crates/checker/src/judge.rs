@@ -70,6 +70,7 @@ impl Judge {
     /// # Panics
     ///
     /// If a node's id is above 63.
+    #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         let seq = event.seq;
         match &event.kind {

@@ -61,16 +61,19 @@ impl<M> Effects<M> {
     }
 
     /// Puts an effect at the end.
+    #[inline(always)]
     pub fn push(&self, effect: Effect<M>) {
         self.shared.pending.borrow_mut().push_back(effect);
     }
 
     /// Pushes [`Effect::Note`].
+    #[inline]
     pub fn note(&self, note: Note) {
         self.push(Effect::Note(note));
     }
 
     /// Pushes [`Effect::Send`] without a report.
+    #[inline]
     pub fn send(&self, to: NodeId, message: M) {
         self.push(Effect::Send { to, message, report: None });
     }
@@ -201,12 +204,13 @@ impl<M> Effects<M> {
 impl<M> Effects<M> {
     /// Takes the effect that is next to be performed.
     #[must_use]
+    #[inline]
     pub fn pop(&self) -> Option<Effect<M>> {
-        let effect = self.shared.pending.borrow_mut().pop_front();
-        if effect.is_none() {
+        if self.is_empty() {
             self.settle();
+            return None;
         }
-        effect
+        self.shared.pending.borrow_mut().pop_front()
     }
 
     /// Puts an effect back in front of all others, or a new one, as a filter does.

@@ -31,9 +31,12 @@ impl Chances {
     }
 
     /// Takes the other seed if it is time for it; true if that happens now.
+    #[inline]
     pub(crate) fn branches(&mut self, now: Nanos) -> bool {
         let due = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
-        self.branch = due.map(|reseed| Chance::new(reseed.seed)).or(self.branch.take());
+        if let Some(reseed) = due {
+            self.branch = Some(Chance::new(reseed.seed));
+        }
         due.is_some()
     }
 

@@ -131,6 +131,7 @@ counters! {
 }
 
 impl Counters {
+    #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event) {
         match &event.kind {
             Kind::Note { note, .. } => self.note(note),

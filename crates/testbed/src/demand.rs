@@ -68,6 +68,7 @@ impl Demand {
     }
 
     /// Takes in one event.
+    #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event) {
         match &event.kind {
             Kind::Invoke { id, op } => {

@@ -3,8 +3,8 @@
 use checker::{Exercised, Founding, Judge, Situations};
 use history::linearizability::is_broken;
 use history::{HistoryBuilder, OpId};
-use system::{FileNames, Nanos};
-use trace::{Event, Kind, RunHash, Verdict};
+use system::{FileNames, MessageKind, Nanos, Summary};
+use trace::{Event, Kind, MessageId, RunHash, Verdict};
 
 use crate::counters::Counters;
 use crate::nemesis::conditions::Conditions;
@@ -44,6 +44,7 @@ pub(crate) struct Events<'a> {
 }
 
 impl Events<'_> {
+    #[inline(always)]
     fn make(&mut self, cause: u64, kind: Kind) -> Event {
         let event = Event { seq: self.seq, at: self.now, cause, kind };
         self.seq += 1;
@@ -105,6 +106,28 @@ impl<'a> Recorder<'a> {
 
     /// Records what happened and returns its number, to be given as the cause of what follows.
     pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
+        self.pass_on(cause, kind)
+    }
+
+    /// The same for [`Kind::Send`].
+    pub(crate) fn record_send(&mut self, cause: u64, message: MessageId, summary: Summary) -> u64 {
+        self.pass_on(cause, Kind::Send { message, summary })
+    }
+
+    /// The same for [`Kind::Receive`].
+    pub(crate) fn record_receive(
+        &mut self,
+        cause: u64,
+        message: MessageId,
+        kind: MessageKind,
+    ) -> u64 {
+        self.pass_on(cause, Kind::Receive { message, kind })
+    }
+
+    /// More than half of all events are sends and receives. This function and the observers are inlined,
+    /// so that each of these two kinds gets a copy in which no observer has to look at the kind.
+    #[inline(always)]
+    fn pass_on(&mut self, cause: u64, kind: Kind) -> u64 {
         let event = self.events.make(cause, kind);
         self.counters.observe(&event);
         self.watch.observe(&event);

@@ -89,7 +89,7 @@ impl<'a, S: System> Run<'a, S> {
         world.schedule(0, Due::Watch);
     }
 
-    #[inline]
+    #[inline(always)]
     fn dispatch(&mut self, due: Due<S::Message>) {
         let Run { world, cluster, clients, .. } = self;
         let place = |client: ClientId| client as usize - 1;

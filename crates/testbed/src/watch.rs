@@ -120,7 +120,7 @@ impl Watch {
     }
 
     /// Takes in one event.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event) {
         self.demand.observe(event);
         match &event.kind {

@@ -85,15 +85,21 @@ impl<'a, M> World<'a, M> {
     }
 
     /// Something is due at a time, which is now or later.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn schedule(&mut self, at: Nanos, due: Due<M>) {
         self.queue.push(at, due);
     }
 
     /// Records what happened and returns its number, to be given as the cause of what follows.
     pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
-        let seq = self.recorder.record(cause, kind);
-        for met in self.recorder.conditions.take_met() {
+        self.record_by(|recorder| recorder.record(cause, kind))
+    }
+
+    /// Records an event, and schedules the faults that waited for it.
+    #[inline]
+    fn record_by(&mut self, record: impl FnOnce(&mut Recorder<'a>) -> u64) -> u64 {
+        let seq = record(&mut self.recorder);
+        while let Some(met) = self.recorder.conditions.take_met() {
             self.schedule(self.now() + met.after, Due::FaultStart(met.fault));
         }
         seq
@@ -144,6 +150,7 @@ impl<'a, M> World<'a, M> {
     }
 
     /// Takes the other seed of a branch if it is time for it; true if that happens now.
+    #[inline]
     pub(crate) fn branches(&mut self) -> bool {
         let branches = self.chances.branches(self.now());
         if branches && self.chances.changes(RandomSource::Links) {

@@ -25,7 +25,7 @@ impl RunHash {
     }
 
     /// Adds the next event.
-    #[inline]
+    #[inline(always)]
     pub fn event(&mut self, event: &Event) {
         let mut words = Words { digest: self.0.pair(event.seq, event.at), odd: None };
         // One number for both: causes are small, and names differ in their upper bits.

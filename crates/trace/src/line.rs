@@ -86,7 +86,7 @@ macro_rules! lines {
         },
     )* }) => {
         impl $crate::line::KindTable for $Type {
-            #[inline]
+            #[inline(always)]
             #[allow(unused_variables)]
             fn name(&self) -> $crate::line::KindName {
                 match self {
@@ -94,7 +94,7 @@ macro_rules! lines {
                 }
             }
 
-            #[inline]
+            #[inline(always)]
             fn write(&self, line: &mut impl history::json::Sink) {
                 match self { $($Type::$Kind { $($field),* } => {
                     $(<$Form as $crate::form::Form<$Value>>::write($field, $crate::form::key!($field $($key)?), line);)*

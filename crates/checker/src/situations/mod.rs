@@ -185,7 +185,7 @@ impl Situations {
     /// # Panics
     ///
     /// If a node's id is above 63.
-    #[inline]
+    #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
             Kind::Note { node, note } => self.note(*node, note),

@@ -22,12 +22,15 @@ impl Client {
 
     /// That it has not completed the write that it owes.
     pub(crate) fn missing_write(&self) -> Option<Finding> {
+        if !self.owes_write {
+            return None;
+        }
         let last = self.write_failed.as_ref().map_or(String::new(), |(id, why)| {
             format!(" (c{}.{} ended without an answer: {why})", id.client, id.number)
         });
         let message = format!("c{} has completed no write{last}", self.id);
         let last = self.write_failed.as_ref().map(|(id, _)| *id);
-        self.owes_write.then(|| Finding::new(Liveness::NoWrite, message).of_op(last))
+        Some(Finding::new(Liveness::NoWrite, message).of_op(last))
     }
 
     /// Takes in how an operation ended in this phase.

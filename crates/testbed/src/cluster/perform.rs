@@ -45,7 +45,7 @@ impl<S: System> Slot<S> {
     }
 
     /// The node gets an input, now or when it is free.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -67,9 +67,8 @@ impl<S: System> Slot<S> {
     fn hand_over(&mut self, world: &mut World<'_, S::Message>) {
         let now = self.clock.read(world.now());
         let mut only_timers = true;
-        let mut mailbox = std::mem::take(&mut self.mailbox);
         let mut last_timer = None;
-        for Waiting { input, cause } in &mailbox {
+        for Waiting { input, cause } in &self.mailbox {
             only_timers &= matches!(input, Input::Timer(_));
             match input {
                 Input::Timer(timer) => last_timer = Some((*timer, *cause)),
@@ -85,15 +84,13 @@ impl<S: System> Slot<S> {
         self.timers.taken();
         let program = self.program.as_mut().expect("a node that is up has a program");
         let effects = &self.effects;
-        let last_cause = &mut self.cause;
         let result = guard(|| {
-            for Waiting { input, cause } in mailbox.drain(..) {
-                *last_cause = cause;
+            while let Some(Waiting { input, cause }) = self.mailbox.pop_front() {
+                self.cause = cause;
                 program.handle(now, input, effects);
             }
             program.flush(now, effects);
         });
-        self.mailbox = mailbox;
         self.look();
         let is_idle = self.effects.is_empty();
         // A tick that changes nothing is no event: there are hundreds for each that does.

@@ -261,6 +261,7 @@ impl<S: System> Slot<S> {
         self.reports.role_notes = false;
     }
 
+    #[inline(always)]
     pub(super) fn post(&mut self, input: Input<S::Message>, cause: u64) {
         self.mailbox.push_back(Waiting { input, cause });
     }

@@ -126,7 +126,7 @@ impl<S: System> Slot<S> {
     }
 
     /// The transport notices that a connection broke or works again.
-    #[inline]
+    #[inline(always)]
     fn notice_link(&self, world: &mut World<'_, S::Message>, peer: NodeId, up: bool, cause: u64) {
         if world.wires_mut().notices(self.id, peer, up) {
             let input = Box::new(Input::Link { peer, up });

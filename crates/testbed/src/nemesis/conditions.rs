@@ -1,5 +1,7 @@
 //! Faults that wait for something to happen, and begin when it does.
 
+use std::collections::VecDeque;
+
 use checker::Situations;
 use scenario::{Trigger, When};
 use system::Nanos;
@@ -30,7 +32,7 @@ pub(crate) struct Met {
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     waiting: Vec<Waiting>,
-    met: Vec<Met>,
+    met: VecDeque<Met>,
     /// The event that let each fault begin.
     causes: Vec<(FaultId, u64)>,
 }
@@ -69,7 +71,7 @@ impl Conditions {
             if waiting.seen < *nth {
                 return true;
             }
-            met.push(Met { fault: waiting.fault, after: *after });
+            met.push_back(Met { fault: waiting.fault, after: *after });
             causes.push((waiting.fault, event.seq));
             if *every > 0 {
                 spaced.push(waiting.when.clone());
@@ -78,10 +80,10 @@ impl Conditions {
         });
     }
 
-    /// The faults whose conditions were met since this was asked last.
+    /// The next fault whose condition is met.
     #[inline]
-    pub(crate) fn take_met(&mut self) -> Vec<Met> {
-        if self.met.is_empty() { Vec::new() } else { std::mem::take(&mut self.met) }
+    pub(crate) fn take_met(&mut self) -> Option<Met> {
+        self.met.pop_front()
     }
 
     /// The event that let a fault begin; [`Event::NO_CAUSE`] if it began at its time.

@@ -32,7 +32,7 @@ impl<M> World<'_, M> {
         let load = Load { bytes: summary.bytes, kind: summary.kind as u8 };
         let sent = self.wires.network_mut().send(self.queue.now(), from, to, load);
         let id = MessageId { from, to, number: sent.number };
-        let cause = self.record(cause, Kind::Send { message: id, summary });
+        let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary));
         let (kind, damage) = (summary.kind, sent.fate.damage);
         let arrival = Arrival { message: id, kind, body: message, cause, report, damage };
         let own = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
@@ -76,7 +76,7 @@ impl<M> World<'_, M> {
     pub(crate) fn receive(&mut self, arrival: &Arrival<M>) -> u64 {
         let Arrival { message, kind, cause, .. } = *arrival;
         self.recorder.counters.reordered += u64::from(self.wires.is_overtaken(message));
-        self.record(cause, Kind::Receive { message, kind })
+        self.record_by(|recorder| recorder.record_receive(cause, message, kind))
     }
 
     /// A client's request leaves for a node.

@@ -78,7 +78,7 @@ impl Form<Summary> for MessageSummary {
         ["bytes", "number", "Its size on the wire."],
     ];
 
-    #[inline]
+    #[inline(always)]
     fn write(value: &Summary, key: &str, line: &mut impl Sink) {
         // One number for both: this is the most frequent event of all.
         let kind = (value.kind as u64) << 1 | u64::from(value.reject);
