@@ -6,7 +6,8 @@ use std::process::Command;
 use std::time::Instant;
 
 use crate::{
-    conformance, dependencies, determinism, dist, engines, go, mutate, process, slurm, soak, tidy,
+    book, conformance, dependencies, determinism, dist, engines, go, mutate, process, slurm, soak,
+    tidy,
 };
 
 /// Seeds of each scenario that a change must pass.
@@ -83,9 +84,10 @@ impl Tally {
 /// printed by then, and the sum after them.
 pub(crate) fn ci() -> Result<String, String> {
     let mut tally = Tally::default();
-    let steps: [(&str, Step); 16] = [
+    let steps: [(&str, Step); 17] = [
         ("format", || command(&["fmt", "--all", "--check"])),
         ("tidy", || say(tidy::tidy())),
+        ("book", || say(book::book())),
         ("licences", || say(dependencies::licences())),
         ("advisories", || unless_skipped(dependencies::advisories())),
         ("clippy", || {
