@@ -46,7 +46,8 @@ impl Digests {
     }
 
     fn last(&self) -> Option<(u64, u64)> {
-        Some((self.first + self.own.len() as u64 - 1, *self.own.back()?))
+        let digest = *self.own.back()?;
+        Some((self.first + self.own.len() as u64 - 1, digest))
     }
 
     /// Compares what can be compared: the peer, the entry, and whether the states are equal.
