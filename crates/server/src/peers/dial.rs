@@ -44,6 +44,8 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
     let log = link.shared.log.clone();
     let mut backoff = BACKOFF_TIMES[0];
     let mut logged = false;
+    // The node takes a peer for connected until it hears otherwise, and keeps its log for it.
+    link.set_up(false);
     loop {
         let connected = timeout(HANDSHAKE_TIME, link.connect()).await;
         let failure = match connected {
