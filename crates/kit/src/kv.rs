@@ -3,9 +3,10 @@
 //! The digest of the whole store is a sum over its pairs, so that a change costs only the pair
 //! that it touches.
 
-use system::{Digest, Key, Op, Output, Value};
+use system::{Calls, Digest, Key, Op, Output, Value};
 
 use crate::pages::{Pages, Pairs};
+use crate::state_machine::{Records, StateMachine};
 
 /// The store.
 #[derive(Default)]
@@ -17,14 +18,16 @@ pub struct Kv {
     bytes: u64,
 }
 
-impl Kv {
-    /// What a key holds.
-    pub fn get(&self, key: &Key) -> Option<Value> {
+impl StateMachine for Kv {
+    fn calls() -> Calls {
+        Calls::All
+    }
+
+    fn get(&self, key: &Key) -> Option<Value> {
         self.pairs.get(key).cloned()
     }
 
-    /// Carries out an operation.
-    pub fn apply(&mut self, op: &Op) -> Output {
+    fn apply(&mut self, op: &Op) -> Output {
         let held = self.pairs.get(op.key());
         let (after, output) = op.apply(held);
         let is_kept = after.as_ref() == held;
@@ -37,22 +40,31 @@ impl Kv {
         output
     }
 
-    /// A hash of the whole store.
-    pub fn digest(&self) -> u64 {
+    fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// Bytes of all keys and values.
-    pub fn bytes(&self) -> u64 {
+    fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The number of all pairs, and those from a key on as they are now.
-    pub(crate) fn pairs(&self, from: &[u8]) -> (u64, Pairs) {
-        (self.pairs.len() as u64, self.pairs.from(from))
+    fn write_snapshot(&self) -> Records {
+        Records::new(self.pairs.len() as u64, self.pairs(&[]))
     }
 
-    pub(crate) fn set(&mut self, key: &[u8], value: Value) {
+    fn read_record(&mut self, key: &[u8], value: &[u8]) -> bool {
+        self.set(key, Value::copy_from_slice(value));
+        true
+    }
+}
+
+impl Kv {
+    /// The pairs from a key on, as they are now.
+    pub(crate) fn pairs(&self, from: &[u8]) -> Pairs {
+        self.pairs.from(from)
+    }
+
+    fn set(&mut self, key: &[u8], value: Value) {
         self.digest = self.digest.wrapping_add(pair_digest(key, &value));
         self.bytes += value.len() as u64;
         match self.pairs.insert(key, value) {

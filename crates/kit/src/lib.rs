@@ -5,6 +5,7 @@
 //!
 //! * [`codec`], [`command`], [`kv`], [`session`], [`machine`]: the replicated key-value store, with
 //!   sessions that make retries take effect once. [`stream`]: its state in pieces.
+//! * [`state_machine`]: the trait of that store, and of any other replicated state.
 //! * [`frame`]: records in a file, each in its place.
 //! * [`fs`]: the node's disk in the shape of `std::fs`, for storage engines that others wrote.
 //! * [`journal`]: term, vote and log of a node on its disk.
@@ -27,6 +28,8 @@ pub mod releases;
 pub mod replica;
 pub mod runtime;
 pub mod session;
+mod state;
+pub mod state_machine;
 pub mod stream;
 
 pub use journal::{Entry, Journal, Recovered, Snapshot};

@@ -3,13 +3,14 @@
 use system::{Digest, Key, ReadPath, Refusal, Reply, Response, Value};
 
 use crate::command::{Action, Command};
-use crate::kv::Kv;
 use crate::session::{Admission, Sessions};
+use crate::state::State;
+use crate::state_machine::Factory;
 use crate::stream::{StateReader, StateWriter};
 
 /// The whole replicated state.
 pub struct Machine {
-    kv: Kv,
+    state: State,
     sessions: Sessions,
     sessions_max: u64,
 }
@@ -17,7 +18,12 @@ pub struct Machine {
 impl Machine {
     /// The state before the first entry.
     pub fn new(sessions_max: u64) -> Self {
-        Machine { kv: Kv::default(), sessions: Sessions::new(sessions_max), sessions_max }
+        Machine::with(None, sessions_max)
+    }
+
+    /// The same with a custom state machine, if there is a factory.
+    pub fn with(custom: Option<Factory>, sessions_max: u64) -> Self {
+        Machine::of(State::new(custom), Sessions::new(sessions_max), sessions_max)
     }
 
     /// Applies the command in the entry at `index`, and returns the reply to its client.
@@ -31,12 +37,12 @@ impl Machine {
             Action::Op(op) => op,
         };
         let Some(request) = command.session else {
-            let response = Response::Output(self.kv.apply(op));
+            let response = Response::Output(self.state.apply(op));
             return Reply::Ok { response, index, path: ReadPath::Log };
         };
         match self.sessions.admit(index, request) {
             Admission::Fresh => {
-                let output = self.kv.apply(op);
+                let output = self.state.apply(op);
                 self.sessions.remember(index, request, output.clone());
                 Reply::Ok { response: Response::Output(output), index, path: ReadPath::Log }
             }
@@ -51,22 +57,24 @@ impl Machine {
 
     /// What a key holds.
     pub fn get(&self, key: &Key) -> Option<Value> {
-        self.kv.get(key)
+        self.state.get(key)
     }
 
     /// All pairs from a key on, as they are now.
     pub fn pairs(&self, from: &[u8]) -> impl Iterator<Item = (Key, Value)> + Send + Sync + use<> {
-        self.kv.pairs(from).1
+        self.state.store.pairs(from)
     }
 
     /// Bytes of all keys and values.
+    #[inline]
     pub fn bytes(&self) -> u64 {
-        self.kv.bytes()
+        self.state.bytes()
     }
 
     /// A hash of the whole state.
+    #[inline]
     pub fn digest(&self) -> u64 {
-        Digest::new().u64(self.kv.digest()).u64(self.sessions.digest()).finish()
+        Digest::new().u64(self.state.digest()).u64(self.sessions.digest()).finish()
     }
 
     /// The state as a snapshot's data. `conf_index` is the entry that made the configuration in
@@ -81,12 +89,17 @@ impl Machine {
 
     /// The same piece by piece, as the state is now.
     pub fn writer(&self, conf_index: u64) -> StateWriter {
-        StateWriter::new(conf_index, &self.kv, &self.sessions)
+        StateWriter::new(conf_index, &self.state, &self.sessions)
+    }
+
+    /// A reader of what a state of this kind has written.
+    pub fn reader(&self) -> StateReader {
+        StateReader::new(self.state.empty(), self.sessions_max)
     }
 
     /// A snapshot's data gives the same state again.
     fn assert_readable(&self, data: &[u8], conf_index: u64) {
-        let mut copy = Machine::new(self.sessions_max);
+        let mut copy = Machine::of(self.state.empty(), Sessions::new(0), self.sessions_max);
         let read = copy.restore(data);
         assert_eq!(read, Some(conf_index), "the data of a snapshot cannot be read");
         assert_eq!(copy.digest(), self.digest(), "the data of a snapshot is another state");
@@ -94,15 +107,15 @@ impl Machine {
 
     /// Takes the state of a snapshot's data, and returns its `conf_index`.
     pub fn restore(&mut self, data: &[u8]) -> Option<u64> {
-        let mut reader = StateReader::new(self.sessions_max);
+        let mut reader = self.reader();
         data.chunks(1 << 20).for_each(|piece| reader.push(piece));
         let (conf_index, machine) = reader.finish()?;
         *self = machine;
         Some(conf_index)
     }
 
-    pub(crate) fn of(kv: Kv, sessions: Sessions, sessions_max: u64) -> Self {
-        Machine { kv, sessions, sessions_max }
+    pub(crate) fn of(state: State, sessions: Sessions, sessions_max: u64) -> Self {
+        Machine { state, sessions, sessions_max }
     }
 }
 

@@ -9,18 +9,17 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::{Buf, Bytes, BytesMut};
-use system::Value;
 
 use crate::codec::{Reader, put_bytes, put_u64, read_u64};
-use crate::kv::Kv;
 use crate::machine::Machine;
-use crate::pages::Pairs;
 use crate::session::Sessions;
+use crate::state::State;
+use crate::state_machine::Records;
 
 /// Writes the state as it was when this was made.
 #[derive(Clone)]
 pub struct StateWriter {
-    pairs: Pairs,
+    pairs: Records,
     /// What is written next.
     open: VecDeque<Bytes>,
     /// What comes after the last pair.
@@ -28,11 +27,11 @@ pub struct StateWriter {
 }
 
 impl StateWriter {
-    pub(crate) fn new(conf_index: u64, kv: &Kv, sessions: &Sessions) -> Self {
-        let (count, pairs) = kv.pairs(&[]);
+    pub(crate) fn new(conf_index: u64, state: &State, sessions: &Sessions) -> Self {
+        let pairs = state.write_snapshot();
         let (mut head, mut tail) = (Vec::new(), Vec::new());
         put_u64(&mut head, conf_index);
-        put_u64(&mut head, count);
+        put_u64(&mut head, pairs.left());
         sessions.encode(&mut tail);
         let (open, sessions) = (VecDeque::from([head.into()]), Some(tail.into()));
         StateWriter { pairs, open, sessions }
@@ -73,7 +72,9 @@ pub struct StateReader {
     sessions_max: u64,
     /// The entry that made the configuration, and the number of pairs that are still to come.
     head: Option<(u64, u64)>,
-    kv: Kv,
+    state: State,
+    /// Whether the state has accepted every pair.
+    is_valid: bool,
     /// Bytes that are not read yet.
     rest: BytesMut,
     /// As many must be there before the next pair can be read.
@@ -82,10 +83,9 @@ pub struct StateReader {
 
 impl StateReader {
     /// A reader before the first byte, for a table of at most `sessions_max` sessions.
-    #[must_use]
-    pub fn new(sessions_max: u64) -> Self {
-        let (kv, rest) = (Kv::default(), BytesMut::new());
-        StateReader { sessions_max, head: None, kv, rest, needed: 0 }
+    pub(crate) fn new(state: State, sessions_max: u64) -> Self {
+        let rest = BytesMut::new();
+        StateReader { sessions_max, head: None, state, is_valid: true, rest, needed: 0 }
     }
 
     /// Takes the next bytes.
@@ -102,9 +102,8 @@ impl StateReader {
         {
             match pair(&self.rest) {
                 Ok([key, value]) => {
-                    // A copy: a value must not keep the memory of its neighbours.
                     let end = value.end;
-                    self.kv.set(&self.rest[key], Value::copy_from_slice(&self.rest[value]));
+                    self.is_valid &= self.state.read_record(&self.rest[key], &self.rest[value]);
                     self.rest.advance(end);
                     self.needed = 0;
                     *pairs -= 1;
@@ -120,8 +119,8 @@ impl StateReader {
         let (conf_index, 0) = self.head? else { return None };
         let mut reader = Reader::new(self.rest.freeze());
         let sessions = Sessions::decode(self.sessions_max, &mut reader)?;
-        let machine = Machine::of(self.kv, sessions, self.sessions_max);
-        reader.is_empty().then_some((conf_index, machine))
+        let machine = Machine::of(self.state, sessions, self.sessions_max);
+        (self.is_valid && reader.is_empty()).then_some((conf_index, machine))
     }
 }
 
@@ -163,7 +162,7 @@ mod tests {
         let whole = machine.encode(3);
         for size in [1, 7, 100, 4_096, whole.len(), whole.len() + 1] {
             let mut writer = machine.writer(3);
-            let mut reader = StateReader::new(4);
+            let mut reader = machine.reader();
             let mut all = Vec::new();
             while !writer.has_ended() {
                 let piece = writer.next(size);
@@ -182,7 +181,7 @@ mod tests {
         let mut bytes = machine().encode(3);
         bytes.push(0);
         for end in (0..bytes.len() - 1).step_by(31).chain([bytes.len()]) {
-            let mut reader = StateReader::new(4);
+            let mut reader = Machine::new(4).reader();
             reader.push(&bytes[..end]);
             assert!(reader.finish().is_none(), "{end} of {} bytes", bytes.len() - 1);
         }

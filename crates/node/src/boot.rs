@@ -21,9 +21,15 @@ use crate::reads::Reads;
 use crate::store::{Effects, Recovered, Store};
 use crate::unsaved::Unsaved;
 use kit::machine::Machine;
+use kit::state_machine::Factory;
 
 /// Starts a node. It has applied all entries that its files hold as committed.
-pub(crate) fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+pub(crate) fn boot(
+    config: &Config,
+    custom: Option<Factory>,
+    boot: Boot,
+    effects: &Effects,
+) -> Result<RaftNode, Halt> {
     let (mut store, recovered) = Store::open(config, effects)?;
     if boot.has_lived && recovered.is_blank {
         let detail = "the files of an earlier life are gone".to_owned();
@@ -36,7 +42,7 @@ pub(crate) fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Raf
         assert!(members.contains(boot.id), "n{} is not among the founders {members}", boot.id);
         store.found(Conf::founding(voters, learners).state);
     }
-    let mut machine = Machine::new(config.sessions_max);
+    let mut machine = Machine::with(custom, config.sessions_max);
     let (conf_index, applied) = restore(&mut machine, &recovered)?;
     let conf = Conf::new(conf_index, store.conf_state().clone());
     note_recovered(&store, &recovered, &machine, applied, effects)?;

@@ -86,6 +86,15 @@ impl RaftNode {
         Ok(())
     }
 
+    /// The voter that a leader should hand over to before it stops: among `candidates`, the one with the
+    /// longest log. `None` if this node does not lead, or there is no such voter.
+    #[must_use]
+    pub fn successor(&self, candidates: system::NodeSet) -> Option<NodeId> {
+        let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
+        let matched = |id: &NodeId| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
+        others.max_by_key(matched).filter(|_| self.leads())
+    }
+
     /// Answers a transfer that has ended, one way or the other.
     pub(crate) fn settle_transfer(&mut self, effects: &Effects) {
         let Some(transfer) = self.transfer else { return };

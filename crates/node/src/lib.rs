@@ -8,6 +8,7 @@
 //! * [`config`]: how a node is set up; [`semantics`]: what it means by "done".
 //! * [`store`]: the durable memory; the library's `Storage`.
 //! * The replicated state machine and the frames of the log are in the crate `kit`.
+//! * [`Replicated`]: the same node with a [`StateMachine`] of your own.
 //! * `format`: the older form of commands and states, which a node can write and always reads.
 //! * `conf`, `election_timeout`, `lease`, `message`, `proposals`, `reads`, `transfer`,
 //!   `deliveries`: one concern of a node each, without the library or with little of it.
@@ -45,6 +46,7 @@ mod raft_node;
 mod read_rounds;
 mod ready;
 mod receiving;
+mod replicated;
 mod request;
 mod sending;
 mod snapshots;
@@ -52,6 +54,8 @@ mod taking;
 mod ticks;
 
 pub use config::Config;
+pub use kit::state_machine::{Records, StateMachine};
 pub use pieces::BACKGROUND;
 pub use raft_node::RaftNode;
+pub use replicated::Replicated;
 pub use semantics::Semantics;

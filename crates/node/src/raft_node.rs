@@ -125,7 +125,7 @@ impl System for RaftNode {
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
-        crate::boot::boot(config, boot, effects)
+        crate::boot::boot(config, None, boot, effects)
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Box<Message>>, effects: &Effects) {

@@ -64,7 +64,7 @@ impl RaftNode {
         }
         if !is_known {
             self.give_up_receiving(effects);
-            let new = Receiving::new(message.take_snapshot(), self.config.sessions_max);
+            let new = Receiving::new(message.take_snapshot(), self.machine.reader());
             self.pieces.receiving = Some(new);
         }
         let token = self.next_submission();

@@ -35,12 +35,12 @@ pub(crate) struct Arrived {
 
 impl Receiving {
     /// Nothing has arrived yet. `snapshot` has no state.
-    pub(crate) fn new(snapshot: Snapshot, sessions_max: u64) -> Self {
+    pub(crate) fn new(snapshot: Snapshot, state: StateReader) -> Self {
         let metadata = snapshot.get_metadata();
         let place = Place { index: metadata.index, term: metadata.term };
         Receiving {
             draft: Draft::new(place, metadata.get_conf_state(), "part"),
-            state: StateReader::new(sessions_max),
+            state,
             snapshot,
             arrived: 0,
             has_ended: false,
