@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::{Arc, OnceLock};
 
 use flaw::Flaw;
-use node::RaftNode;
+use node::{RaftNode, Replicated, StateMachine};
 use scenario::{Plan, Scenario};
 use system::{Contract, Model, System};
 use testbed::Report;
@@ -69,6 +69,12 @@ impl Program {
             contract: Box::new(move |scenario| S::contract(&offers(scenario))),
             run: Box::new(run),
         }
+    }
+
+    /// The node of this project with a state machine of your own. `[node]` of a scenario sets its options.
+    #[must_use]
+    pub fn replicating<M: StateMachine + Default>(name: &str, version: &str) -> Self {
+        Program::new::<Replicated<M>>(name, version, testbed::node_config)
     }
 
     /// Names the command that starts a binary with this system, such as `cargo run --release --`:

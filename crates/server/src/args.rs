@@ -75,10 +75,10 @@ pub(crate) struct ServeArgs {
     /// Address to listen at for peers [default: the own peer address]
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen_peers: Option<SocketAddr>,
-    /// Name of the cluster; peers of another cluster are refused
-    #[arg(long, default_value = "raftkv", value_name = "NAME")]
+    /// Name of the cluster; peers of another cluster are refused [default: that of the service, raftkv]
+    #[arg(long, value_name = "NAME")]
     #[arg(value_parser = settings::cluster_name)]
-    pub(crate) cluster_name: String,
+    pub(crate) cluster_name: Option<String>,
     /// File with the token that all peers share
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,

@@ -5,6 +5,7 @@
 //!
 //! * [`args`], [`settings`], [`url`]: the command line, checked.
 //! * [`serve`]: a node as a process. [`log`]: its log lines. [`demo`]: three nodes.
+//! * [`service`]: the state machine that it replicates.
 //! * [`driver`]: the main loop. [`disk`]: file effects. [`random`]: random numbers.
 //! * [`peers`]: messages between nodes. [`address_book`]: their addresses.
 //! * [`http`]: the client interface. [`client`]: the client. [`metrics`]: counters.
@@ -27,6 +28,7 @@ mod metrics;
 mod peers;
 mod random;
 mod serve;
+mod service;
 mod settings;
 mod shared;
 mod url;
@@ -34,6 +36,9 @@ mod url;
 use std::process::ExitCode;
 
 use clap::Parser;
+use node::StateMachine;
+
+use service::Service;
 
 /// The version of `raftkv` and the revision of its source; see `cli/build/revision.rs`.
 const VERSION: &str = env!("RAFTKV_VERSION");
@@ -41,9 +46,20 @@ const VERSION: &str = env!("RAFTKV_VERSION");
 /// The whole of `raftkv`: reads the arguments of the process, and returns its exit code.
 #[must_use]
 pub fn main() -> ExitCode {
+    run(Service::STORE)
+}
+
+/// The same with a state machine of your own; see `examples/counters`. `name` is the default of
+/// `--cluster-name`, so directories and peers of another service are refused.
+#[must_use]
+pub fn main_with<M: StateMachine + Default>(name: &'static str) -> ExitCode {
+    run(Service::custom::<M>(name))
+}
+
+fn run(service: Service) -> ExitCode {
     let args = args::Args::parse();
     match args.command {
-        None => serve::serve(&args.serve),
+        None => serve::serve(&args.serve, service),
         Some(args::Command::Demo(args)) => demo::demo(&args),
         Some(args::Command::InspectWal(args)) => inspect::inspect(&args),
         Some(args::Command::Client(command)) => client::run(&command),

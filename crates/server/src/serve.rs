@@ -18,6 +18,7 @@ use crate::http;
 use crate::metrics::Metrics;
 use crate::peers::tls::Tls;
 use crate::peers::{accept, links};
+use crate::service::Service;
 use crate::settings::Settings;
 use crate::shared::{Event, MAILBOX_EVENTS, Shared};
 
@@ -29,8 +30,8 @@ const BAD_INPUT: u8 = 2;
 const DEFECT: u8 = 101;
 
 /// Serves until the node ends, or is asked to.
-pub(crate) fn serve(args: &ServeArgs) -> ExitCode {
-    match prepared(args) {
+pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
+    match prepared(args, service) {
         Ok(code) => code,
         Err(reason) => {
             eprintln!("raftkv: {reason}");
@@ -39,8 +40,8 @@ pub(crate) fn serve(args: &ServeArgs) -> ExitCode {
     }
 }
 
-fn prepared(args: &ServeArgs) -> Result<ExitCode, String> {
-    let settings = Settings::new(args)?;
+fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
+    let settings = Settings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet);
     let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
     let directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;

@@ -10,6 +10,7 @@ use system::{NodeId, NodeSet, Start};
 
 use crate::args::{Compat, ServeArgs};
 use crate::peers::tls::TlsFiles;
+use crate::service::Service;
 use crate::url::Url;
 
 /// Ticks between heartbeats.
@@ -19,6 +20,7 @@ pub(crate) const HEARTBEAT_TICKS: u64 = 5;
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) id: NodeId,
+    pub(crate) service: Service,
     /// Peer addresses of the nodes 1, 2, ...
     pub(crate) cluster: Vec<Url>,
     pub(crate) cluster_name: String,
@@ -53,7 +55,7 @@ impl Settings {
     /// # Errors
     ///
     /// The argument, what is wrong with it, and what was expected.
-    pub(crate) fn new(args: &ServeArgs) -> Result<Settings, String> {
+    pub(crate) fn new(args: &ServeArgs, service: Service) -> Result<Settings, String> {
         let cluster = args.cluster.clone();
         check_cluster(&cluster)?;
         let own = match usize::try_from(args.id).ok().and_then(|id| cluster.get(id.checked_sub(1)?))
@@ -81,10 +83,12 @@ impl Settings {
         let voters = NodeSet::first(cluster.len() as u64);
         let start =
             if args.join { Start::Join } else { Start::Found { voters, learners: NodeSet::EMPTY } };
+        let name = args.cluster_name.as_deref().or(service.custom).unwrap_or("raftkv");
         let data_dir = args.data_dir.clone();
         let settings = Settings {
             id: args.id,
-            cluster_name: args.cluster_name.clone(),
+            service,
+            cluster_name: cluster_name(name)?,
             start,
             data_dir: data_dir.unwrap_or_else(|| format!("raftexample-{}", args.id).into()),
             client_address,
@@ -256,7 +260,8 @@ mod tests {
 
     fn settings(arguments: &str) -> Result<Settings, String> {
         let words = ["raftkv"].into_iter().chain(arguments.split_whitespace());
-        Settings::new(&Args::try_parse_from(words).map_err(|error| error.to_string())?.serve)
+        let args = Args::try_parse_from(words).map_err(|error| error.to_string())?;
+        Settings::new(&args.serve, Service::STORE)
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //!   store but the operations in `bank.rs`.
 //! * `quorum`: registers without a leader, written as async code.
 //! * `my-raft`: what `squall init --system` writes, as it is before anybody changed it.
+//! * `counters`: the node of this project with another state machine. The file is that of the server's example.
 //! * `raft-rs`: the store of this project.
 //!
 //! To see how mistakes are found, name some in `KEEPER`: `leak` (randomness that is not from the
@@ -17,6 +18,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod bank;
+mod counters;
 mod keeper;
 #[path = "../../src/init/system/lib.rs"]
 #[allow(unreachable_pub, reason = "they are public in the crate that is written")]
@@ -36,5 +38,6 @@ fn main() -> std::process::ExitCode {
         Program::store(),
         Program::new::<quorum::Node>("quorum", "1", move |_| quorum::Options { asks_once }),
         my_raft::program(),
+        Program::replicating::<counters::Counters>("counters", "1"),
     ])
 }

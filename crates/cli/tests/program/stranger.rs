@@ -194,3 +194,13 @@ fn a_system_that_does_not_exist_is_not_tested() {
         assert!(ran.stderr.contains(hint), "{ran:?}");
     }
 }
+
+#[test]
+fn a_state_machine_of_ones_own_survives_snapshots_in_pieces() {
+    let place = TestDir::empty("counters");
+    let command = "run snapshots --seed 1 --sut counters --format json \
+                   --set node.snapshot-piece-bytes=64 --set workload.keys=40";
+    let ran = run(&place, "", &command.split(' ').collect::<Vec<_>>());
+    assert_eq!(ran.code, 0, "{ran:?}");
+    assert!(ran.json()["counters"]["snapshots-installed"].as_u64() > Some(0), "{ran:?}");
+}

@@ -94,7 +94,7 @@ pub(crate) fn run(
     let root = &shared.settings.data_dir;
     let disk = Rc::new(Disk::new(root, Arc::clone(&shared.metrics), shared.log.clone()));
     let effects = Effects::new(disk.clone());
-    let node = match RaftNode::boot(&shared.settings.config, boot, &effects) {
+    let node = match (shared.settings.service.boot)(&shared.settings.config, boot, &effects) {
         Ok(node) => node,
         Err(halt) => return Ok(halt),
     };

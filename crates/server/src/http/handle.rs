@@ -9,7 +9,9 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::header::HeaderMap;
 use hyper::{Request as HttpRequest, StatusCode};
-use system::{Admin, ConfChange, Op, ReadMode, Reply, Request, SessionSeq, Transition, View};
+use system::{
+    Admin, ConfChange, Op, OpKind, ReadMode, Refusal, Reply, Request, SessionSeq, Transition, View,
+};
 use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::timeout;
 
@@ -55,7 +57,11 @@ async fn attempt(
         return Ok(response::unavailable(shared, "too many connections"));
     }
     let session = session(request.headers())?;
+    let service = &shared.settings.service;
+    let unsupported = || response::reply(shared, Reply::Failed(Refusal::Unsupported));
     Ok(match route {
+        Route::Op { kind, .. } if !service.offers(kind) => unsupported(),
+        Route::List { .. } if service.custom.is_some() => unsupported(),
         Route::Op { kind, key, expect, read } => {
             let mut value = Bytes::new();
             let mut room = None;
@@ -66,6 +72,9 @@ async fn attempt(
                     return Ok(response::unavailable(shared, "too many bytes of requests wait"));
                 }
                 value = body(request).await?;
+            }
+            if kind == OpKind::Call {
+                service.check_call(&value).map_err(HttpError::bad)?;
             }
             let op = kind.op(key, expect, value);
             let read = read.unwrap_or(default_read(shared));

@@ -10,6 +10,7 @@
 //! | `GET`, `PUT`, `DELETE /v1/kv/KEY` | `GET ?consistency=read-index` (or `lease`, `log`, `local`); `PUT ?expect=VALUE` or `?expect-absent` compares first |
 //! | `POST /v1/kv/KEY` | appends the body |
 //! | `GET /v1/kv?prefix=TEXT` | all keys that begin so |
+//! | `POST /v1/call/KEY` | hands the body to a custom state machine |
 //! | `POST /v1/session` | opens a session |
 //! | `GET /v1/status`, `GET /v1/members` | |
 //! | `POST /v1/members/ID`, `DELETE /v1/members/ID` | as above; `?learner` adds one without a vote; `?force` also if the cluster would stop |
@@ -92,6 +93,9 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
                 member(method, id, &mut query)?
             } else if let Some(key) = path.strip_prefix("/v1/kv/") {
                 pair(method, key, &mut query)?
+            } else if let Some(key) = path.strip_prefix("/v1/call/") {
+                let (kind, key) = (OpKind::Call, checked(decode(key)?)?);
+                only(method, &Method::POST, Route::Op { kind, key, expect: None, read: None })?
             } else if path == "/v1" || path.starts_with("/v1/") {
                 return Err(HttpError::new(StatusCode::NOT_FOUND, "no such path below /v1"));
             } else {

@@ -5,6 +5,7 @@
 
 mod answers;
 mod backup;
+mod counters;
 mod demo;
 mod files;
 mod large;

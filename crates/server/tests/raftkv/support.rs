@@ -64,6 +64,7 @@ pub(crate) fn free_port() -> u16 {
 pub(crate) struct Node {
     pub(crate) port: u16,
     pub(crate) directory: PathBuf,
+    pub(crate) program: PathBuf,
     log: PathBuf,
     arguments: Vec<String>,
     process: Option<Child>,
@@ -81,12 +82,12 @@ impl Node {
         add(&["--heartbeat-millis", "40", "--election-millis", "400"]);
         add(arguments);
         let log = place.path().join(format!("log-{id}"));
-        Node { port, directory, log, arguments: all, process: None }
+        Node { port, directory, program: PROGRAM.into(), log, arguments: all, process: None }
     }
 
     pub(crate) fn start(&mut self) {
         let log = fs::File::options().create(true).append(true).open(&self.log).unwrap();
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(&self.program);
         command.args(&self.arguments).stdin(Stdio::piped()).stderr(log);
         self.process = Some(command.spawn().unwrap());
     }

@@ -1,0 +1,1 @@
+../../../server/examples/counters/counters.rs
