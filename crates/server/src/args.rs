@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use system::NodeId;
 
+use crate::access::AccessArgs;
 use crate::client::args::ClientCommand;
 use crate::settings;
 use crate::url::Url;
@@ -94,9 +95,9 @@ pub(crate) struct ServeArgs {
     /// Allow peers beyond this machine without token or TLS
     #[arg(long)]
     pub(crate) insecure_peers: bool,
-    /// Allow clients beyond this machine: everybody who reaches the port can read and change everything
-    #[arg(long)]
-    pub(crate) insecure_clients: bool,
+    /// Who may be a client.
+    #[command(flatten)]
+    pub(crate) access: AccessArgs,
     /// Answer as another program does, even where that is wrong
     #[arg(long, value_enum, value_name = "PROGRAM")]
     pub(crate) compat: Option<Compat>,

@@ -9,14 +9,17 @@
 //! * [`driver`]: the main loop. [`disk`]: file effects. [`random`]: random numbers.
 //! * [`peers`]: messages between nodes. [`address_book`]: their addresses.
 //! * [`http`]: the client interface. [`client`]: the client. [`metrics`]: counters.
+//! * [`access`]: who may be a client. [`certificates`], [`secret`]: the files for TLS and tokens.
 //! * [`shared`]: the state that the threads share.
 //! * [`inspect`]: a write-ahead log for people.
 
 // The server is outside the simulation: files, sockets, threads and clocks are its business.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod access;
 mod address_book;
 mod args;
+mod certificates;
 mod client;
 mod demo;
 mod disk;
@@ -27,6 +30,7 @@ mod log;
 mod metrics;
 mod peers;
 mod random;
+mod secret;
 mod serve;
 mod service;
 mod settings;

@@ -138,6 +138,8 @@ metrics! {
     peers_connected: "raftkv_peer_connections_total",
     /// Connections of clients refused because there were too many.
     clients_refused: "raftkv_http_connections_refused_total",
+    /// Clients that were refused for their token, certificate, Host or Origin.
+    clients_denied: "raftkv_http_denied_total",
 }
 
 impl Metrics {

@@ -82,7 +82,8 @@ async fn run(
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::spawn(http::serve(Arc::clone(&shared), clients, stopped));
     let settings = &shared.settings;
-    slog::info!(shared.log, "serving clients at http://{}", settings.client_address);
+    let scheme = settings.access.scheme();
+    slog::info!(shared.log, "serving clients at {scheme}://{}", settings.client_address);
 
     let asked = asked_to_stop(stop_with_stdin);
     tokio::pin!(asked);

@@ -1,15 +1,16 @@
 //! What the arguments mean, checked as a whole before anything is opened.
 
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use node::Config;
 use system::{NodeId, NodeSet, Start};
 
+use crate::access::Access;
 use crate::args::{Compat, ServeArgs};
 use crate::peers::tls::TlsFiles;
+use crate::secret;
 use crate::service::Service;
 use crate::url::Url;
 
@@ -32,6 +33,7 @@ pub(crate) struct Settings {
     pub(crate) client_url: String,
     /// Names under which clients may ask, beside addresses and `localhost`.
     pub(crate) client_names: Vec<String>,
+    pub(crate) access: Access,
     /// Where peers are found if the cluster's address will not do.
     pub(crate) peers: Vec<(NodeId, Url)>,
     /// Where to listen for peers.
@@ -69,10 +71,12 @@ impl Settings {
                 ));
             }
         };
+        let access = Access::read(&args.access, args.host)?;
+        let token = args.token_file.as_ref().map(|path| secret::token("--token-file", path));
         let client_address = SocketAddr::new(args.host, args.port);
         let client_url = match &args.client_url {
             Some(url) => url.to_string(),
-            None => format!("http://{client_address}"),
+            None => format!("{}://{client_address}", access.scheme()),
         };
         let named = args.client_url.iter().map(|url| url.host.clone());
         let client_names = args.allow_host.iter().cloned().chain(named).collect();
@@ -96,7 +100,8 @@ impl Settings {
             client_names,
             peers: args.peer.clone(),
             listen_peers,
-            token: token(args)?,
+            access,
+            token: token.transpose()?.unwrap_or_default(),
             tls: tls(args),
             insecure_peers: args.insecure_peers,
             compat: args.compat,
@@ -107,15 +112,7 @@ impl Settings {
             cluster,
         };
         settings.check_addresses()?;
-        let is_far = !settings.client_address.ip().is_loopback();
-        if is_far && !args.insecure_clients {
-            return Err(format!(
-                "--host {}: clients are not authenticated; expected a loopback address, \
-                 or --insecure-clients",
-                args.host
-            ));
-        }
-        args.tls_key.iter().try_for_each(|path| private("--tls-key", path))?;
+        args.tls_key.iter().try_for_each(|path| secret::private("--tls-key", path))?;
         Ok(settings)
     }
 
@@ -189,30 +186,6 @@ pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
     } else {
         Err("expected 1 to 64 printable characters without spaces".to_owned())
     }
-}
-
-fn token(args: &ServeArgs) -> Result<Vec<u8>, String> {
-    let Some(path) = &args.token_file else { return Ok(Vec::new()) };
-    let token =
-        std::fs::read(path).map_err(|error| format!("--token-file {}: {error}", path.display()))?;
-    private("--token-file", path)?;
-    let token = token.trim_ascii().to_vec();
-    if token.len() < 16 {
-        let length = token.len();
-        let path = path.display();
-        return Err(format!("--token-file {path}: {length} bytes; expected at least 16"));
-    }
-    Ok(token)
-}
-
-/// Refuses a file with a secret that every user of this machine can read.
-fn private(option: &str, path: &Path) -> Result<(), String> {
-    let (path, metadata) = (path.display(), std::fs::metadata(path));
-    let mode = metadata.map_err(|error| format!("{option} {path}: {error}"))?.permissions().mode();
-    if mode & 0o007 == 0 {
-        return Ok(());
-    }
-    Err(format!("{option} {path}: every user can read or change it; expected mode 0600"))
 }
 
 fn tls(args: &ServeArgs) -> Option<TlsFiles> {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use system::{Admin, DiskFailure, Key, NodeId, NodeSet, Reply, Request, System, Value, View};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -98,7 +99,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log: slog::Logger,
     /// Log lines about refused strangers.
-    pub(crate) strangers: Sparse,
+    strangers: Sparse,
     mailbox: SyncSender<Event>,
     /// Bytes of messages that the mailbox still takes.
     mailbox_room: Arc<Semaphore>,
@@ -165,6 +166,15 @@ impl Shared {
             self.metrics.drop_frame(DropReason::MailboxFull);
         }
         taken
+    }
+
+    /// Logs who was refused and why, unless strangers have filled the log already.
+    pub(crate) fn log_stranger(&self, who: std::fmt::Arguments<'_>) {
+        match self.strangers.due(Instant::now()) {
+            Some(0) => slog::warn!(self.log, "refused {who}"),
+            Some(more) => slog::warn!(self.log, "refused {who}; {more} more before"),
+            None => {}
+        }
     }
 
     /// The last view of the node.

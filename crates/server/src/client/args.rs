@@ -46,6 +46,19 @@ pub(crate) struct Servers {
     #[arg(long, default_value_t = 10_000, value_name = "MS")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=3_600_000))]
     pub(crate) within_millis: u64,
+    /// File with the token of clients
+    #[arg(long, env = "RAFTKV_CLIENT_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Certificate of the authority that has signed those of the servers; they are https:// then
+    #[arg(long, env = "RAFTKV_CLIENT_TLS_CA", value_name = "FILE")]
+    pub(crate) tls_ca: Option<PathBuf>,
+    /// Certificate that this client shows, in PEM
+    #[arg(long, env = "RAFTKV_CLIENT_TLS_CERT", value_name = "FILE")]
+    #[arg(requires_all = ["tls_key", "tls_ca"])]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// Key of that certificate
+    #[arg(long, env = "RAFTKV_CLIENT_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
+    pub(crate) tls_key: Option<PathBuf>,
 }
 
 /// How a read is served.

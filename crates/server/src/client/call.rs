@@ -76,15 +76,16 @@ impl Client {
     /// If one of them is no address.
     pub(super) fn new(args: &Servers) -> Result<Self, Failure> {
         let parse = |text: &String| match Url::parse(text) {
-            Ok(url) if url.tls => Err(format!("--servers {text}: expected http://HOST:PORT")),
+            Ok(url) if url.tls != args.tls_ca.is_some() => {
+                Err(format!("--servers {text}: expected https:// with --tls-ca, else http://"))
+            }
             Ok(url) => Ok(url.to_string()),
             Err(error) => Err(format!("--servers {error}")),
         };
         let servers = args.servers.iter().map(parse).collect::<Result<Vec<_>, _>>();
         let servers = servers.map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
-        let config = Agent::config_builder().http_status_as_error(false).max_redirects(0);
         let within = Duration::from_millis(args.within_millis);
-        let agent = config.proxy(None).user_agent("raftkv").build().new_agent();
+        let agent = super::agent::agent(args).map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
         Ok(Client { agent, servers, at: 0, within, until: Instant::now() + within })
     }
 
@@ -105,10 +106,14 @@ impl Client {
                 let request = Request::get(format!("{server}{target}")).body(());
                 let request = request.expect("a server and a target make an address");
                 let request = self.agent.configure_request(request);
+                let request = request.timeout_connect(Some(ANSWER_TIME));
                 let request = request.timeout_recv_response(Some(ANSWER_TIME)).build();
                 last = match self.agent.run(request) {
                     Ok(response) if response.status().is_success() => {
                         return Ok(response.into_body().into_reader());
+                    }
+                    Ok(response) if matches!(response.status().as_u16(), 401 | 403 | 501) => {
+                        return Err(format!("{server}: it answers {}", response.status()));
                     }
                     Ok(response) => format!("{server}: it answers {}", response.status()),
                     Err(error) => format!("{server}: {}", in_words(&error)),
@@ -250,6 +255,7 @@ fn never_arrived(error: &Error) -> bool {
         Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,
         Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => true,
         Error::HostNotFound | Error::ConnectionFailed | Error::BadUri(_) => true,
+        Error::RequireHttpsOnly(_) | Error::TlsRequired => true,
         _ => false,
     }
 }

@@ -3,10 +3,11 @@
 //!
 //! * [`args`]: the commands and their options. [`call`]: finds a node that can answer, and retries.
 //! * [`store`]: keys and values, exactly once. [`backup`]: many of them. [`members`]: members and leader.
-//! * [`status`]: a table of all nodes.
+//! * [`status`]: a table of all nodes. [`agent`]: token and TLS.
 //!
 //! The exit codes are below, and in `raftkv --help`.
 
+mod agent;
 pub(crate) mod args;
 mod backup;
 mod call;

@@ -1,5 +1,6 @@
 //! The execution of a request.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -33,11 +34,17 @@ const BODY_TIME: Duration = Duration::from_secs(10);
 pub(super) async fn handle(
     shared: &Arc<Shared>,
     request: HttpRequest<Incoming>,
+    from: SocketAddr,
     is_full: bool,
 ) -> HttpResponse {
     let answer = match attempt(shared, request, is_full).await {
         Ok(answer) => answer,
-        Err(problem) => response::problem(&problem),
+        Err(problem) => {
+            if matches!(problem.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+                super::note_denial(shared, from, &problem.reason);
+            }
+            response::problem(&problem)
+        }
     };
     let class = usize::from(answer.status().as_u16() / 100);
     shared.metrics.responses[class].add(1);
@@ -52,7 +59,12 @@ async fn attempt(
     check_head(&request)?;
     browser::check(request.uri(), request.headers(), &shared.settings.client_names)?;
     let route = route::route(request.method(), request.uri())?;
-    if is_full && !matches!(route, Route::Health | Route::Metrics) {
+    let is_probe = matches!(route, Route::Health | Route::Metrics);
+    if !is_probe && !shared.settings.access.admits(request.headers()) {
+        let reason = "expected the token of clients, as Authorization: Bearer TOKEN";
+        return Err(HttpError::new(StatusCode::UNAUTHORIZED, reason));
+    }
+    if is_full && !is_probe {
         shared.metrics.clients_refused.add(1);
         return Ok(response::unavailable(shared, "too many connections"));
     }

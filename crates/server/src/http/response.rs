@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 use http_body_util::{Either, Full};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use system::{Output, Refusal, Reply};
 
@@ -61,6 +61,9 @@ fn text(status: StatusCode, reason: &str, outcome: &'static str) -> HttpResponse
 /// The request has no valid meaning.
 pub(super) fn problem(problem: &HttpError) -> HttpResponse {
     let mut answer = text(problem.status, &problem.reason, "failed");
+    if problem.status == StatusCode::UNAUTHORIZED {
+        answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
     if !problem.allowed.is_empty() {
         let allowed = HeaderValue::from_str(&problem.allowed).expect("names of methods are ASCII");
         answer.headers_mut().insert(ALLOW, allowed);

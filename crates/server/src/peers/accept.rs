@@ -1,7 +1,7 @@
 //! The receiving end: connections of peers. Nothing is accepted from one before the handshake.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use system::NodeId;
 use tokio::io::{ReadHalf, WriteHalf};
@@ -70,13 +70,7 @@ async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream) {
 /// Counts a refused connection, and logs it unless strangers have filled the log already.
 fn refuse(shared: &Shared, place: &str, reason: &str) {
     shared.metrics.peers_refused.add(1);
-    match shared.strangers.due(Instant::now()) {
-        Some(0) => slog::warn!(shared.log, "refused a peer from {place}: {reason}"),
-        Some(more) => {
-            slog::warn!(shared.log, "refused a peer from {place}: {reason}; {more} more before");
-        }
-        None => {}
-    }
+    shared.log_stranger(format_args!("a peer from {place}: {reason}"));
 }
 
 /// A peer, its disk, and its connection.

@@ -28,6 +28,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub(crate) use wire::Frame;
 
 /// A connection, encrypted or not.
-trait Io: AsyncRead + AsyncWrite + Send {}
+pub(crate) trait Io: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
-type Stream = Pin<Box<dyn Io>>;
+pub(crate) type Stream = Pin<Box<dyn Io>>;

@@ -3,6 +3,7 @@
 // Tests of processes use processes.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod access;
 mod answers;
 mod backup;
 mod counters;

@@ -46,21 +46,22 @@ fn a_token_is_shared_by_all_or_nothing_is() {
 }
 
 /// An authority, and what it signs.
-struct Authority {
+pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     name: &'static str,
 }
 
 impl Authority {
-    fn new(name: &'static str) -> Authority {
+    pub(crate) fn new(name: &'static str) -> Authority {
         let mut params = CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         Authority { issuer, name }
     }
 
     /// The arguments of a node whose certificate is for `host`, and who believes `trusted`.
-    fn arguments(&self, place: &Place, host: &str, trusted: &Authority) -> [String; 6] {
+    pub(crate) fn arguments(&self, place: &Place, host: &str, trusted: &Authority) -> [String; 6] {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([host.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
