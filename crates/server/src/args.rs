@@ -57,6 +57,17 @@ pub(crate) struct ServeArgs {
     /// Join a running cluster, after POST /ID on one of its nodes
     #[arg(long)]
     pub(crate) join: bool,
+    /// Make the data directory of a new member, and end
+    #[arg(long)]
+    pub(crate) bootstrap: bool,
+    /// Refuse a data directory that is empty, unless --bootstrap is given: then members that have lost their
+    /// disks never found a second cluster
+    #[arg(long)]
+    pub(crate) require_bootstrap: bool,
+    /// Make this node the only member, and end; for a cluster whose majority is gone for good. Writes that
+    /// this node has not received are lost, even acknowledged ones
+    #[arg(long, conflicts_with = "bootstrap")]
+    pub(crate) force_new_cluster: bool,
     /// Directory of the node's files [default: raftexample-ID]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,

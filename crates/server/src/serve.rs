@@ -44,7 +44,14 @@ fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let settings = Settings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet);
     let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
-    let directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
+    let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
+    check_age(args, directory.meta().starts == 0)
+        .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
+    if args.bootstrap {
+        directory.count_start()?;
+        slog::info!(log, "the directory is made; start the node without --bootstrap");
+        return Ok(ExitCode::SUCCESS);
+    }
     let disk = directory.meta().disk;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
@@ -63,6 +70,28 @@ fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     result
 }
 
+/// Refuses a directory that is new although it must not be, or the other way round.
+fn check_age(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
+    match (is_new, args.bootstrap) {
+        (false, true) => Err("is a member's directory already; --bootstrap is given once"),
+        (true, false) if args.force_new_cluster => {
+            Err("is empty; --force-new-cluster needs the directory of a surviving member")
+        }
+        (true, false) if args.require_bootstrap => Err(
+            "is empty; a new member needs --bootstrap once, and a member that has lost its disk \
+             must be removed and added under a new id",
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Talks to peers, as soon as the node knows whom it must refuse.
+async fn meet_peers(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
+    shared.members_known.notified().await;
+    tokio::spawn(accept::listen(Arc::clone(&shared), tls.clone(), listener));
+    links::keep(shared, tls).await;
+}
+
 async fn bind((host, port): (String, u16), users: &str) -> Result<TcpListener, String> {
     let listener = TcpListener::bind((host.as_str(), port)).await;
     listener.map_err(|error| format!("cannot listen for {users} at {host}:{port}: {error}"))
@@ -77,8 +106,9 @@ async fn run(
     stop_with_stdin: bool,
 ) -> Result<ExitCode, String> {
     let mut ended = start_node(&shared, directory, mailbox)?;
-    tokio::spawn(accept::listen(Arc::clone(&shared), tls.clone(), peers));
-    tokio::spawn(links::keep(Arc::clone(&shared), tls));
+    if shared.settings.config.forced_members.is_empty() {
+        tokio::spawn(meet_peers(Arc::clone(&shared), tls, peers));
+    }
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::spawn(http::serve(Arc::clone(&shared), clients, stopped));
     let settings = &shared.settings;

@@ -221,6 +221,7 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         segment_bytes: args.segment_bytes,
         uncommitted_bytes_max: 16 << 20,
         sessions_max: 1_024,
+        forced_members: args.force_new_cluster.then_some(args.id).into_iter().collect(),
         ..base
     })
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use system::{Admin, DiskFailure, Key, NodeId, NodeSet, Reply, Request, System, Value, View};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::address_book::AddressBook;
 use crate::log::Sparse;
@@ -112,6 +112,8 @@ pub(crate) struct Shared {
     /// What the log takes in memory.
     pub(crate) log_bytes: AtomicU64,
     book: Mutex<AddressBook>,
+    /// Notified once, when the address book has what the recovered state holds.
+    pub(crate) members_known: Notify,
     /// Counts the changes of the address book.
     book_version: watch::Sender<u64>,
     outboxes: Mutex<BTreeMap<NodeId, Outbox>>,
@@ -140,6 +142,7 @@ impl Shared {
             state_bytes: AtomicU64::default(),
             log_bytes: AtomicU64::default(),
             book: Mutex::new(book),
+            members_known: Notify::new(),
             book_version: watch::Sender::new(0),
             outboxes: Mutex::default(),
         }

@@ -15,9 +15,9 @@
 //! * A directory that is gone as a whole leaves nothing behind. Its successor has another random number
 //!   as its `disk`, by which the other members notice it (see [`crate::address_book`]).
 
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use system::{NodeId, Random};
@@ -63,6 +63,10 @@ impl DataDir {
         // What is stored is nobody else's business.
         let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
         made.map_err(|error| failed("cannot be made", error))?;
+        if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()) {
+            // It may have been made for this node. If another user owns it, its mode is that user's choice.
+            let _ = fs::set_permissions(path, Permissions::from_mode(0o700));
+        }
         let lock = lock(path)?;
         let meta = match Meta::read(path)? {
             Some(meta) => meta,

@@ -1,6 +1,9 @@
 //! The members' addresses and disks, which the store holds (see [`crate::address_book`]).
 
-use system::{Input, NodeId, NodeSet, Op, Output, ReadMode, Reply, Request, Response, System};
+use system::{
+    Halt, HaltReason, Input, NodeId, NodeSet, Op, Output, ReadMode, Reply, Request, Response,
+    System,
+};
 
 use super::Driver;
 use super::requesters::Requester;
@@ -12,6 +15,28 @@ impl Driver {
         for id in self.members().union(self.shared.book(|book| book.ids())).iter() {
             self.ask(Op::Get { key: address_book::key(id) }, Requester::Address(id));
             self.ask(Op::Get { key: address_book::disk_key(id) }, Requester::Disk(id));
+        }
+    }
+
+    /// The end of `--force-new-cluster`. When the log names this node alone, the others are recorded as
+    /// removed, so that they are refused if they return. Then the process ends: a flag that stayed in a unit
+    /// file would split the cluster at the next restart.
+    pub(super) fn finish_forcing(&mut self) {
+        let forced = self.shared.settings.config.forced_members;
+        if forced.is_empty() || self.members() != forced {
+            return;
+        }
+        let others: Vec<_> = self.shared.book(|book| {
+            let others = book.ids().difference(forced).iter().filter(|&id| !book.is_removed(id));
+            others.filter_map(|id| Some((id, book.url(id)?.clone()))).collect()
+        });
+        if others.is_empty() {
+            let detail = "this node is the only member; start it without --force-new-cluster";
+            self.end = Some(Halt { reason: HaltReason::Stopped, detail: detail.into() });
+        }
+        for (id, url) in others {
+            let value = MemberRecord { url, leaving: true }.encode();
+            self.ask(Op::Put { key: address_book::key(id), value }, Requester::Record);
         }
     }
 
@@ -36,7 +61,7 @@ impl Driver {
         } else if id == own && members.len() > 1 && members.contains(own) {
             let value = format!("{:016x}", self.shared.disk).into();
             let op = Op::Cas { key: address_book::disk_key(own), expect: None, value };
-            self.ask(op, Requester::OwnDisk);
+            self.ask(op, Requester::Record);
         }
     }
 

@@ -7,14 +7,15 @@ use crate::shared::Expulsion;
 
 impl Driver {
     /// Ends the node when most of the others refuse it. A single one may not know yet that it was added
-    /// again.
+    /// again. For a lost disk one witness is enough: the record of a disk is committed and never changes.
     pub(super) fn leave_if_expelled(&mut self, why: Expulsion) {
         let mut others = self.members();
         if others.is_empty() {
             others = self.shared.book(|book| book.ids());
         }
         others.remove(self.shared.settings.id);
-        if !others.is_empty() && others.has_majority_in(self.expelled_by) {
+        let is_majority = !others.is_empty() && others.has_majority_in(self.expelled_by);
+        if is_majority || why == Expulsion::LostDisk {
             let by = self.expelled_by;
             let (reason, detail) = match why {
                 Expulsion::Removed => (HaltReason::Removed, format!("reported by {by}")),

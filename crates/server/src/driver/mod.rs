@@ -18,6 +18,7 @@ mod background;
 mod digests;
 mod ends;
 mod notes;
+mod replies;
 mod requesters;
 mod saving;
 mod timers;
@@ -31,9 +32,7 @@ use std::time::{Duration, Instant};
 
 use node::RaftNode;
 use node::store::Effects;
-use system::{
-    Admin, Boot, Effect, Halt, Input, Nanos, NodeId, NodeSet, Refusal, Reply, Request, System,
-};
+use system::{Boot, Effect, Halt, Input, Nanos, NodeSet, Request, System};
 
 use crate::disk::{DataDir, Disk};
 use crate::peers::Frame;
@@ -122,6 +121,11 @@ pub(crate) fn run(
 
 impl Driver {
     fn run(mut self, mailbox: &Receiver<Event>) -> Halt {
+        self.look_up_addresses();
+        if let Some(halt) = self.perform() {
+            return halt;
+        }
+        self.shared.members_known.notify_one();
         loop {
             if let Some(halt) = self.perform() {
                 return halt;
@@ -163,6 +167,7 @@ impl Driver {
         if at >= self.look_up {
             self.look_up = at + LOOK_UP_TIME;
             self.look_up_addresses();
+            self.finish_forcing();
             self.compare_states();
             self.waiting.remove_abandoned();
         }
@@ -254,44 +259,6 @@ impl Driver {
             }
         }
         None
-    }
-
-    fn reply(&mut self, request: u64, reply: Reply) {
-        match self.waiting.take(request) {
-            Some(Requester::Client { answer, admin }) => {
-                let leader = match reply {
-                    Reply::Failed(Refusal::NotLeader { hint }) => hint,
-                    _ => 0,
-                };
-                match admin.filter(|_| leader != 0 && leader != self.shared.settings.id) {
-                    Some(admin) => self.forward(leader, admin, answer, reply),
-                    // The client may have hung up.
-                    None => drop(answer.send(reply)),
-                }
-            }
-            Some(Requester::Peer { from, id }) => {
-                self.shared.send(from, Frame::AdminAnswer { id, reply });
-            }
-            Some(Requester::Address(id)) => self.take_address(id, reply),
-            Some(Requester::Disk(id)) => self.take_disk(id, reply),
-            // The next look shows whether it is written.
-            Some(Requester::OwnDisk) => {}
-            None => slog::error!(self.shared.log, "no request waits for this answer: {reply:?}"),
-        }
-    }
-
-    /// Forwards a change of the cluster to the leader.
-    fn forward(
-        &mut self,
-        leader: NodeId,
-        admin: Admin,
-        answer: tokio::sync::oneshot::Sender<Reply>,
-        refused: Reply,
-    ) {
-        let id = self.waiting.forward(answer);
-        if !self.shared.send(leader, Frame::Admin { id, admin }) {
-            self.waiting.answer_forwarded(id, refused);
-        }
     }
 
     fn now(&self) -> Nanos {

@@ -19,8 +19,8 @@ pub(super) enum Requester {
     Address(NodeId),
     /// The driver itself, about the disk of a member.
     Disk(NodeId),
-    /// The driver itself, which writes down the own disk.
-    OwnDisk,
+    /// The driver, which writes down something about a member.
+    Record,
 }
 
 /// All requesters that wait.

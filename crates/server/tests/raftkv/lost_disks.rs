@@ -1,17 +1,24 @@
 //! Members that come back with an empty disk.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
-use crate::support::{Cluster, eventually};
+use crate::support::{Cluster, Node, eventually, free_port};
 
 /// Three nodes that know each other's disks.
 fn acquainted() -> Cluster {
     let cluster = Cluster::started(3, &[]);
-    assert_eq!(cluster.node(1).put("/k", "v").status, 204);
     eventually("the disks are known", || {
         let members = cluster.nodes.iter().map(|node| node.get("/v1/members").text());
         members.into_iter().all(|members| members.contains("disk") && !members.contains("null"))
     });
+    // A later entry makes the commit of those records durable.
+    for value in ["u", "v", "v"] {
+        eventually("it is written", || cluster.node(1).put("/k", value).status == 204);
+        eventually("all have it", || {
+            cluster.nodes.iter().all(|node| node.get("/k").text() == value)
+        });
+    }
     cluster
 }
 
@@ -30,9 +37,18 @@ fn a_member_without_its_disk_is_refused() {
     assert!(log.contains("add it under a new id"), "{log}");
     // The lost member may have been the leader.
     eventually("the rest goes on", || cluster.node(1).put("/k", "w").status == 204);
+    let address = cluster.addresses.split(',').nth(1).unwrap();
+    eventually("it is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
+    eventually("it is added", || cluster.node(1).post("/2", address).status == 204);
+    lose_disk(&mut cluster, 2);
+    eventually("the old id is still refused", || {
+        cluster.node_mut(2).start_with(&["--join"]);
+        cluster.node_mut(2).wait().code() == Some(1)
+    });
 }
 
-/// Two of three found a new cluster without knowing it. The third has the data, and keeps it.
+/// Two of three found a new cluster without knowing it. They end when the third returns, which has the data
+/// and goes on by force.
 #[test]
 fn a_majority_without_its_disks_does_not_take_over_the_rest() {
     let mut cluster = acquainted();
@@ -44,7 +60,53 @@ fn a_majority_without_its_disks_does_not_take_over_the_rest() {
     cluster.node(1).wait_for_leader();
     assert_eq!(cluster.node(1).get("/k").status, 404);
     cluster.node_mut(3).start();
-    eventually("it notices", || cluster.node(3).log().contains("what it had promised is lost"));
+    for id in [1, 2] {
+        assert_eq!(cluster.node_mut(id).wait().code(), Some(1));
+        assert!(cluster.node(id).log().contains("add it under a new id"));
+    }
     assert_eq!(cluster.node(3).get("/health").status, 503);
     assert_eq!(cluster.node(3).get("/k?consistency=local").text(), "v");
+    force(cluster.node_mut(3));
+}
+
+/// Makes a node the only member, and sees that it has the data.
+fn force(node: &mut Node) {
+    node.kill();
+    node.start_with(&["--force-new-cluster"]);
+    assert!(node.wait().success());
+    node.start();
+    eventually("it serves alone", || node.get("/k").text() == "v");
+}
+
+#[test]
+fn a_forced_cluster_refuses_old_members_and_takes_new_ones() {
+    let mut cluster = acquainted();
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    force(cluster.node_mut(1));
+    cluster.node_mut(2).start();
+    eventually("it is refused", || cluster.node(2).log().contains("this node was removed"));
+    let address = format!("http://127.0.0.1:{}", free_port());
+    let addresses = format!("{},{address}", cluster.addresses);
+    let mut fourth = Node::new(&cluster.place, 4, &addresses, &["--join"]);
+    assert_eq!(cluster.node(1).post("/4", &address).status, 204);
+    fourth.start();
+    eventually("it has the data", || fourth.get("/k").text() == "v");
+}
+
+#[test]
+fn founding_is_asked_for_once() {
+    let mut cluster = Cluster::new(1, "http", &["--require-bootstrap"]);
+    let exit = |node: &mut Node, flags: &[&str]| {
+        node.start_with(flags);
+        node.wait().code().unwrap()
+    };
+    let node = cluster.node_mut(1);
+    fs::create_dir(&node.directory).unwrap();
+    let starts: [&[&str]; 4] = [&[], &["--force-new-cluster"], &["--bootstrap"], &["--bootstrap"]];
+    assert_eq!(starts.map(|flags| exit(node, flags)), [2, 2, 0, 2]);
+    assert_eq!(fs::metadata(&node.directory).unwrap().permissions().mode() & 0o777, 0o700);
+    node.start();
+    node.wait_for_leader();
+    lose_disk(&mut cluster, 1);
+    assert_eq!(exit(cluster.node_mut(1), &[]), 2);
 }
