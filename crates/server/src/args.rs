@@ -155,6 +155,18 @@ pub(crate) struct ServeArgs {
     /// Log warnings and errors only
     #[arg(long, short)]
     pub(crate) quiet: bool,
+    /// Form of the log lines on standard error
+    #[arg(long, value_enum, default_value = "text", value_name = "FORM")]
+    pub(crate) log_format: LogFormat,
+}
+
+/// Forms of log lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// For people
+    Text,
+    /// One object per line, with ts, level, msg, node, and the fields of the event
+    Json,
 }
 
 /// Programs that can be imitated.

@@ -34,7 +34,7 @@ pub(crate) fn inspect(args: &InspectArgs) -> ExitCode {
 
 /// True if a node would start.
 fn write(dir: &Path, out: &mut impl Write) -> Result<bool, String> {
-    let log = crate::log::logger(0, true);
+    let log = crate::log::logger(0, true, crate::args::LogFormat::Text);
     let disk = Rc::new(Disk::new(dir, Arc::new(Metrics::default()), log));
     let [segments, snapshots] = DIRECTORIES;
     if disk.list(segments).is_ok_and(|names| names.is_empty()) {

@@ -1,4 +1,4 @@
-//! Words for people, on stderr. `slog`, because the `raft` crate speaks it, too.
+//! Log lines on stderr, as text or JSON. `slog`, because the `raft` crate speaks it, too.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -6,11 +6,18 @@ use std::time::{Duration, Instant};
 use slog::{Drain, Level, Logger, o};
 use system::NodeId;
 
+use crate::args::LogFormat;
+
 /// A logger that names the node in every line.
-pub(crate) fn logger(id: NodeId, quiet: bool) -> Logger {
+pub(crate) fn logger(id: NodeId, quiet: bool, format: LogFormat) -> Logger {
+    let least = if quiet { Level::Warning } else { Level::Info };
+    if format == LogFormat::Json {
+        let drain =
+            Mutex::new(slog_json::Json::default(std::io::LineWriter::new(std::io::stderr())));
+        return Logger::root(drain.filter_level(least).ignore_res(), o!("node" => id));
+    }
     let decorator = slog_term::PlainSyncDecorator::new(std::io::stderr());
     let drain = slog_term::FullFormat::new(decorator).use_utc_timestamp().build();
-    let least = if quiet { Level::Warning } else { Level::Info };
     Logger::root(drain.filter_level(least).fuse(), o!("node" => id))
 }
 

@@ -9,7 +9,7 @@ use system::{Halt, HaltReason};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::args::ServeArgs;
 use crate::disk::DataDir;
@@ -29,6 +29,9 @@ const BAD_INPUT: u8 = 2;
 /// A defect of this program.
 const DEFECT: u8 = 101;
 
+/// For a leader that stops to hand over.
+const RESIGN_TIME: Duration = Duration::from_secs(2);
+
 /// Serves until the node ends, or is asked to.
 pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
     match prepared(args, service) {
@@ -42,7 +45,7 @@ pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
 
 fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let settings = Settings::new(args, service)?;
-    let log = crate::log::logger(settings.id, args.quiet);
+    let log = crate::log::logger(settings.id, args.quiet, args.log_format);
     let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
     check_age(args, directory.meta().starts == 0)
@@ -128,6 +131,10 @@ async fn run(
         }
         reason = &mut asked => {
             slog::info!(shared.log, "stopping: {reason}");
+            let (answer, resigned) = oneshot::channel();
+            shared.post(Event::Resign { answer });
+            // It stops whether or not the leadership has moved.
+            let _ = timeout(RESIGN_TIME, resigned).await;
             while !shared.post(Event::Stop) && !ended.is_terminated() {
                 sleep(Duration::from_millis(10)).await;
             }

@@ -48,6 +48,8 @@ pub(crate) enum Event {
     Digest { from: NodeId, index: u64, digest: u64 },
     /// Something about snapshots is durable, or not.
     Saved { token: u64, failure: Option<DiskFailure> },
+    /// A leader should hand over. The answer is dropped if there is nothing to wait for.
+    Resign { answer: oneshot::Sender<Reply> },
     /// The process is asked to end.
     Stop,
 }

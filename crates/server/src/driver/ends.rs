@@ -1,11 +1,22 @@
-//! Why a node ends that would itself go on: the others refuse it, or have another state.
+//! Why a node ends that would itself go on: the others refuse it, have another state, or it is stopped.
 
-use system::{Halt, HaltReason, NodeSet};
+use system::{Admin, Halt, HaltReason, NodeSet, Reply, Request};
+use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::shared::Expulsion;
+use crate::shared::{Event, Expulsion};
 
 impl Driver {
+    /// Moves the leadership to a connected voter, so that no election timeout follows the stop
+    /// (*thesis §3.10*).
+    pub(super) fn resign(&mut self, answer: oneshot::Sender<Reply>) {
+        let connected = self.members().iter().filter(|&id| self.shared.is_up(id)).collect();
+        if let Some(to) = self.node.successor(connected) {
+            slog::info!(self.shared.log, "handing the leadership to node {to}");
+            self.take(Event::Request { request: Request::Admin(Admin::Transfer { to }), answer });
+        }
+    }
+
     /// Ends the node when most of the others refuse it. A single one may not know yet that it was added
     /// again. For a lost disk one witness is enough: the record of a disk is committed and never changes.
     pub(super) fn leave_if_expelled(&mut self, why: Expulsion) {

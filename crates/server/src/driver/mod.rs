@@ -218,6 +218,7 @@ impl Driver {
             }
             Event::Digest { from, index, digest } => return self.digests.take(from, index, digest),
             Event::Saved { token, failure } => Input::Completed { token, failure },
+            Event::Resign { answer } => return self.resign(answer),
             Event::Stop => Input::Stop,
         };
         self.hand_over(input);

@@ -21,7 +21,7 @@ impl Driver {
                 if role == Role::Leader {
                     metrics.elected.add(1);
                 }
-                slog::info!(log, "{} in term {term}, leader {leader}", role.name());
+                slog::info!(log, "new role"; "role" => role.name(), "term" => term, "leader" => leader);
             }
             Note::Recovered {
                 term, commit, first_index, snapshot_index, snapshot_digest, ..
@@ -42,22 +42,23 @@ impl Driver {
                 self.look_up = Instant::now();
                 slog::info!(
                     log,
-                    "configuration of entry {index}: voters {voters}, outgoing {outgoing}, \
-                     learners {learners}"
+                    "new configuration";
+                    "index" => index, "voters" => %voters, "outgoing" => %outgoing,
+                    "learners" => %learners
                 );
             }
             Note::SnapshotTaken { index, .. } => {
                 metrics.snapshots_taken.add(1);
-                slog::info!(log, "snapshot {index} taken");
+                slog::info!(log, "snapshot taken"; "index" => index);
             }
             Note::SnapshotSent { to, index } => {
                 metrics.snapshots_sent.add(1);
-                slog::info!(log, "snapshot {index} sent to node {to}");
+                slog::info!(log, "snapshot sent"; "index" => index, "peer" => to);
             }
             Note::SnapshotInstalled { index, digest, .. } => {
                 self.digests.push(index, digest);
                 metrics.snapshots_installed.add(1);
-                slog::info!(log, "snapshot {index} installed");
+                slog::info!(log, "snapshot installed"; "index" => index);
             }
             _ => {}
         }

@@ -11,6 +11,7 @@ mod demo;
 mod files;
 mod large;
 mod lost_disks;
+mod operations;
 mod other_states;
 mod peers;
 mod refusals;
