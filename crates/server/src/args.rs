@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use system::NodeId;
 
+use crate::access::AccessArgs;
 use crate::client::args::ClientCommand;
 use crate::settings;
 use crate::url::Url;
@@ -56,6 +57,17 @@ pub(crate) struct ServeArgs {
     /// Join a running cluster, after POST /ID on one of its nodes
     #[arg(long)]
     pub(crate) join: bool,
+    /// Make the data directory of a new member, and end
+    #[arg(long)]
+    pub(crate) bootstrap: bool,
+    /// Refuse a data directory that is empty, unless --bootstrap is given: then members that have lost their
+    /// disks never found a second cluster
+    #[arg(long)]
+    pub(crate) require_bootstrap: bool,
+    /// Make this node the only member, and end; for a cluster whose majority is gone for good. Writes that
+    /// this node has not received are lost, even acknowledged ones
+    #[arg(long, conflicts_with = "bootstrap")]
+    pub(crate) force_new_cluster: bool,
     /// Directory of the node's files [default: raftexample-ID]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
@@ -75,10 +87,10 @@ pub(crate) struct ServeArgs {
     /// Address to listen at for peers [default: the own peer address]
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen_peers: Option<SocketAddr>,
-    /// Name of the cluster; peers of another cluster are refused
-    #[arg(long, default_value = "raftkv", value_name = "NAME")]
+    /// Name of the cluster; peers of another cluster are refused [default: that of the service, raftkv]
+    #[arg(long, value_name = "NAME")]
     #[arg(value_parser = settings::cluster_name)]
-    pub(crate) cluster_name: String,
+    pub(crate) cluster_name: Option<String>,
     /// File with the token that all peers share
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
@@ -94,9 +106,9 @@ pub(crate) struct ServeArgs {
     /// Allow peers beyond this machine without token or TLS
     #[arg(long)]
     pub(crate) insecure_peers: bool,
-    /// Allow clients beyond this machine: everybody who reaches the port can read and change everything
-    #[arg(long)]
-    pub(crate) insecure_clients: bool,
+    /// Who may be a client.
+    #[command(flatten)]
+    pub(crate) access: AccessArgs,
     /// Answer as another program does, even where that is wrong
     #[arg(long, value_enum, value_name = "PROGRAM")]
     pub(crate) compat: Option<Compat>,
@@ -143,6 +155,18 @@ pub(crate) struct ServeArgs {
     /// Log warnings and errors only
     #[arg(long, short)]
     pub(crate) quiet: bool,
+    /// Form of the log lines on standard error
+    #[arg(long, value_enum, default_value = "text", value_name = "FORM")]
+    pub(crate) log_format: LogFormat,
+}
+
+/// Forms of log lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// For people
+    Text,
+    /// One object per line, with ts, level, msg, node, and the fields of the event
+    Json,
 }
 
 /// Programs that can be imitated.

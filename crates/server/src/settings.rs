@@ -1,15 +1,17 @@
 //! What the arguments mean, checked as a whole before anything is opened.
 
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use node::Config;
 use system::{NodeId, NodeSet, Start};
 
+use crate::access::Access;
 use crate::args::{Compat, ServeArgs};
 use crate::peers::tls::TlsFiles;
+use crate::secret;
+use crate::service::Service;
 use crate::url::Url;
 
 /// Ticks between heartbeats.
@@ -19,6 +21,7 @@ pub(crate) const HEARTBEAT_TICKS: u64 = 5;
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) id: NodeId,
+    pub(crate) service: Service,
     /// Peer addresses of the nodes 1, 2, ...
     pub(crate) cluster: Vec<Url>,
     pub(crate) cluster_name: String,
@@ -30,6 +33,7 @@ pub(crate) struct Settings {
     pub(crate) client_url: String,
     /// Names under which clients may ask, beside addresses and `localhost`.
     pub(crate) client_names: Vec<String>,
+    pub(crate) access: Access,
     /// Where peers are found if the cluster's address will not do.
     pub(crate) peers: Vec<(NodeId, Url)>,
     /// Where to listen for peers.
@@ -53,7 +57,7 @@ impl Settings {
     /// # Errors
     ///
     /// The argument, what is wrong with it, and what was expected.
-    pub(crate) fn new(args: &ServeArgs) -> Result<Settings, String> {
+    pub(crate) fn new(args: &ServeArgs, service: Service) -> Result<Settings, String> {
         let cluster = args.cluster.clone();
         check_cluster(&cluster)?;
         let own = match usize::try_from(args.id).ok().and_then(|id| cluster.get(id.checked_sub(1)?))
@@ -67,10 +71,12 @@ impl Settings {
                 ));
             }
         };
+        let access = Access::read(&args.access, args.host)?;
+        let token = args.token_file.as_ref().map(|path| secret::token("--token-file", path));
         let client_address = SocketAddr::new(args.host, args.port);
         let client_url = match &args.client_url {
             Some(url) => url.to_string(),
-            None => format!("http://{client_address}"),
+            None => format!("{}://{client_address}", access.scheme()),
         };
         let named = args.client_url.iter().map(|url| url.host.clone());
         let client_names = args.allow_host.iter().cloned().chain(named).collect();
@@ -81,10 +87,12 @@ impl Settings {
         let voters = NodeSet::first(cluster.len() as u64);
         let start =
             if args.join { Start::Join } else { Start::Found { voters, learners: NodeSet::EMPTY } };
+        let name = args.cluster_name.as_deref().or(service.custom).unwrap_or("raftkv");
         let data_dir = args.data_dir.clone();
         let settings = Settings {
             id: args.id,
-            cluster_name: args.cluster_name.clone(),
+            service,
+            cluster_name: cluster_name(name)?,
             start,
             data_dir: data_dir.unwrap_or_else(|| format!("raftexample-{}", args.id).into()),
             client_address,
@@ -92,7 +100,8 @@ impl Settings {
             client_names,
             peers: args.peer.clone(),
             listen_peers,
-            token: token(args)?,
+            access,
+            token: token.transpose()?.unwrap_or_default(),
             tls: tls(args),
             insecure_peers: args.insecure_peers,
             compat: args.compat,
@@ -103,15 +112,7 @@ impl Settings {
             cluster,
         };
         settings.check_addresses()?;
-        let is_far = !settings.client_address.ip().is_loopback();
-        if is_far && !args.insecure_clients {
-            return Err(format!(
-                "--host {}: clients are not authenticated; expected a loopback address, \
-                 or --insecure-clients",
-                args.host
-            ));
-        }
-        args.tls_key.iter().try_for_each(|path| private("--tls-key", path))?;
+        args.tls_key.iter().try_for_each(|path| secret::private("--tls-key", path))?;
         Ok(settings)
     }
 
@@ -187,30 +188,6 @@ pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
     }
 }
 
-fn token(args: &ServeArgs) -> Result<Vec<u8>, String> {
-    let Some(path) = &args.token_file else { return Ok(Vec::new()) };
-    let token =
-        std::fs::read(path).map_err(|error| format!("--token-file {}: {error}", path.display()))?;
-    private("--token-file", path)?;
-    let token = token.trim_ascii().to_vec();
-    if token.len() < 16 {
-        let length = token.len();
-        let path = path.display();
-        return Err(format!("--token-file {path}: {length} bytes; expected at least 16"));
-    }
-    Ok(token)
-}
-
-/// Refuses a file with a secret that every user of this machine can read.
-fn private(option: &str, path: &Path) -> Result<(), String> {
-    let (path, metadata) = (path.display(), std::fs::metadata(path));
-    let mode = metadata.map_err(|error| format!("{option} {path}: {error}"))?.permissions().mode();
-    if mode & 0o007 == 0 {
-        return Ok(());
-    }
-    Err(format!("{option} {path}: every user can read or change it; expected mode 0600"))
-}
-
 fn tls(args: &ServeArgs) -> Option<TlsFiles> {
     Some(TlsFiles {
         certificate: args.tls_cert.clone()?,
@@ -244,6 +221,7 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         segment_bytes: args.segment_bytes,
         uncommitted_bytes_max: 16 << 20,
         sessions_max: 1_024,
+        forced_members: args.force_new_cluster.then_some(args.id).into_iter().collect(),
         ..base
     })
 }
@@ -256,7 +234,8 @@ mod tests {
 
     fn settings(arguments: &str) -> Result<Settings, String> {
         let words = ["raftkv"].into_iter().chain(arguments.split_whitespace());
-        Settings::new(&Args::try_parse_from(words).map_err(|error| error.to_string())?.serve)
+        let args = Args::try_parse_from(words).map_err(|error| error.to_string())?;
+        Settings::new(&args.serve, Service::STORE)
     }
 
     #[test]

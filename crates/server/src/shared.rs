@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use system::{Admin, DiskFailure, Key, NodeId, NodeSet, Reply, Request, System, Value, View};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::address_book::AddressBook;
 use crate::log::Sparse;
@@ -47,6 +48,8 @@ pub(crate) enum Event {
     Digest { from: NodeId, index: u64, digest: u64 },
     /// Something about snapshots is durable, or not.
     Saved { token: u64, failure: Option<DiskFailure> },
+    /// A leader should hand over. The answer is dropped if there is nothing to wait for.
+    Resign { answer: oneshot::Sender<Reply> },
     /// The process is asked to end.
     Stop,
 }
@@ -98,7 +101,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log: slog::Logger,
     /// Log lines about refused strangers.
-    pub(crate) strangers: Sparse,
+    strangers: Sparse,
     mailbox: SyncSender<Event>,
     /// Bytes of messages that the mailbox still takes.
     mailbox_room: Arc<Semaphore>,
@@ -111,6 +114,8 @@ pub(crate) struct Shared {
     /// What the log takes in memory.
     pub(crate) log_bytes: AtomicU64,
     book: Mutex<AddressBook>,
+    /// Notified once, when the address book has what the recovered state holds.
+    pub(crate) members_known: Notify,
     /// Counts the changes of the address book.
     book_version: watch::Sender<u64>,
     outboxes: Mutex<BTreeMap<NodeId, Outbox>>,
@@ -139,6 +144,7 @@ impl Shared {
             state_bytes: AtomicU64::default(),
             log_bytes: AtomicU64::default(),
             book: Mutex::new(book),
+            members_known: Notify::new(),
             book_version: watch::Sender::new(0),
             outboxes: Mutex::default(),
         }
@@ -165,6 +171,15 @@ impl Shared {
             self.metrics.drop_frame(DropReason::MailboxFull);
         }
         taken
+    }
+
+    /// Logs who was refused and why, unless strangers have filled the log already.
+    pub(crate) fn log_stranger(&self, who: std::fmt::Arguments<'_>) {
+        match self.strangers.due(Instant::now()) {
+            Some(0) => slog::warn!(self.log, "refused {who}"),
+            Some(more) => slog::warn!(self.log, "refused {who}; {more} more before"),
+            None => {}
+        }
     }
 
     /// The last view of the node.

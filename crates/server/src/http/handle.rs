@@ -1,5 +1,6 @@
 //! The execution of a request.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,7 +10,9 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::header::HeaderMap;
 use hyper::{Request as HttpRequest, StatusCode};
-use system::{Admin, ConfChange, Op, ReadMode, Reply, Request, SessionSeq, Transition, View};
+use system::{
+    Admin, ConfChange, Op, OpKind, ReadMode, Refusal, Reply, Request, SessionSeq, Transition, View,
+};
 use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::timeout;
 
@@ -31,11 +34,17 @@ const BODY_TIME: Duration = Duration::from_secs(10);
 pub(super) async fn handle(
     shared: &Arc<Shared>,
     request: HttpRequest<Incoming>,
+    from: SocketAddr,
     is_full: bool,
 ) -> HttpResponse {
     let answer = match attempt(shared, request, is_full).await {
         Ok(answer) => answer,
-        Err(problem) => response::problem(&problem),
+        Err(problem) => {
+            if matches!(problem.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+                super::note_denial(shared, from, &problem.reason);
+            }
+            response::problem(&problem)
+        }
     };
     let class = usize::from(answer.status().as_u16() / 100);
     shared.metrics.responses[class].add(1);
@@ -50,12 +59,21 @@ async fn attempt(
     check_head(&request)?;
     browser::check(request.uri(), request.headers(), &shared.settings.client_names)?;
     let route = route::route(request.method(), request.uri())?;
-    if is_full && !matches!(route, Route::Health | Route::Metrics) {
+    let is_probe = matches!(route, Route::Health | Route::Metrics);
+    if !is_probe && !shared.settings.access.admits(request.headers()) {
+        let reason = "expected the token of clients, as Authorization: Bearer TOKEN";
+        return Err(HttpError::new(StatusCode::UNAUTHORIZED, reason));
+    }
+    if is_full && !is_probe {
         shared.metrics.clients_refused.add(1);
         return Ok(response::unavailable(shared, "too many connections"));
     }
     let session = session(request.headers())?;
+    let service = &shared.settings.service;
+    let unsupported = || response::reply(shared, Reply::Failed(Refusal::Unsupported));
     Ok(match route {
+        Route::Op { kind, .. } if !service.offers(kind) => unsupported(),
+        Route::List { .. } if service.custom.is_some() => unsupported(),
         Route::Op { kind, key, expect, read } => {
             let mut value = Bytes::new();
             let mut room = None;
@@ -66,6 +84,9 @@ async fn attempt(
                     return Ok(response::unavailable(shared, "too many bytes of requests wait"));
                 }
                 value = body(request).await?;
+            }
+            if kind == OpKind::Call {
+                service.check_call(&value).map_err(HttpError::bad)?;
             }
             let op = kind.op(key, expect, value);
             let read = read.unwrap_or(default_read(shared));
