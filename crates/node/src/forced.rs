@@ -58,6 +58,7 @@ impl RaftNode {
     /// Changes whom the library counts, step by step; the log does not change.
     fn count_among(&mut self, voters: NodeSet, learners: NodeSet) {
         let now: &ConfState = &self.raw.raft.prs().conf().to_conf_state();
+        assert!(voters.intersection(learners).is_empty(), "{voters} vote, and {learners} learn");
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
         let (old_voters, old_learners) = (set(&now.voters), set(&now.learners));
         let new = voters.difference(old_voters).iter().map(ConfChange::AddVoter);

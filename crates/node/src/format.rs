@@ -16,6 +16,7 @@ const MARK: [u8; 10] = [0xff; 10];
 
 /// A command or a state in this format, given in format 2.
 pub(crate) fn write(format: u64, data: Vec<u8>) -> Vec<u8> {
+    assert!(of(&data) == 2, "data of format 2 begins with the mark of format 1");
     match format {
         1 => [&MARK[..], &crc32fast::hash(&data).to_le_bytes(), &data].concat(),
         _ => data,

@@ -29,6 +29,7 @@ impl RaftNode {
 
     /// Handles a Ready, and does not wait for the disk.
     pub(crate) fn submit(&mut self, mut ready: Ready, effects: &Effects) {
+        assert!(ready.snapshot().is_empty(), "the node goes on while its log is replaced");
         let number = ready.number();
         self.begin_ready(&mut ready, effects);
         // A leader's own messages promise nothing but its vote, which is durable since it was elected.

@@ -46,6 +46,7 @@ impl RaftNode {
         place: PiecePlace,
         effects: &Effects,
     ) -> Option<Message> {
+        assert_eq!(message.term, self.raw.raft.term, "a piece of another term is taken");
         self.leader_heard = self.ticks;
         let from = message.from;
         let data = std::mem::take(&mut message.mut_snapshot().data);

@@ -21,6 +21,7 @@ impl RaftNode {
     /// Begins to send a snapshot of a state. `message` is the library's.
     pub(crate) fn begin_sending(&mut self, message: Message, rest: StateWriter, effects: &Effects) {
         let (to, index) = (message.to, message.get_snapshot().get_metadata().index);
+        assert!(index <= self.applied, "snapshot {index} is sent, {} is applied", self.applied);
         effects.note(Note::SnapshotSent { to, index });
         let sending = Sending::new(message, rest, self.ticks);
         self.pieces.sending.insert(to, sending);
@@ -95,7 +96,8 @@ impl RaftNode {
     }
 
     fn fail_sending(&mut self, to: NodeId) {
-        self.pieces.sending.remove(&to);
+        let failed = self.pieces.sending.remove(&to);
+        assert!(failed.is_some(), "no snapshot was on its way to n{to}");
         self.raw.report_snapshot(to, SnapshotStatus::Failure);
     }
 

@@ -24,6 +24,7 @@ impl RaftNode {
     }
 
     fn go_on_taking(&mut self, mut taking: Taking, effects: &Effects) {
+        assert!(!taking.is_sealed, "a snapshot goes on after its checksum");
         taking.token = self.next_submission();
         taking.is_sealed = taking.state.has_ended();
         let files = if taking.is_sealed {
@@ -37,6 +38,10 @@ impl RaftNode {
 
     /// Something about snapshots is durable.
     pub(crate) fn snapshot_saved(&mut self, token: u64, effects: &Effects) {
+        assert!(
+            token & !BACKGROUND <= self.pieces.last_submission,
+            "{token:x} was never submitted"
+        );
         let Some(taking) = self.pieces.taking.take_if(|taking| taking.token == token) else {
             return self.piece_saved(token, effects);
         };
@@ -49,6 +54,7 @@ impl RaftNode {
             // A leader's snapshot has come meanwhile.
             return effects.submit(self.next_submission(), draft.discard());
         }
+        assert!(index <= self.raw.raft.raft_log.committed, "snapshot {index} is not committed");
         let marked = self.raw.mut_store().take_draft(&draft);
         effects.submit_since(marked, self.next_submission());
         effects.note(Note::SnapshotTaken { index, term, digest });

@@ -27,6 +27,8 @@ impl Unsaved {
     }
 
     pub(crate) fn push(&mut self, held: Held) {
+        let last = self.0.back().map(|last| last.number);
+        assert!(last < Some(held.number), "Ready {} comes after {last:?}", held.number);
         self.0.push_back(held);
     }
 

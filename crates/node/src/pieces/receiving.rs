@@ -36,6 +36,7 @@ pub(crate) struct Arrived {
 impl Receiving {
     /// Nothing has arrived yet. `snapshot` has no state.
     pub(crate) fn new(snapshot: Snapshot, state: StateReader) -> Self {
+        assert!(snapshot.data.is_empty(), "a piece is left in the snapshot");
         let metadata = snapshot.get_metadata();
         let place = Place { index: metadata.index, term: metadata.term };
         Receiving {
@@ -78,6 +79,8 @@ impl Receiving {
         if place.is_last {
             files.extend(self.draft.seal());
         }
+        let last = self.unsaved.back().map(|(last, _)| *last);
+        assert!(last < Some(token), "submission {token} comes after {last:?}");
         self.unsaved.push_back((token, self.arrived));
         Ok(files)
     }
@@ -89,6 +92,8 @@ impl Receiving {
             return None;
         }
         self.unsaved.pop_front();
+        let open = self.durable..=self.arrived;
+        assert!(open.contains(&durable), "{durable} bytes are durable, outside of {open:?}");
         self.durable = durable;
         Some(durable)
     }
@@ -100,6 +105,8 @@ impl Receiving {
 
     /// The library's part of it, and the node's, unless the bytes were not those of a state.
     pub(crate) fn finish(self) -> (Snapshot, Option<Arrived>) {
+        assert!(self.has_ended, "a snapshot is installed without its last piece");
+        assert_eq!(self.durable, self.arrived, "a snapshot is installed before it is durable");
         let Receiving { snapshot, draft, state, .. } = self;
         let arrived = state.finish();
         let arrived = arrived.map(|(conf_index, machine)| Arrived { draft, conf_index, machine });

@@ -33,6 +33,7 @@ pub(crate) struct Sending {
 impl Sending {
     /// A snapshot of the state in `rest`, of which nothing is sent. `message` is the library's.
     pub(crate) fn new(message: Message, rest: StateWriter, now: u64) -> Self {
+        assert!(message.get_snapshot().data.is_empty(), "a state is sent whole and in pieces");
         let window = VecDeque::new();
         Sending { message, rest, durable: 0, window, moved: now, sent: now, repeated: 0 }
     }
@@ -45,6 +46,7 @@ impl Sending {
 
     /// The follower has so many bytes. They may be more than it was sent: another leader sent them.
     pub(crate) fn advance(&mut self, durable: u64, piece_bytes: usize) {
+        assert!(durable > self.durable, "a follower goes from {} to {durable}", self.durable);
         while self.durable < durable {
             if self.window.is_empty() && !self.write_piece(piece_bytes) {
                 return;
@@ -55,6 +57,7 @@ impl Sending {
     }
 
     fn write_piece(&mut self, piece_bytes: usize) -> bool {
+        assert!(self.window.len() < WINDOW_PIECES, "a piece is written into a full window");
         let is_written = !self.rest.has_ended();
         if is_written {
             self.window.push_back(self.rest.next(piece_bytes).into());

@@ -64,6 +64,7 @@ impl Draft {
 
     /// Gives the file its name, durably. It must be sealed.
     pub(super) fn publish(&self, effects: &Effects) {
+        assert!(self.head.is_empty(), "a snapshot without a state gets its name");
         let (from, to) = (self.path.clone(), snapshot::path(self.place));
         effects.push(Effect::Rename { from, to });
         effects.push(Effect::SyncDir { dir: DIRECTORY.into() });

@@ -48,6 +48,7 @@ impl Disk {
     ///
     /// As [`Disk::perform`].
     pub fn call(&mut self, effect: &FileEffect) -> DiskAnswer {
+        assert!(effect.is_disk(), "{} is not about a file", effect.name());
         let draws = OperationDraws::draw(&mut self.fates);
         let mut ahead = match self.calls.ahead.take() {
             Some(ahead) => ahead,
@@ -92,6 +93,7 @@ impl Disk {
         // What is missing in between was taken from the node's effects, by a flaw.
         let answered = loop {
             let next = self.calls.answered.pop_front().expect("a call that was answered");
+            assert!(next.number <= called.number, "call {} is performed late", called.number);
             if next.number == called.number {
                 break next;
             }

@@ -29,6 +29,7 @@ impl Disk {
         }
         self.count_used();
         self.assert_files();
+        assert!(self.dirty_bytes == 0, "{} bytes of a copy are not durable", self.dirty_bytes);
         self.record_fault(DiskFault::Restore, String::new().into(), self.used);
     }
 }
