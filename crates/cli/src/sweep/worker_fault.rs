@@ -46,8 +46,7 @@ impl WorkerFault {
         match self.0 {
             Some((FaultKind::Abort, at)) if at == seed => abort(),
             Some((FaultKind::Kill, at)) if at == seed => {
-                let id = std::process::id().to_string();
-                let _ = Command::new("kill").args(["-KILL", &id]).status();
+                let _ = Command::new("sh").args(["-c", "kill -KILL $PPID"]).status();
             }
             Some((FaultKind::Hang, at)) if at == seed => loop {
                 std::thread::park();

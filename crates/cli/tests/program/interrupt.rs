@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::test_dir::{CompletedProcess, TestDir};
+use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
 /// A run of a long storm, whose trace is written to `t.jsonl`.
 const LONG: [&str; 8] =
@@ -56,7 +56,7 @@ impl Running {
             assert!(ended.is_none() && Instant::now() < until, "{ended:?}, not ready: {printed}");
             std::thread::sleep(Duration::from_millis(10));
         }
-        let status = Command::new("kill").args([signal, &self.child.id().to_string()]).status();
+        let status = kill_command().args([signal, &self.child.id().to_string()]).status();
         assert!(status.expect("kill is there").success());
         let status = self.child.wait().expect("it ends");
         let (stdout, stderr) = (self.read("stdout"), self.read("stderr"));

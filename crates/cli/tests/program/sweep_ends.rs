@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::sweep::{chunks, place, run, summary};
-use crate::test_dir::{CompletedProcess, TestDir};
+use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
 /// How often the sweep is killed; `SQUALL_KILLS` says otherwise.
 const KILLS: u64 = 5;
@@ -24,7 +24,7 @@ fn start(place: &TestDir, line: &str) -> Child {
 
 /// Sends a signal to a process.
 fn signal(child: &Child, name: &str) {
-    let status = Command::new("kill").args([name, &child.id().to_string()]).status();
+    let status = kill_command().args([name, &child.id().to_string()]).status();
     assert!(status.expect("kill is there").success());
 }
 
@@ -125,17 +125,29 @@ fn a_signal_ends_a_sweep_in_good_order() {
     }
 }
 
+/// A process that this one has started.
+#[cfg(target_os = "linux")]
+fn child_of(parent: &str) -> Option<String> {
+    let line = format!("\nPPid:\t{parent}\n");
+    let mut processes = std::fs::read_dir("/proc").expect("processes are listed").flatten();
+    let child = processes.find(|process| {
+        std::fs::read_to_string(process.path().join("status"))
+            .is_ok_and(|text| text.contains(&line))
+    });
+    child?.file_name().into_string().ok()
+}
+
 #[test]
+#[cfg(target_os = "linux")]
 fn a_worker_that_somebody_kills_is_no_finding() {
     let place = place("worker");
     let child = start(&place, "sweep short.toml --seeds 0..300 --chunk 50 --out out -j 1");
     let parent = child.id().to_string();
     let mut killed = false;
     for _ in 0..1000 {
-        let pids = Command::new("pgrep").args(["-P", &parent]).output().expect("pgrep is there");
-        if let Some(pid) = String::from_utf8_lossy(&pids.stdout).lines().next() {
+        if let Some(pid) = child_of(&parent) {
             sleep(Duration::from_millis(30));
-            killed = Command::new("kill").args(["-KILL", pid]).status().is_ok_and(|s| s.success());
+            killed = kill_command().args(["-KILL", &pid]).status().is_ok_and(|s| s.success());
             break;
         }
         sleep(Duration::from_millis(5));

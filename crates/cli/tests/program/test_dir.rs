@@ -152,3 +152,10 @@ impl CompletedProcess {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error} in {self:?}"))
     }
 }
+
+/// The shell's own `kill`: a small system has no program of this name.
+pub(crate) fn kill_command() -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", "kill \"$@\"", "kill"]);
+    command
+}

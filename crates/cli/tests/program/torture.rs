@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use crate::test_dir::{CompletedProcess, TestDir};
+use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
 /// `raftkv` of the same build as `squall`.
 fn raftkv() -> &'static str {
@@ -145,7 +145,7 @@ fn an_interrupted_torture_leaves_nothing_behind() {
         std::thread::sleep(Duration::from_millis(20));
     }
     let pid = squall.id().to_string();
-    let sent = Command::new("kill").args(["-INT", &pid]).status().expect("kill starts");
+    let sent = kill_command().args(["-INT", &pid]).status().expect("kill starts");
     assert!(sent.success());
     let status = squall.wait().expect("it ends");
     assert_eq!(status.code(), Some(130));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Child, Command, Stdio};
 
-use crate::support::{PROGRAM, Place, curl, eventually};
+use crate::support::{PROGRAM, Place, curl, eventually, kill_command};
 
 const CLUSTER: &str = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
 
@@ -40,7 +40,7 @@ fn kill_node(place: &Place, id: u64) {
     });
     let process = node.expect("the node runs");
     let process = process.file_name().unwrap().to_str().unwrap().to_owned();
-    assert!(Command::new("kill").args(["-9", &process]).status().unwrap().success());
+    assert!(kill_command().args(["-9", &process]).status().unwrap().success());
 }
 
 /// The whole of it in one test, because there is one set of addresses.

@@ -127,7 +127,7 @@ impl Node {
     /// `kill -TERM`.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
         let id = self.process.as_ref().unwrap().id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
+        assert!(kill_command().args(["-TERM", &id]).status().unwrap().success());
         self.wait()
     }
 
@@ -304,4 +304,11 @@ pub(crate) fn eventually_within(limit: Duration, what: &str, mut is_so: impl FnM
         assert!(start.elapsed() < limit, "in time: {what}");
         sleep(Duration::from_millis(30));
     }
+}
+
+/// The shell's own `kill`: a small system has no program of this name.
+pub(crate) fn kill_command() -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", "kill \"$@\"", "kill"]);
+    command
 }
