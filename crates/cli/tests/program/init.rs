@@ -138,6 +138,19 @@ fn a_system_is_written_with_its_name_and_its_source() {
     assert!(ran.code == 2 && ran.stderr.contains("--squall says where"), "{ran:?}");
 }
 
+#[test]
+fn the_workflow_of_a_system_finds_the_command_that_a_sweep_prints() {
+    let place = TestDir::empty("init-again");
+    place.run(&["init", "--system", "oar", "--squall", env!("CARGO_MANIFEST_DIR")]);
+    let text = fs::read_to_string(place.path("oar").join(WORKFLOW)).expect("a workflow");
+    let filter = text.lines().find(|line| line.contains("sed -nE")).expect("a filter");
+    let sweep = "squall sweep partitions --seeds 0..1 --set workload.read=local > sweep.txt";
+    let ran =
+        CompletedProcess::of(place.shell(&format!("{sweep}; {filter}")).output().expect("sh"));
+    let expected = "cargo run --release -- run partitions --seed 0 --set workload.read=local\n";
+    assert_eq!(ran.stdout, expected, "{ran:?}");
+}
+
 /// What the workflow does with histories is done here, with a good one and a bad one.
 #[test]
 fn histories_are_judged_by_their_workflow() {

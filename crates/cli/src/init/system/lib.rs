@@ -12,7 +12,7 @@ use squall::system::{
 
 /// This system, for `squall::main` and `squall::test`.
 pub fn program() -> squall::Program {
-    squall::Program::new::<Node>("my-raft", "0.1.0", |_| ())
+    squall::Program::new::<Node>("my-raft", "0.1.0", |_| ()).started_by("cargo run --release --")
 }
 
 /// A node: your library, and all around it.

@@ -53,7 +53,7 @@ jobs:
           touch sweep.txt
           {
             echo 'commands<<END'
-            sed -nE 's/^ +(reproduce +)?(cargo run --release -- run [A-Za-z0-9 ._/=,-]+)$/\2/p' sweep.txt
+            sed -nE 's/^ +(reproduce +)?[a-z0-9_-]+ (run [A-Za-z0-9 ._/=,-]+)$/cargo run --release -- \2/p' sweep.txt
             echo 'END'
           } >> "$GITHUB_OUTPUT"
 
