@@ -107,8 +107,26 @@ impl Machine {
 
     /// Takes the state of a snapshot's data, and returns its `conf_index`.
     pub fn restore(&mut self, data: &[u8]) -> Option<u64> {
+        self.restore_parts([data])
+    }
+
+    /// The same, but the data is freed part by part while the state grows: a large state is not in memory twice.
+    pub fn restore_owned(&mut self, mut data: Vec<u8>) -> Option<u64> {
+        // Allocators return blocks of this size to the system. A block can shrink only at its end.
+        const PART_BYTES: usize = if cfg!(test) { 3 } else { 64 << 20 };
+        let mut later = Vec::new();
+        while data.len() > PART_BYTES {
+            later.push(data.split_off(data.len() - PART_BYTES));
+            data.shrink_to_fit();
+        }
+        self.restore_parts([data].into_iter().chain(later.into_iter().rev()))
+    }
+
+    fn restore_parts(&mut self, parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Option<u64> {
         let mut reader = self.reader();
-        data.chunks(1 << 20).for_each(|piece| reader.push(piece));
+        for part in parts {
+            part.as_ref().chunks(1 << 20).for_each(|piece| reader.push(piece));
+        }
         let (conf_index, machine) = reader.finish()?;
         *self = machine;
         Some(conf_index)
@@ -150,7 +168,7 @@ mod tests {
         machine.apply(1, &command(None, Action::OpenSession));
         machine.apply(2, &append(1));
         let mut copy = Machine::new(4);
-        assert_eq!(copy.restore(&machine.encode(9)), Some(9));
+        assert_eq!(copy.restore_owned(machine.encode(9)), Some(9));
         assert_eq!(copy.digest(), machine.digest());
         let answer = Reply::Ok {
             response: Response::Output(Output::Done),

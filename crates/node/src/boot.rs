@@ -18,7 +18,7 @@ use crate::pieces::InPieces;
 use crate::proposals::Proposals;
 use crate::raft_node::{Lifecycle, RaftNode, TICK};
 use crate::reads::Reads;
-use crate::store::{Effects, Recovered, Store};
+use crate::store::{Effects, Recovered, SnapshotFile, Store};
 use crate::unsaved::Unsaved;
 use kit::machine::Machine;
 use kit::state_machine::Factory;
@@ -30,7 +30,7 @@ pub(crate) fn boot(
     boot: Boot,
     effects: &Effects,
 ) -> Result<RaftNode, Halt> {
-    let (mut store, recovered) = Store::open(config, effects)?;
+    let (mut store, mut recovered) = Store::open(config, effects)?;
     if boot.has_lived && recovered.is_blank {
         let detail = "the files of an earlier life are gone".to_owned();
         return Err(Halt { reason: HaltReason::Corrupt, detail });
@@ -43,7 +43,8 @@ pub(crate) fn boot(
         store.found(Conf::founding(voters, learners).state);
     }
     let mut machine = Machine::with(custom, config.sessions_max);
-    let (conf_index, applied) = restore(&mut machine, &recovered)?;
+    let kept = config.semantics.restore_last.then(|| recovered.snapshot.clone());
+    let (conf_index, applied) = restore(&mut machine, &mut recovered.snapshot)?;
     let conf = Conf::new(conf_index, store.conf_state().clone());
     note_recovered(&store, &recovered, &machine, applied, effects)?;
 
@@ -93,19 +94,20 @@ pub(crate) fn boot(
     effects.set_timer(TICK, config.tick, true);
     node.drain(boot.now, effects);
     node.force_members();
-    if config.semantics.restore_last {
-        restore(&mut node.machine, &recovered)?;
+    if let Some(mut snapshot) = kept {
+        restore(&mut node.machine, &mut snapshot)?;
     }
     Ok(node)
 }
 
-/// Takes the state from the snapshot, if there is one. Returns the index of the configuration in
+/// Moves the state out of the snapshot, if there is one. Returns the index of the configuration in
 /// it, and its own.
-fn restore(machine: &mut Machine, recovered: &Recovered) -> Result<(u64, u64), Halt> {
-    let Some(snapshot) = &recovered.snapshot else {
+fn restore(machine: &mut Machine, snapshot: &mut Option<SnapshotFile>) -> Result<(u64, u64), Halt> {
+    let Some(snapshot) = snapshot else {
         return Ok((0, 0));
     };
-    match format::read(&snapshot.data).and_then(|state| machine.restore(&state)) {
+    let state = format::read(&std::mem::take(&mut snapshot.data));
+    match state.and_then(|state| machine.restore_owned(state.into())) {
         Some(conf_index) => Ok((conf_index, snapshot.index)),
         None => Err(Halt {
             reason: HaltReason::Corrupt,
