@@ -1,4 +1,4 @@
-//! The long form of `sizes`: half a GiB, and what its snapshots cost those who write meanwhile.
+//! The long form of `sizes`: one GiB, and what its snapshots cost those who write meanwhile.
 //!
 //! `cargo test --release -p squall-server --test raftkv large -- --ignored --nocapture`
 
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::{Cluster, Node, curl, eventually_within, free_port};
 
-const VALUES: u64 = 512;
+const VALUES: u64 = 1_024;
 const VALUE_BYTES: usize = 1 << 20;
 /// For what takes as long as writing or sending the whole state.
 const LONG: Duration = Duration::from_secs(180);
@@ -56,17 +56,31 @@ fn rate(times: &[(Instant, Duration)], (from, to): (Instant, Instant)) -> (u64, 
 }
 
 /// How long something takes to come true.
-fn span(what: &str, is_so: impl FnMut() -> bool) -> (Instant, Instant) {
+fn span(what: &str, mut is_so: impl FnMut() -> bool) -> (Instant, Instant) {
     let start = Instant::now();
-    eventually_within(LONG, what, is_so);
+    eventually_within(LONG, what, || {
+        // Each look starts a process, which takes CPU from what is measured.
+        sleep(Duration::from_millis(250));
+        is_so()
+    });
+    eprintln!("{what}: after {:?}", start.elapsed());
     (start, Instant::now())
 }
 
+/// Ends a follower for good and removes it from the cluster. Returns the peak of its memory.
+fn lose_follower(leader: &Node, mut node: Node) -> u64 {
+    let (id, peak) = (node.status("id").unwrap(), node.memory_peak_bytes());
+    node.kill();
+    assert_eq!(leader.delete(&format!("/{id}")).status, 204);
+    peak
+}
+
 #[test]
-#[ignore = "it takes some minutes and 5 GB of disk"]
+#[ignore = "it takes some minutes and 12 GB of disk"]
 fn snapshots_of_a_large_state_stop_nobody() {
-    let cluster = Cluster::started(3, &[]);
-    let leader = cluster.node(cluster.node(1).wait_for_leader());
+    let mut cluster = Cluster::started(3, &[]);
+    let leader_id = cluster.node(1).wait_for_leader();
+    let leader = &cluster.nodes.remove(leader_id as usize - 1);
     let value = cluster.place.file("value", vec![b'v'; VALUE_BYTES]);
     let body = format!("@{value}");
     let write = |keys: &str| {
@@ -78,6 +92,11 @@ fn snapshots_of_a_large_state_stop_nobody() {
     let taken = || leader.metric("raftkv_snapshots_taken_total");
     let term = leader.status("term");
 
+    eventually_within(LONG, "no snapshot is under way", || {
+        let before = pieces();
+        sleep(Duration::from_secs(5));
+        pieces() == before
+    });
     let writers = Writers::start(leader);
     sleep(Duration::from_secs(8));
     let quiet = (Instant::now() - Duration::from_secs(5), Instant::now());
@@ -89,30 +108,35 @@ fn snapshots_of_a_large_state_stop_nobody() {
     }
     let writing = span("the snapshot is taken", || taken() > old_taken);
 
+    let mut peaks = vec![lose_follower(leader, cluster.nodes.remove(0))];
     let address = format!("http://127.0.0.1:{}", free_port());
     let addresses = format!("{},{address}", cluster.addresses);
     let mut fourth = Node::new(&cluster.place, 4, &addresses, &["--join"]);
     fourth.start();
-    // One without a vote: with four voters each write would need one node more.
-    assert_eq!(leader.post("/v1/members/4?learner", &address).status, 204);
+    assert_eq!(leader.post("/v1/members/4", &address).status, 204);
     let sending = span("a new member has the state", || {
-        fourth.metric("raftkv_snapshots_installed_total") > 0
+        let commit = leader.status("commit");
+        fourth.status("applied") >= commit
     });
     let times = writers.stop();
-    eventually_within(LONG, "it has the rest", || {
-        fourth.status("applied") == leader.status("applied")
-    });
+    peaks.extend([leader, &cluster.nodes[0], &fourth].map(Node::memory_peak_bytes));
+    let last_term = leader.status("term");
+    // A restart needs most memory shortly before the next snapshot, when the log is long.
+    (0..VALUES / 40).for_each(|part| write(&format!("/large-{part}-[1-16]")));
+    fourth.kill();
+    fourth.start();
+    span("it has restarted", || fourth.status("applied") == leader.status("applied"));
+    peaks.push(fourth.memory_peak_bytes());
 
     let [quiet, writing, sending] = [quiet, writing, sending].map(|span| rate(&times, span));
     eprintln!(
         "writes/s and p99: {quiet:?}, with a snapshot {writing:?}, with a new member {sending:?}"
     );
-    assert!(writing.1 < 10 * quiet.1 && sending.1 < 10 * quiet.1);
-    assert_eq!(leader.status("term"), term, "the leader stays");
     let state = leader.metric("raftkv_state_bytes");
-    for node in cluster.nodes.iter().chain([&fourth]) {
-        let peak = node.memory_peak_bytes();
-        eprintln!("{peak} bytes of memory at most, for a state of {state}");
-        assert!(peak < state * 22 / 10);
-    }
+    let percents: Vec<u64> = peaks.iter().map(|peak| peak * 100 / state).collect();
+    eprintln!("memory in % of the state (lost, leader, follower, new, restarted): {percents:?}");
+    assert!(writing.1 < 10 * quiet.1 && sending.1 < 10 * quiet.1);
+    assert!(2 * sending.0 > quiet.0, "writes go on at more than half of their rate");
+    assert_eq!(last_term, term, "the leader stays");
+    assert!(percents.iter().all(|&percent| percent < 220));
 }
