@@ -55,7 +55,7 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
             &record::header(&plan, &overrides),
         );
     }
-    let program = program(args)?;
+    let (options, program) = (args.options()?, program(args)?);
     let signals = Signals::gently()
         .map_err(|error| CommandError::environment(format!("cannot listen to signals: {error}")))?;
     let place = DataDirectory::new(args.keep.as_deref())?;
@@ -68,14 +68,8 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
         }
     };
     let started = Instant::now();
-    let report = match ::torture::run(
-        &plan,
-        &program,
-        args.interface(),
-        place.path(),
-        signals.flag(),
-        &note,
-    ) {
+    let report = match ::torture::run(&plan, &program, options, place.path(), signals.flag(), &note)
+    {
         Ok(report) => report,
         Err(Error::Environment(why)) => return Err(CommandError::environment(why)),
         Err(Error::Interrupted) => {

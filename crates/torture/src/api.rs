@@ -14,6 +14,7 @@ use system::{Admin, ConfChange, Op, Output, ReadMode, ReadPath, SessionSeq, Valu
 use ureq::http::{Response, Uri};
 use ureq::{Agent, Body, Error};
 
+use crate::credentials::Credentials;
 use crate::templates::{Meaning, Templates};
 use answers::{json, read_output, refused, unanswered};
 
@@ -58,18 +59,22 @@ pub(crate) enum Dialect {
 pub(crate) struct Api {
     agent: Agent,
     dialect: Dialect,
+    token: Option<String>,
 }
 
 impl Api {
-    pub(crate) fn new(dialect: &Dialect) -> Self {
-        let config = Agent::config_builder()
+    pub(crate) fn new(dialect: &Dialect, credentials: Option<&Credentials>) -> Self {
+        let mut config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
             .max_redirects_will_error(false)
             .proxy(None)
-            .user_agent("squall-torture")
-            .build();
-        Api { agent: config.new_agent(), dialect: dialect.clone() }
+            .user_agent("squall-torture");
+        if let Some(credentials) = credentials {
+            config = credentials.trust(config);
+        }
+        let token = credentials.map(|credentials| credentials.token.clone());
+        Api { agent: config.build().new_agent(), dialect: dialect.clone(), token }
     }
 
     /// An operation on the store.
@@ -180,6 +185,9 @@ impl Api {
     ) -> Result<Response<Body>, Error> {
         let uri: Uri = uri.parse().map_err(|_| Error::BadUri(uri.to_owned()))?;
         let mut request = ureq::http::Request::builder().method(method).uri(uri);
+        if let Some(token) = &self.token {
+            request = request.header("Authorization", format!("Bearer {token}"));
+        }
         if let Some((session, sequence)) = session {
             request = request.header("Raftkv-Session", session);
             request = request.header("Raftkv-Sequence", sequence);
@@ -270,7 +278,7 @@ mod tests {
         let server = format!("http://{}", listener.local_addr().expect("bound"));
         let op = Op::Put { key: "x".into(), value: "1".into() };
         let ask = |within| {
-            Api::new(&Dialect::Own).operate(&server, &op, ReadMode::ReadIndex, None, within)
+            Api::new(&Dialect::Own, None).operate(&server, &op, ReadMode::ReadIndex, None, within)
         };
         // The system takes the connection, and no answer ever comes.
         assert_eq!(ask(Duration::from_millis(50)), Answer::Lost("timeout"));

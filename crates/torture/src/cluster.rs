@@ -1,5 +1,8 @@
 //! All processes, the links between them, and what they report of the leader.
 
+mod view;
+mod wipe;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,6 +26,8 @@ use crate::process::{Life, Process};
 use crate::program::Program;
 use crate::proxy::{Proxies, Route};
 use crate::recorder::Recorder;
+pub(crate) use view::View;
+use wipe::Wipe;
 
 /// How long a process may take to report its status.
 const ASK: Duration = Duration::from_millis(250);
@@ -40,6 +45,8 @@ pub(crate) struct Cluster {
     founders: u64,
     /// The members, as far as changes were accepted; for programs that do not report them.
     assumed: NodeSet,
+    /// The member that has lost its disk, until it is replaced.
+    wipe: Option<Wipe>,
     api: Api,
     recorder: Arc<Recorder>,
     /// Processes that ended without being asked to.
@@ -67,7 +74,9 @@ impl Cluster {
         for id in 1..=count {
             let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
             let (http, peer) = (local(ports.free()?), local(ports.free()?));
-            processes.push(Process::new(id, http, peer, place.join(format!("n{id}"))));
+            let mut process = Process::new(id, http, peer, place.join(format!("n{id}")));
+            process.has_tls = program.credentials.is_some();
+            processes.push(process);
         }
         let mut routes = Vec::new();
         let mut dialed = BTreeMap::new();
@@ -83,7 +92,8 @@ impl Cluster {
         let cluster = Cluster {
             processes,
             dialed,
-            api: Api::new(program.dialect()),
+            wipe: None,
+            api: program.api(),
             program,
             founders,
             assumed: NodeSet::first(founders),
@@ -144,11 +154,14 @@ impl Cluster {
     }
 
     /// Notices which processes have ended. A node may leave in good order when it is no member any more or was
-    /// asked to; any other end is a finding.
+    /// asked to, and must end if it has lost its disk; any other end is a finding.
     pub(crate) fn reap(&mut self) {
         for process in &mut self.processes {
             let Some(status) = process.exited() else { continue };
             let node = process.id;
+            if self.wipe.is_some_and(|wipe| wipe.node == node) && status.code() == Some(1) {
+                process.life = Life::Refused;
+            }
             let (reason, detail) = match process.life {
                 Life::Left => (HaltReason::Removed, "it left".to_owned()),
                 Life::Down => (HaltReason::Stopped, "asked to stop".to_owned()),
@@ -195,7 +208,10 @@ impl Cluster {
 
     /// The processes that have not failed.
     fn able(&self) -> NodeSet {
-        let able = self.processes.iter().filter(|process| process.life != Life::Failed);
+        let able = self
+            .processes
+            .iter()
+            .filter(|process| !matches!(process.life, Life::Failed | Life::Refused));
         able.map(|process| process.id).collect()
     }
 
@@ -267,38 +283,4 @@ fn ended(node: NodeId, event: u64, status: std::process::ExitStatus, words: &str
     let signature = if status.code() == Some(101) { "sut/panic" } else { crate::EXIT };
     let message = format!("n{node} ended itself ({status}): {words}");
     crate::violation(signature, message).with_events(&[(node, event)])
-}
-
-/// What a process reports of itself and the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct View {
-    pub(crate) id: NodeId,
-    pub(crate) leads: bool,
-    pub(crate) term: u64,
-    pub(crate) commit: u64,
-    pub(crate) applied: u64,
-    /// Of the state after that.
-    pub(crate) digest: u64,
-    pub(crate) voters: NodeSet,
-    pub(crate) learners: NodeSet,
-}
-
-impl View {
-    fn of(id: NodeId, status: &serde_json::Value) -> Option<View> {
-        let members = status["members"].as_array()?;
-        let with_vote = |vote| -> NodeSet {
-            let those = members.iter().filter(|member| member["voter"].as_bool() == Some(vote));
-            those.filter_map(|member| member["id"].as_u64()).collect()
-        };
-        Some(View {
-            id,
-            leads: status["role"].as_str()? == "leader",
-            term: status["term"].as_u64()?,
-            commit: status["commit"].as_u64()?,
-            applied: status["applied"].as_u64()?,
-            digest: u64::from_str_radix(status["digest"].as_str()?, 16).ok()?,
-            voters: with_vote(true),
-            learners: with_vote(false),
-        })
-    }
 }

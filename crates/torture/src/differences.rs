@@ -2,8 +2,8 @@
 
 use crate::program::RESTART_KEYS;
 use scenario::{
-    Crash, CrashHow, CrashLoop, CrashPoint, DiskOptions, Fault, Heal, LinkFault, Links, MemberKind,
-    Membership, Plan, Reconfigure, Restart,
+    Crash, CrashHow, CrashLoop, CrashPoint, DiskFaultKind, DiskOptions, Fault, Heal, LinkFault,
+    Links, MemberKind, Membership, Plan, Reconfigure, Restart,
 };
 use system::Transition;
 
@@ -13,13 +13,7 @@ use crate::links::Change;
 #[must_use]
 pub fn differences(plan: &Plan) -> Vec<String> {
     let scenario = &plan.scenario;
-    let mut found = Vec::new();
-    for (kind, count) in missing(plan) {
-        let times = if count == 1 { "once".to_owned() } else { format!("{count} times") };
-        found.push(format!(
-            "`{kind}` (planned {times}) does not exist for real processes: left out"
-        ));
-    }
+    let mut found: Vec<String> = missing(plan).into_iter().map(left_out).collect();
     let mut note = |is_so: bool, words: &str| {
         if is_so {
             found.push(words.to_owned());
@@ -65,6 +59,10 @@ pub fn differences(plan: &Plan) -> Vec<String> {
         net_has_more || faults().any(has_more),
         "TCP loses, doubles, reorders and damages nothing: only delay and bandwidth of links change",
     );
+    note(
+        faults().any(|fault| matches!(fault, Fault::Disk(_)) && exists(fault)),
+        "a wipe strikes one voter of raftkv at a time, and only while a spare can replace it",
+    );
     note(!scenario.links.is_empty(), "all links are alike: [[net.link]] is left out");
     note(
         scenario.disk != DiskOptions::default(),
@@ -75,6 +73,11 @@ pub fn differences(plan: &Plan) -> Vec<String> {
     note(scenario.limits.stop_on_violation, "the history is judged at its end");
     note(!scenario.require.is_empty(), "[require] is left out: situations are not counted");
     found
+}
+
+fn left_out((kind, count): (&str, usize)) -> String {
+    let times = if count == 1 { "once".to_owned() } else { format!("{count} times") };
+    format!("`{kind}` (planned {times}) does not exist for real processes: left out")
 }
 
 /// Whether a fault asks for several changes at once, or for joint consensus.
@@ -113,6 +116,7 @@ pub(crate) fn exists(fault: &Fault) -> bool {
         Fault::Links(Links { quality, kinds, .. }) if kinds.is_empty() => {
             quality.in_order != Some(false) || of_links(quality).is_some()
         }
+        Fault::Disk(disk) => disk.fault.kind == DiskFaultKind::Wipe,
         Fault::Partition(_)
         | Fault::Clog(_)
         | Fault::Flap(_)

@@ -23,6 +23,7 @@ mod admin;
 mod api;
 mod client;
 mod cluster;
+mod credentials;
 mod differences;
 pub mod links;
 mod nemesis;
@@ -34,9 +35,10 @@ mod recorder;
 mod run;
 mod templates;
 
+pub use credentials::HAS_TLS;
 pub use differences::differences;
 pub use program::{Interface, Program};
-pub use run::{Error, Report, run};
+pub use run::{Error, Options, Report, run};
 pub use templates::Templates;
 
 const NOT_SETTLED: &str = "convergence/not-settled";

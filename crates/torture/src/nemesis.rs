@@ -15,8 +15,8 @@ use std::thread::Scope;
 use std::time::{Duration, Instant};
 
 use scenario::{
-    Clog, Crash, CrashLoop, Fault, Flap, Links as LinksFault, MemberChange, Membership, Partition,
-    Pause, Plan, Reconfigure, Restart, Target, Transfer,
+    Clog, Crash, CrashLoop, Disk, Fault, Flap, Links as LinksFault, MemberChange, Membership,
+    Partition, Pause, Plan, Reconfigure, Restart, Target, Transfer,
 };
 use sim::partition::Pair;
 use sim::{Chance, Stream, StreamName};
@@ -133,6 +133,7 @@ impl<'a> Nemesis<'a> {
             Due::Restart(node, incarnation) => self.restart(node, incarnation),
             Due::CrashAgain(node, fault) => self.crash_again(node, fault),
             Due::Recall => {
+                self.cluster().replace_wiped();
                 self.recall();
                 self.push(self.recorder.now() + RECALL, Due::Recall);
             }
@@ -178,6 +179,9 @@ impl<'a> Nemesis<'a> {
             Fault::Membership(Membership { change }) => {
                 self.change_members(scope, number, change, lasts)
             }
+            fault @ Fault::Disk(Disk { target, .. }) if differences::exists(fault) => {
+                self.wipe(number, *target, lasts, &mut stream);
+            }
             // Reported before the run.
             other => assert!(!differences::exists(other), "{} is left out", other.kind()),
         }
@@ -210,7 +214,8 @@ impl<'a> Nemesis<'a> {
         let roster = self.cluster().roster();
         let Some(roster) = roster.filter(|roster| !roster.voters.is_empty()) else { return };
         let steps = testbed::membership_steps(change, roster);
-        if !steps.is_empty() {
+        // One operator at a time: a cluster that shrinks around a lost disk could lose its quorum.
+        if !steps.is_empty() && self.cluster().open_wipe().is_none() {
             self.ask(scope, number, steps, Some(change.kind.name()), lasts);
         }
     }

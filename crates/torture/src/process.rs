@@ -30,6 +30,8 @@ pub(crate) enum Life {
     Left,
     /// It ended itself otherwise.
     Failed,
+    /// It lost its disk, and was refused for that. It is never started again.
+    Refused,
 }
 
 /// A process and its place in the world.
@@ -38,6 +40,8 @@ pub(crate) struct Process {
     pub(crate) id: NodeId,
     /// Where it answers clients.
     pub(crate) http: SocketAddr,
+    /// Whether it does so with TLS.
+    pub(crate) has_tls: bool,
     /// Where it takes messages of others.
     pub(crate) peer: SocketAddr,
     /// Its data.
@@ -62,6 +66,7 @@ impl Process {
         Process {
             id,
             http,
+            has_tls: false,
             peer,
             directory,
             log,
@@ -76,7 +81,7 @@ impl Process {
 
     /// Where clients find it.
     pub(crate) fn url(&self) -> String {
-        format!("http://{}", self.http)
+        format!("{}://{}", if self.has_tls { "https" } else { "http" }, self.http)
     }
 
     /// The number that the system gave it.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use options::Value;
 use scenario::{NodeOptions, Profile, Scenario};
 
-use crate::api::Dialect;
+use crate::api::{Api, Dialect};
+use crate::credentials::Credentials;
 use crate::process::Process;
 use crate::templates::Templates;
 
@@ -35,6 +36,8 @@ pub struct Program {
     flags: Vec<String>,
     node: NodeOptions,
     dialect: Dialect,
+    /// With them, clients use TLS and a token.
+    pub(crate) credentials: Option<Credentials>,
 }
 
 impl Program {
@@ -59,7 +62,7 @@ impl Program {
             dialect = Dialect::Templates(Arc::new(Templates::raftexample()));
             flags.extend(["--compat".to_owned(), "raftexample".to_owned()]);
         }
-        Program { path, interface, flags, node: *node, dialect }
+        Program { path, interface, flags, node: *node, dialect, credentials: None }
     }
 
     /// The program beside another one, or else the one of the path.
@@ -80,8 +83,8 @@ impl Program {
     }
 
     /// How clients ask it.
-    pub(crate) fn dialect(&self) -> &Dialect {
-        &self.dialect
+    pub(crate) fn api(&self) -> Api {
+        Api::new(&self.dialect, self.credentials.as_ref())
     }
 
     /// The command that starts a process. `peers` are the addresses at which it dials the others.
@@ -107,6 +110,7 @@ impl Program {
             command.arg("--join");
         }
         command.args(&self.flags);
+        command.args(self.credentials.iter().flat_map(|credentials| &credentials.flags));
         let (setup, node) = (&process.setup, &self.node);
         let usual = [node.snapshot_every, node.catch_up_entries, node.segment_bytes];
         for (key, usual) in RESTART_KEYS.into_iter().zip(usual) {

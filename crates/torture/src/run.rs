@@ -1,5 +1,6 @@
 //! A run from its first process to its last: start, storm, heal, settle, start all over, read, write.
 
+mod ballast;
 mod closing;
 mod settled;
 
@@ -17,6 +18,7 @@ use crate::admin::Administrator;
 use crate::api::Api;
 use crate::client::{Client, Field};
 use crate::cluster::Cluster;
+use crate::credentials::Credentials;
 use crate::links::{Links, Quality};
 use crate::nemesis::Nemesis;
 use crate::process::Process;
@@ -32,6 +34,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a process may take to end in good order.
 const SHUT_DOWN: Duration = Duration::from_secs(10);
+
+/// How the processes are run, beside what the scenario says.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Their command line and HTTP interface.
+    pub interface: Interface,
+    /// Whether clients use TLS and a token. It needs `raftkv` and [`crate::HAS_TLS`].
+    pub client_tls: bool,
+    /// MiB that are written before the storm and read after it, outside of the history.
+    pub ballast_mib: u64,
+}
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -66,7 +79,7 @@ pub enum Error {
 pub fn run(
     plan: &Plan,
     program: &Path,
-    interface: Interface,
+    options: Options,
     place: &Path,
     stop: &AtomicBool,
     log: &dyn Fn(&str),
@@ -75,8 +88,11 @@ pub fn run(
     let net = &plan.scenario.net;
     let base = Quality { delay: net.delay, bandwidth: net.bandwidth };
     let links = Arc::new(Links::new(base));
-    let program = Program::new(program.to_owned(), interface, &plan.scenario);
-    let api = Api::new(program.dialect());
+    let mut program = Program::new(program.to_owned(), options.interface, &plan.scenario);
+    let credentials = options.client_tls.then(|| Credentials::make(place)).transpose();
+    program.credentials =
+        credentials.map_err(|error| Error::Environment(format!("no TLS: {error}")))?;
+    let api = program.api();
     let chance = Chance::new(plan.seed);
     let (cluster, proxies) =
         Cluster::new(&plan.scenario, program, place, &links, &recorder, chance.clone())
@@ -99,10 +115,12 @@ pub fn run(
         log,
     };
     run.found()?;
+    run.write_ballast(options.ballast_mib)?;
     run.storm(&mut clients)?;
     let mut findings = run.heal()?;
     findings.extend(run.start_all_over()?);
     findings.extend(run.final_reads(&mut clients)?);
+    findings.extend(run.read_ballast(options.ballast_mib)?);
     findings.extend(run.final_writes(&mut clients)?);
     findings.extend(run.shut_down());
     Ok(report(&recorder, &proxies, findings))

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::torture::{Interface, Templates};
+use ::torture::{Interface, Options, Templates};
 use clap::{Args, ValueEnum};
 
 use crate::args::{OutputArgs, SeedArgs, SetArgs, duration};
 use crate::check::Effort;
+use crate::output::CommandError;
 
 /// A storm on real processes.
 #[derive(Debug, Args)]
@@ -36,6 +37,12 @@ pub(crate) struct TortureArgs {
     /// writes.
     #[arg(long, value_name = "WHOSE")]
     pub(crate) compat: Option<Compat>,
+    /// Clients of raftkv use TLS and a token; needs a build with the feature `tls`.
+    #[arg(long, conflicts_with = "interface")]
+    pub(crate) client_tls: bool,
+    /// Write so many MiB before the storm and read them after it: a large state for snapshots and restarts.
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=4_000))]
+    pub(crate) ballast_mib: u64,
     /// Keep data, logs and history in this new directory; if not given, only the history and the
     /// logs of a failure are kept.
     #[arg(long, value_name = "DIR")]
@@ -81,12 +88,19 @@ fn interface(name: &str) -> Result<NamedInterface, String> {
 }
 
 impl TortureArgs {
-    /// Whose command line and HTTP interface the program has.
-    pub(crate) fn interface(&self) -> Interface {
-        self.interface.interface.clone()
+    /// How the processes are run.
+    /// Fails if TLS is asked for, and this build has none.
+    pub(crate) fn options(&self) -> Result<Options, CommandError> {
+        if self.client_tls && !::torture::HAS_TLS {
+            return Err(CommandError::bad_input(
+                "--client-tls: this program was built without TLS; build it with --features squall/tls",
+            ));
+        }
+        let interface = self.interface.interface.clone();
+        Ok(Options { interface, client_tls: self.client_tls, ballast_mib: self.ballast_mib })
     }
 
-    /// The flags that change the scenario, each with the keys that it sets; those of --set come last,
+    /// The flags that change the run, each with the keys that it sets; those of --set come last,
     /// and win.
     fn changes(&self) -> Vec<(String, Vec<(String, String)>)> {
         let set = |keys: &[(&str, &str)]| {
@@ -100,6 +114,12 @@ impl TortureArgs {
         if let Some(nodes) = self.nodes {
             let keys = set(&[("cluster.nodes", &nodes.to_string())]);
             changes.push((format!("--nodes {nodes}"), keys));
+        }
+        if self.client_tls {
+            changes.push(("--client-tls".to_owned(), Vec::new()));
+        }
+        if self.ballast_mib > 0 {
+            changes.push((format!("--ballast-mib {}", self.ballast_mib), Vec::new()));
         }
         let name = &self.interface.name[..];
         let is_described = self.interface.interface != Interface::Raftkv;

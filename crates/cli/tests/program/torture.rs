@@ -100,6 +100,26 @@ fn real_processes_bear_kills_cuts_and_stops() {
     assert_eq!(processes(&place.path("kept")), Vec::<PathBuf>::new());
 }
 
+/// A wipe is left out until the disks are known, and after the only spare is used.
+const WIPES: &str = "about = 'x'
+cluster = { nodes = 3, spares = 1 }
+budget = { data-loss = 1 }
+limits = { storm = '5s' }
+[[swarm]]
+disk = { on = 1, every = '200ms', for = '100ms', target = 'any', what = 'wipe' }
+";
+
+#[test]
+fn a_wiped_member_is_refused_and_replaced_while_clients_use_tls() {
+    let place = TestDir::empty("torture-wipe");
+    place.write("wipes.toml", WIPES);
+    let flags = "wipes.toml --seed 1 --client-tls --ballast-mib 2 --keep kept --format json";
+    let ran = torture(&place, &flags.split(' ').collect::<Vec<_>>());
+    assert_eq!((ran.code, ran.json()["faults"]["disk"].as_u64()), (0, Some(1)), "{ran:?}");
+    let spare = fs::read_to_string(place.path("kept/n4.log")).expect("it was started");
+    assert!(spare.contains("serving clients at https://"), "{spare}");
+}
+
 #[test]
 fn the_semantics_of_raftexample_are_found_wanting() {
     let place = TestDir::empty("torture-compat");

@@ -35,6 +35,27 @@ impl Nemesis<'_> {
         }
     }
 
+    /// Kills one process and removes its directory; after `down` it starts again.
+    pub(super) fn wipe(
+        &mut self,
+        number: FaultId,
+        target: Target,
+        down: Nanos,
+        stream: &mut Stream,
+    ) {
+        let is_allowed = self.plan.scenario.budget.data_loss > 0;
+        let victim = self.victims(target, stream).iter().next();
+        let Some(id) = victim.filter(|_| is_allowed) else { return };
+        let Some(wipe) = self.cluster().plan_wipe(id) else { return };
+        self.fault_started(
+            number,
+            "disk",
+            FaultDetail::of_nodes("wipe", [id].into_iter().collect()),
+        );
+        self.kill(id, number, down);
+        self.cluster().wipe(wipe, number);
+    }
+
     /// Ends a process; after `down` it starts again.
     fn take_down(&mut self, id: NodeId, how: CrashHow, fault: FaultId, down: Nanos) {
         match how {
@@ -147,7 +168,7 @@ impl Nemesis<'_> {
     pub(super) fn affords(&self, taken: NodeSet, cut: &[Pair]) -> bool {
         let Some(most) = self.plan.scenario.budget.unavailable else { return true };
         let cluster = self.cluster();
-        let is_member = |life| !matches!(life, Life::Unborn | Life::Left);
+        let is_member = |life| !matches!(life, Life::Unborn | Life::Left | Life::Refused);
         let members = cluster.processes.iter().filter(|process| is_member(process.life));
         let members: NodeSet = members.map(|process| process.id).collect();
         let loops: NodeSet = self.looping.iter().map(|(_, node, ..)| *node).collect();

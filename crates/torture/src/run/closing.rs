@@ -120,7 +120,7 @@ mod tests {
             over: &never,
             stop: &never,
         };
-        let api = Api::new(&Dialect::Own);
+        let api = Api::new(&Dialect::Own, None);
         let client = |id| Client::new(&field, id, &Chance::new(1), api.clone());
         write_all(&mut [client(1), client(2)], Duration::from_millis(200)).len()
     }

@@ -37,6 +37,7 @@ impl Run<'_> {
     fn start_missing(&self) {
         let mut cluster = self.cluster();
         cluster.reap();
+        cluster.replace_wiped();
         let left = cluster.processes.iter().filter(|p| p.life == Life::Left).map(|p| p.id);
         let left: NodeSet = left.collect();
         let members = if left.is_empty() { None } else { cluster.roster() };
@@ -58,7 +59,7 @@ impl Run<'_> {
         }
         let views: Vec<View> = cluster.up().iter().filter_map(|id| cluster.view(id)).collect();
         let words = || views.iter().map(in_words).collect::<Vec<_>>().join("; ");
-        (!is_settled(&views)).then(words)
+        cluster.open_wipe().or_else(|| (!is_settled(&views)).then(words))
     }
 }
 
@@ -92,7 +93,17 @@ mod tests {
     fn view(id: u64, leads: bool, applied: u64) -> View {
         let voters = NodeSet::first(3);
         let learners = NodeSet::EMPTY;
-        View { id, leads, term: 2, commit: 9, applied, digest: 5, voters, learners }
+        View {
+            id,
+            leads,
+            term: 2,
+            commit: 9,
+            applied,
+            digest: 5,
+            voters,
+            learners,
+            knows_disks: true,
+        }
     }
 
     #[test]

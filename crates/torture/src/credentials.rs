@@ -1,0 +1,66 @@
+//! Token and certificate for the client port of `raftkv`, made for one run.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use ureq::config::ConfigBuilder;
+use ureq::typestate::AgentScope;
+
+/// Whether this build can speak TLS: the feature `tls`.
+pub const HAS_TLS: bool = cfg!(feature = "tls");
+
+/// What servers demand and clients show.
+#[derive(Clone, Debug)]
+pub(crate) struct Credentials {
+    /// The flags of each server.
+    pub(crate) flags: Vec<OsString>,
+    pub(crate) token: String,
+    #[cfg(feature = "tls")]
+    tls: ureq::tls::TlsConfig,
+}
+
+#[cfg(feature = "tls")]
+impl Credentials {
+    /// Makes them, with their files in `place`.
+    pub(crate) fn make(place: &Path) -> Result<Self, Box<dyn std::error::Error>> {
+        use std::io::Write;
+        use std::os::unix::fs::OpenOptionsExt;
+        use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+        let provider = rustls::crypto::ring::default_provider();
+        let mut random = [0; 16];
+        provider.secure_random.fill(&mut random).map_err(rustls::Error::from)?;
+        let token = format!("{:032x}", u128::from_le_bytes(random));
+        let signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+        let mut flags = Vec::new();
+        for (name, content) in [
+            ("client-token-file", token.clone()),
+            ("client-tls-cert", signed.cert.pem()),
+            ("client-tls-key", signed.signing_key.serialize_pem()),
+        ] {
+            let path = place.join(name);
+            let file =
+                std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
+            file?.write_all(content.as_bytes())?;
+            flags.extend([format!("--{name}").into(), path.into()]);
+        }
+        let roots = RootCerts::from([Certificate::from_der(signed.cert.der()).to_owned()]);
+        let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider.into());
+        Ok(Credentials { flags, token, tls: tls.root_certs(roots).build() })
+    }
+}
+
+impl Credentials {
+    /// Fails: this build has no TLS.
+    #[cfg(not(feature = "tls"))]
+    pub(crate) fn make(_: &Path) -> Result<Self, Box<dyn std::error::Error>> {
+        Err("this program was built without the feature `tls`".into())
+    }
+
+    /// Lets a client trust the certificate, and nothing else.
+    pub(crate) fn trust(&self, config: ConfigBuilder<AgentScope>) -> ConfigBuilder<AgentScope> {
+        #[cfg(feature = "tls")]
+        let config = config.tls_config(self.tls.clone());
+        config.https_only(true)
+    }
+}
