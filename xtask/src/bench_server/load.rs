@@ -4,8 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Keys that are used.
-const KEYS: u64 = 1_000;
+use super::store::Store;
 
 /// What is asked.
 #[derive(Clone, Copy, Debug)]
@@ -22,16 +21,6 @@ impl Load {
         match self {
             Load::Put => "PUT",
             Load::Get => "GET",
-        }
-    }
-
-    fn request(self, server: SocketAddr, number: u64) -> String {
-        let path = format!("/v1/kv/k{}", number % KEYS);
-        match self {
-            Load::Put => format!(
-                "PUT {path} HTTP/1.1\r\nHost: {server}\r\nContent-Length: 16\r\n\r\n{number:016}"
-            ),
-            Load::Get => format!("GET {path} HTTP/1.1\r\nHost: {server}\r\n\r\n"),
         }
     }
 }
@@ -81,20 +70,22 @@ impl Connection {
     }
 }
 
-/// A page as text.
+/// A number out of `/metrics`.
 /// Fails if there is none.
-pub(super) fn page(server: SocketAddr, path: &str) -> Result<String, String> {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\n\r\n");
-    let (status, body) = Connection::new(server)?.ask(&request)?;
-    match status {
-        200 => Ok(String::from_utf8_lossy(&body).into_owned()),
-        other => Err(format!("{server}{path}: {other}")),
-    }
+pub(super) fn metric(server: SocketAddr, name: &str) -> Result<f64, String> {
+    let (mut stream, mut page) = (Connection::new(server)?.stream, String::new());
+    // With HTTP/1.0 the page ends with the connection, and has no chunks.
+    let sent = stream.get_mut().write_all(b"GET /metrics HTTP/1.0\r\n\r\n");
+    sent.and_then(|()| stream.read_to_string(&mut page))
+        .map_err(|error| format!("{server}: {error}"))?;
+    let number = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    number.ok_or_else(|| format!("{server}: no {name} in /metrics"))
 }
 
 /// Asks over so many connections for a while; how long each answer took.
 /// Fails if a connection breaks or an answer is no success.
 pub(super) fn run(
+    store: &Store,
     server: SocketAddr,
     load: Load,
     connections: usize,
@@ -107,16 +98,14 @@ pub(super) fn run(
         let mut number = place * 7_919;
         while Instant::now() < until {
             number += 1;
-            let request = load.request(server, number);
+            let request = store.request(load, server, number);
             let begun = Instant::now();
             let (status, body) = connection.ask(&request)?;
-            match (load, status) {
-                (Load::Put, 204) | (Load::Get, 200 | 404) => taken.push(begun.elapsed()),
-                _ => {
-                    let body = String::from_utf8_lossy(&body).into_owned();
-                    return Err(format!("{} answered {status}: {body}", load.name()));
-                }
+            if !store.is_done(load, status) {
+                let body = String::from_utf8_lossy(&body).into_owned();
+                return Err(format!("{} answered {status}: {body}", load.name()));
             }
+            taken.push(begun.elapsed());
         }
         Ok(taken)
     };

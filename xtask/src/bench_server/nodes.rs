@@ -2,22 +2,24 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use super::load;
+use super::store::Store;
 use crate::process;
 
 /// Nodes that end with the value.
 pub(super) struct Nodes {
+    pub(super) store: Store,
     children: Vec<Child>,
     servers: Vec<SocketAddr>,
 }
 
 impl Nodes {
     /// Starts nodes that found a cluster.
-    pub(super) fn start(raftkv: &Path, directory: &Path, count: u64) -> Result<Nodes, String> {
-        let fail = |error: std::io::Error| format!("{}: {error}", raftkv.display());
+    pub(super) fn start(store: &Store, directory: &Path, count: u64) -> Result<Nodes, String> {
+        let fail = |error: std::io::Error| format!("{store:?}: {error}");
         let held = (0..2 * count).map(|_| TcpListener::bind("127.0.0.1:0"));
         let held = held.collect::<Result<Vec<_>, _>>().map_err(fail)?;
         let addresses = held.iter().map(TcpListener::local_addr);
@@ -25,11 +27,9 @@ impl Nodes {
         let servers = peers.split_off(count as usize);
         drop(held);
         let cluster: Vec<String> = peers.iter().map(|peer| format!("http://{peer}")).collect();
-        let mut nodes = Nodes { children: Vec::new(), servers };
+        let mut nodes = Nodes { store: store.clone(), children: Vec::new(), servers };
         for (id, server) in (1..).zip(&nodes.servers) {
-            let mut command = Command::new(raftkv);
-            command.args(["--id", &format!("{id}"), "--cluster", &cluster.join(",")]);
-            command.args(["--port", &server.port().to_string(), "--stop-with-stdin", "--quiet"]);
+            let mut command = store.command(id, &cluster, *server);
             command.arg("--data-dir").arg(directory.join(format!("n{id}")));
             let child = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
             nodes.children.push(child.map_err(fail)?);
@@ -43,9 +43,8 @@ impl Nodes {
         let until = Instant::now() + Duration::from_secs(20);
         while Instant::now() < until {
             for server in &self.servers {
-                let status = load::page(*server, "/v1/status").unwrap_or_default();
-                let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
-                if status["role"] == "leader" {
+                if load::metric(*server, self.store.leader_metric()).is_ok_and(|leads| leads > 0.0)
+                {
                     return Ok(*server);
                 }
             }
@@ -67,12 +66,4 @@ impl Drop for Nodes {
             let _ = child.wait();
         }
     }
-}
-
-/// How often a node has synced a file.
-pub(super) fn syncs(server: SocketAddr) -> Result<u64, String> {
-    let page = load::page(server, "/metrics")?;
-    let name = "raftkv_fsync_seconds_count{kind=\"file\"} ";
-    let count = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-    count.ok_or_else(|| format!("{server}: no {name}in /metrics"))
 }
