@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use crate::support::{Cluster, eventually};
+use crate::support::{Cluster, eventually, raftkv};
 
 #[test]
 fn a_leader_hands_over_before_it_stops() {
@@ -22,5 +22,21 @@ fn a_leader_hands_over_before_it_stops() {
         let last = lines.iter().rfind(|line| line["msg"] == "new role").unwrap();
         assert_ne!(last["role"].as_str().unwrap(), "leader", "it still led when it stopped");
         node.start();
+    }
+}
+
+#[test]
+fn the_unit_and_the_container_name_flags_that_there_are() {
+    let help = String::from_utf8(raftkv(&["--help"]).stdout).unwrap();
+    for (file, start) in [
+        (include_str!("../../deploy/raftkv@.service"), "ExecStart="),
+        (include_str!("../../deploy/Containerfile"), "ENTRYPOINT"),
+    ] {
+        let words = file.split_once(start).unwrap().1.split([' ', '"']);
+        let flags: Vec<&str> = words.filter(|word| word.starts_with("--")).collect();
+        assert!(flags.contains(&"--require-bootstrap"), "{flags:?}");
+        for flag in flags {
+            assert!(help.split_whitespace().any(|word| word == flag), "{flag}");
+        }
     }
 }
