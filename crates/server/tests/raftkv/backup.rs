@@ -34,7 +34,9 @@ fn a_backup_goes_into_another_cluster() {
     }
     let listed = node.get("/v1/kv?prefix=user%2F").text();
     assert!(listed.starts_with("user%2F1 one%20%25\nuser%2F2 \n# 2 keys at entry "), "{listed}");
-    assert_eq!(run(node, &["list", "user/"]), (Some(0), listed));
+    // Members record their disks meanwhile, so the entry may be a later one.
+    let (code, printed) = run(node, &["list", "user/"]);
+    assert_eq!((code, printed.split(" at ").next()), (Some(0), listed.split(" at ").next()));
 
     let file = cluster.place.file("backup", "");
     assert_eq!(run(node, &["backup", &file]), (Some(0), "5 keys\n".to_owned()));

@@ -8,9 +8,11 @@ use crate::support::{Cluster, Node, curl, eventually, free_port};
 /// Bytes of the files below a directory.
 fn bytes_below(directory: &Path) -> u64 {
     let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap());
-    let bytes = entries.map(|entry| match entry.metadata().unwrap() {
-        metadata if metadata.is_dir() => bytes_below(&entry.path()),
-        metadata => metadata.len(),
+    let bytes = entries.map(|entry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path()),
+        Ok(metadata) => metadata.len(),
+        // The node has just removed it.
+        Err(_) => 0,
     });
     bytes.sum()
 }
