@@ -133,6 +133,9 @@ pub(crate) struct ServeArgs {
     #[arg(long, default_value_t = 512 << 10, value_name = "BYTES")]
     #[arg(value_parser = clap::value_parser!(u64).range(64..=4 << 20))]
     pub(crate) snapshot_piece_bytes: u64,
+    /// Bytes per second at which a snapshot is received in pieces; more slows the leader's clients
+    #[arg(long, default_value_t = 32 << 20, value_name = "BYTES")]
+    pub(crate) snapshot_receive_rate: u64,
     /// Entries kept in the log after a snapshot, for slow followers
     #[arg(long, default_value_t = 10_000, value_name = "N")]
     pub(crate) catch_up_entries: u64,

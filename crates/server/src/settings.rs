@@ -47,6 +47,8 @@ pub(crate) struct Settings {
     pub(crate) config: Config,
     /// Bytes of all keys and values beyond which clients cannot write.
     pub(crate) state_bytes_max: u64,
+    /// Bytes per second; at least one piece.
+    pub(crate) snapshot_receive_rate: u64,
     pub(crate) request_time: Duration,
     pub(crate) connections_max: usize,
 }
@@ -107,6 +109,7 @@ impl Settings {
             compat: args.compat,
             config: config(args)?,
             state_bytes_max: args.state_bytes_max,
+            snapshot_receive_rate: receive_rate(args)?,
             request_time: Duration::from_millis(args.request_millis.max(1)),
             connections_max: args.connections_max.max(1),
             cluster,
@@ -224,6 +227,15 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         forced_members: args.force_new_cluster.then_some(args.id).into_iter().collect(),
         ..base
     })
+}
+
+/// A leader gives up on a follower that is silent for long.
+fn receive_rate(args: &ServeArgs) -> Result<u64, String> {
+    let (rate, piece) = (args.snapshot_receive_rate, args.snapshot_piece_bytes);
+    if rate < piece {
+        return Err(format!("--snapshot-receive-rate {rate}: expected at least a piece, {piece}"));
+    }
+    Ok(rate)
 }
 
 #[cfg(test)]

@@ -2,13 +2,14 @@
 //! own: writing the files of snapshots, and removing old ones and those of the log.
 //!
 //! Clients wait for the log, which is on the same disk. So while the log is written, the thread rests as long
-//! as it has worked.
+//! as it has worked. A node that receives a snapshot writes no log, but the leader does. So that node keeps to
+//! a rate, and the leader waits for it.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use system::{DiskFailure, FileEffect};
+use system::{DiskFailure, Effect, FileEffect};
 
 use crate::disk::Disk;
 use crate::shared::{Event, Shared};
@@ -57,5 +58,16 @@ fn write(shared: &Shared, submissions: &Receiver<Submission>) {
         if shared.metrics.file_syncs.count() > log_syncs {
             std::thread::sleep(took);
         }
+        let micros = received_bytes(&effects) * 1_000_000 / shared.settings.snapshot_receive_rate;
+        std::thread::sleep(Duration::from_micros(micros).saturating_sub(start.elapsed()));
     }
+}
+
+/// Bytes of a leader's snapshot that these effects write. Its file ends in `.part` until it is complete.
+fn received_bytes(effects: &[FileEffect]) -> u64 {
+    let bytes = effects.iter().map(|effect| match effect {
+        Effect::Append { path, data } if path.ends_with(".part") => data.len() as u64,
+        _ => 0,
+    });
+    bytes.sum()
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use crate::support::{Cluster, Node, curl, eventually, free_port};
 
@@ -69,8 +70,8 @@ fn a_new_member_gets_a_state_above_any_frame_while_writes_go_on() {
 
     let address = format!("http://127.0.0.1:{}", free_port());
     let addresses = format!("{},{address}", cluster.addresses);
-    let mut fourth =
-        Node::new(&cluster.place, 4, &addresses, &[&options[..], &["--join"]].concat());
+    let (began, join) = (Instant::now(), ["--join", "--snapshot-receive-rate", "1500000"]);
+    let mut fourth = Node::new(&cluster.place, 4, &addresses, &[&options[..], &join].concat());
     fourth.start();
     assert_eq!(leader.post("/4", &address).status, 204);
     let mut written = 0;
@@ -79,6 +80,7 @@ fn a_new_member_gets_a_state_above_any_frame_while_writes_go_on() {
         assert_eq!(leader.put("/counter", &written.to_string()).status, 204);
         fourth.metric("raftkv_snapshots_installed_total") > 0
     });
+    assert!(began.elapsed() > Duration::from_secs(3), "5 MB came faster than the rate allows");
     eventually("it has the rest", || fourth.status("applied") == leader.status("applied"));
     assert_eq!(fourth.get("/counter?consistency=local").text(), written.to_string());
     assert_eq!(fourth.get("/key-100?consistency=local").body.len(), 50_000);
