@@ -147,6 +147,15 @@ fn a_system_that_declares_less_is_not_convicted_for_it() {
     assert!(convicted.is_empty(), "{}: {convicted:#?}", convicted.len());
 }
 
+/// In this seed n3 is removed, and still runs when another member is to be replaced.
+#[test]
+fn a_node_that_cannot_restart_is_not_added_again() {
+    let swarm = stock().into_iter().find(|scenario| scenario.name == "swarm").expect("swarm");
+    let volatile = DECLARATIONS[1].1;
+    let (report, breach) = run(&swarm, volatile, volatile, true, 162);
+    assert_eq!((report.verdict, breach), (Verdict::Pass, None));
+}
+
 fn membership() -> Scenario {
     let mut all = stock().into_iter();
     all.find(|scenario| scenario.name == "membership").expect("a scenario with scripted changes")

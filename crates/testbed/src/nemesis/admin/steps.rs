@@ -171,10 +171,13 @@ impl<S: System> Injector<'_, '_, S> {
         let best = views.max_by_key(|&(leads, term, applied, _)| (leads, term, applied));
         let view = best.map(|(.., view)| view).unwrap_or_default();
         let members = view.voters.union(view.learners).union(view.outgoing);
+        // A node that was removed ends, even if it still runs now. To be a member again it must restart.
+        let restarts = self.world.scope().allows_restarts();
+        let may_join = |status| status == Status::New || restarts && status != Status::Halted;
         Roster {
             voters: view.voters,
             learners: view.learners,
-            outsiders: self.cluster.ids(|slot| slot.status() != Status::Halted).difference(members),
+            outsiders: self.cluster.ids(|slot| may_join(slot.status())).difference(members),
             leader: self.cluster.leader().unwrap_or(0),
         }
     }
