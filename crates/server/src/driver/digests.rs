@@ -81,12 +81,14 @@ impl Driver {
         let voters = self.node.view().voters;
         let is_in_doubt = !voters.has_majority_in(voters.difference(differing));
         self.shared.set_comparison(Comparison { differing, is_in_doubt });
-        if !voters.is_empty() && voters.has_majority_in(differing) {
-            return self.end_as_inconsistent(differing);
+        // Also if the node ends now: the others may not have its digest yet.
+        if let Some((index, digest)) = self.digests.last() {
+            for peer in members.iter().filter(|&peer| self.shared.is_up(peer)) {
+                self.shared.send(peer, Frame::Digest { index, digest });
+            }
         }
-        let Some((index, digest)) = self.digests.last() else { return };
-        for peer in members.iter().filter(|&peer| self.shared.is_up(peer)) {
-            self.shared.send(peer, Frame::Digest { index, digest });
+        if !voters.is_empty() && voters.has_majority_in(differing) {
+            self.end_as_inconsistent(differing);
         }
     }
 }

@@ -41,8 +41,9 @@ fn a_member_with_another_state_ends_and_says_so() {
     eventually("it serves nobody", || node.get("/k?consistency=local").status == 503);
     assert!(node.log().contains("remove node 3 from the cluster"), "{}", node.log());
 
+    let differs = "raftkv_peer_state_differs{peer=\"3\"}";
+    eventually("another member notices", || cluster.node(1).metric(differs) == 1);
     let metrics = cluster.node(1).get("/metrics").text();
-    assert!(metrics.contains("raftkv_peer_state_differs{peer=\"3\"} 1"), "{metrics}");
     assert!(metrics.contains("raftkv_peer_state_differs{peer=\"2\"} 0"), "{metrics}");
     assert_eq!(cluster.node(1).get("/health").status, 200);
     assert_eq!(cluster.node(2).get("/k").text(), "the truth");
