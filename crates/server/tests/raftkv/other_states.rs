@@ -45,8 +45,9 @@ fn a_member_with_another_state_ends_and_says_so() {
     eventually("another member notices", || cluster.node(1).metric(differs) == 1);
     let metrics = cluster.node(1).get("/metrics").text();
     assert!(metrics.contains("raftkv_peer_state_differs{peer=\"2\"} 0"), "{metrics}");
-    assert_eq!(cluster.node(1).get("/health").status, 200);
-    assert_eq!(cluster.node(2).get("/k").text(), "the truth");
+    // The member that has ended may have been the leader.
+    eventually("the others are healthy", || cluster.node(1).get("/health").status == 200);
+    eventually("they serve", || cluster.node(2).get("/k").text() == "the truth");
 
     // It does not come back by itself.
     let node = cluster.node_mut(3);
