@@ -1,13 +1,17 @@
 //! Where time comes from: a queue of what is due, and a clock that shows the time of the last item
 //! taken.
 //!
-//! The order is total: by time, then by the number of the push. Small keys move in the
-//! heap, the payloads stay where they are.
+//! The order is total: by time, then by the number of the push. Small keys are ordered, and the
+//! payloads stay where they are. Most keys fit into a wheel; a heap has the others.
+
+mod wheel;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use system::Nanos;
+
+use wheel::Wheel;
 
 /// Bits of a key that name a slot.
 const SLOT_BITS: u32 = 26;
@@ -18,6 +22,7 @@ const SLOT_BITS: u32 = 26;
 /// * The order of items does not depend on their payload.
 #[derive(Clone, Debug)]
 pub struct Queue<T> {
+    wheel: Wheel,
     heap: BinaryHeap<Reverse<Key>>,
     slots: Vec<Option<T>>,
     free: Vec<u32>,
@@ -49,7 +54,14 @@ impl Key {
 /// An empty queue at time 0.
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        Queue { heap: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), now: 0, pushed: 0 }
+        Queue {
+            wheel: Wheel::default(),
+            heap: BinaryHeap::new(),
+            slots: Vec::new(),
+            free: Vec::new(),
+            now: 0,
+            pushed: 0,
+        }
     }
 }
 
@@ -72,23 +84,29 @@ impl<T> Queue<T> {
                 let slot = self.slots.len() as u32;
                 assert!(slot >> SLOT_BITS == 0, "more than 2^26 items wait");
                 self.slots.push(Some(item));
+                self.wheel.add_slot();
                 slot
             }
         };
-        self.heap.push(Reverse(Key::new(at, self.pushed, slot)));
+        let key = Key::new(at, self.pushed, slot);
+        if !self.wheel.push(self.now, key) {
+            self.heap.push(Reverse(key));
+        }
         self.pushed += 1;
-        self.assert_slots();
     }
 
     /// Takes the next item and moves the clock to its time.
     #[inline]
     pub fn pop(&mut self) -> Option<(Nanos, T)> {
-        let Reverse(key) = self.heap.pop()?;
+        let key = match self.wheel.first(self.now) {
+            Some(key) if self.heap.peek().is_none_or(|Reverse(other)| key < *other) => {
+                self.wheel.remove(key);
+                key
+            }
+            _ => self.heap.pop()?.0,
+        };
         assert!(key.at() >= self.now, "time went from {} back to {}", self.now, key.at());
         self.now = key.at();
-        if let Some(Reverse(next)) = self.heap.peek() {
-            assert!(key < *next, "{key:?} is taken before {next:?}");
-        }
         self.free.push(key.slot());
         let item = self.slots[key.slot() as usize].take().expect("a key has a payload");
         self.assert_slots();
@@ -106,25 +124,26 @@ impl<T> Queue<T> {
     #[inline]
     #[must_use]
     pub fn peek_at(&self) -> Option<Nanos> {
-        self.heap.peek().map(|Reverse(key)| key.at())
+        let far = self.heap.peek().map(|Reverse(key)| *key);
+        self.wheel.first(self.now).into_iter().chain(far).min().map(Key::at)
     }
 
     /// Each slot of the slab is free, or one key leads to it.
     #[inline]
     fn assert_slots(&self) {
-        let [keys, free, slots] = [self.heap.len(), self.free.len(), self.slots.len()];
+        let [keys, free, slots] = [self.len(), self.free.len(), self.slots.len()];
         assert!(keys + free == slots, "{keys} items wait, {free} of {slots} slots are free");
     }
 
     /// How many items wait.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.heap.len()
+        self.wheel.len() + self.heap.len()
     }
 
     /// Whether nothing waits.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.heap.is_empty()
+        self.len() == 0
     }
 }

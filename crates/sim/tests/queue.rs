@@ -48,6 +48,15 @@ proptest! {
     ) {
         prop_assert_eq!(drive(&steps), reference(&steps));
     }
+
+    /// From one nanosecond to a second: within a bucket of the wheel, round it, and beyond it.
+    #[test]
+    fn near_and_far_items_keep_their_order(
+        steps in proptest::collection::vec((0_u64..64, 0..25, 0_usize..3), 0..400),
+    ) {
+        let steps: Vec<_> = steps.iter().map(|(n, shift, pops)| (n << shift, *pops)).collect();
+        prop_assert_eq!(drive(&steps), reference(&steps));
+    }
 }
 
 #[test]
