@@ -12,7 +12,7 @@ mod submitted;
 
 use history::OpId;
 use options::SECOND;
-use system::{Effect, Input, Nanos, Note, Role, System, Timer};
+use system::{Effect, Input, Nanos, NodeId, Note, Role, System, Timer};
 use trace::{Event, Kind};
 
 use super::slot::{Slot, Waiting};
@@ -53,6 +53,32 @@ impl<S: System> Slot<S> {
         cause: u64,
     ) {
         self.post(input, cause);
+        self.serve(world);
+    }
+
+    /// The same for a message. Most of them find the node idle, and need not go through its mailbox.
+    #[inline]
+    pub(super) fn take_message(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        from: NodeId,
+        message: S::Message,
+        cause: u64,
+    ) {
+        if !(self.may_work() && self.mailbox.is_empty() && self.effects.is_empty()) {
+            return self.take(world, Input::Message { from, message }, cause);
+        }
+        self.cause = cause;
+        let (now, effects) = (self.clock.read(world.now()), &self.effects);
+        let program = self.program.as_mut().expect("a node that is up has a program");
+        let result = guard(|| {
+            program.handle(now, Input::Message { from, message }, effects);
+            program.flush(now, effects);
+        });
+        self.look();
+        if let Err(panic) = result {
+            self.panicked(world, panic);
+        }
         self.serve(world);
     }
 

@@ -48,7 +48,7 @@ impl<S: System> Cluster<S> {
         if world.scenario().cluster.cpu_bandwidth.is_some() {
             receiver.compute(world, S::summary(&arrival.body).bytes.into());
         }
-        receiver.take(world, Input::Message { from, message: arrival.body }, cause);
+        receiver.take_message(world, from, arrival.body, cause);
     }
 
     /// Messages that a cut link held arrive as soon as it is whole again, in their order. Those that are
