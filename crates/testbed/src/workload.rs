@@ -26,6 +26,8 @@ pub struct Generator {
     value_bytes: usize,
     /// Whether the value of that operation is empty or a single byte.
     is_small: bool,
+    /// The operation whose pause was asked for, by its number, while drawing it again would give the same.
+    next: Option<(u64, DrawnOp)>,
 }
 
 /// An operation that was drawn from the seed.
@@ -54,16 +56,27 @@ impl Generator {
             seen: vec![None; workload.keys as usize],
             value_bytes: 0,
             is_small: false,
+            next: None,
         }
     }
 
     /// Draws from another chance from now on.
     pub(crate) fn reseed(&mut self, chance: &Chance) {
+        self.next = None;
         self.stream = chance.stream(StreamName::Client(self.client));
+    }
+
+    /// The pause before the operation with this number.
+    pub(crate) fn pause(&mut self, workload: &Workload, number: u64) -> Nanos {
+        let drawn = self.draw(workload, number);
+        self.next.insert((number, drawn)).1.pause
     }
 
     /// The operation with this number (from 1).
     pub fn draw(&mut self, workload: &Workload, number: u64) -> DrawnOp {
+        if let Some((_, drawn)) = self.next.take().filter(|(of, _)| *of == number) {
+            return drawn;
+        }
         let may_roam = workload.roam > 0;
         let is_long = may_roam || workload.small_values > 0;
         let words = if is_long { WORDS_PER_LONG_OP } else { WORDS_PER_OP };
@@ -165,6 +178,7 @@ impl Generator {
         if key >= self.seen.len() {
             return;
         }
+        self.next = None;
         match (op.change(), output) {
             (_, Output::Value(value)) => self.seen[key] = value.clone(),
             (Change::Set(value), Output::Done | Output::Swapped(true)) => {

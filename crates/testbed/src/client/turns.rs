@@ -36,7 +36,7 @@ impl Client {
                     None => return,
                 },
                 (None, pace) => {
-                    let pause = self.generator.draw(workload, self.number + 1).pause;
+                    let pause = self.generator.pause(workload, self.number + 1);
                     let pause = self.order.map_or(pause, |order| order.pause(pause, pace));
                     let at = match pace {
                         Pace::Closed { .. } => now + pause,
