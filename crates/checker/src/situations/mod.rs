@@ -136,6 +136,7 @@ struct LastOperation {
 /// The counts.
 #[derive(Debug)]
 struct Tally {
+    total: u64,
     hits: [u32; Situation::COUNT],
     under: [u32; Situation::COUNT],
     faults: Faults,
@@ -144,6 +145,7 @@ struct Tally {
 impl Tally {
     fn hit(&mut self, situation: Situation) {
         self.hits[situation as usize] += 1;
+        self.total += 1;
         self.under[situation as usize] |= self.faults.mask();
     }
 
@@ -159,6 +161,7 @@ impl Situations {
     #[must_use]
     pub fn new(founding: Founding) -> Situations {
         let tally = Tally {
+            total: 0,
             hits: [0; Situation::COUNT],
             under: [0; Situation::COUNT],
             faults: Faults::new(),
@@ -207,6 +210,13 @@ impl Situations {
     #[must_use]
     pub fn hits(&self, situation: Situation) -> u32 {
         self.tally.hits[situation as usize]
+    }
+
+    /// How often the run came into any situation.
+    #[inline]
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.tally.total
     }
 
     /// The situations that the run came into, in the order of the catalogue.

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use checker::Situations;
 use scenario::{Trigger, When};
 use system::Nanos;
-use trace::{Event, FaultId};
+use trace::{Event, FaultId, Query};
 
 /// A fault that waits.
 #[derive(Debug)]
@@ -32,6 +32,10 @@ pub(crate) struct Met {
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     waiting: Vec<Waiting>,
+    /// Those that wait for a filter, each with a time before which nothing counts.
+    queries: Vec<(FaultId, Nanos, Query)>,
+    /// [`Situations::total`] when all that wait were last looked at.
+    hits: Option<u64>,
     met: VecDeque<Met>,
     /// The event that let each fault begin.
     causes: Vec<(FaultId, u64)>,
@@ -40,19 +44,30 @@ pub(crate) struct Conditions {
 impl Conditions {
     /// From a time on, a fault waits.
     pub(crate) fn wait(&mut self, fault: FaultId, when: When, from: Nanos) {
+        if let Trigger::Event(query) = &when.what {
+            self.queries.push((fault, from, query.clone()));
+        }
+        self.hits = None;
         self.waiting.push(Waiting { fault, when, from, seen: 0, before: 0 });
     }
 
     /// Takes in one event, after the situations have.
     #[inline]
     pub(crate) fn observe(&mut self, event: &Event, situations: &Situations) {
-        if !self.waiting.is_empty() {
+        if !self.waiting.is_empty() && self.may_count(event, situations) {
             self.count(event, situations);
         }
     }
 
+    /// Most events concern no fault.
+    fn may_count(&self, event: &Event, situations: &Situations) -> bool {
+        self.hits != Some(situations.total())
+            || self.queries.iter().any(|(_, from, query)| event.at >= *from && query.matches(event))
+    }
+
     fn count(&mut self, event: &Event, situations: &Situations) {
-        let Conditions { waiting, met, causes } = self;
+        let Conditions { waiting, met, causes, hits, queries } = self;
+        *hits = Some(situations.total());
         // What was met by this event, and keeps a distance to its next time.
         let mut spaced: Vec<When> = Vec::new();
         waiting.retain_mut(|waiting| {
@@ -72,6 +87,7 @@ impl Conditions {
                 return true;
             }
             met.push_back(Met { fault: waiting.fault, after: *after });
+            queries.retain(|(fault, ..)| *fault != waiting.fault);
             causes.push((waiting.fault, event.seq));
             if *every > 0 {
                 spaced.push(waiting.when.clone());
