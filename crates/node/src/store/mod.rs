@@ -21,6 +21,7 @@ mod draft;
 pub mod inspect;
 mod item;
 mod log;
+mod names;
 mod recover;
 mod save;
 mod segments;

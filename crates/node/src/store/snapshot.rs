@@ -18,6 +18,7 @@ use system::{Effect, FilePath};
 use super::Effects;
 use super::item::{self, put_conf_state, sorted};
 use super::log::Place;
+use super::names::numbered;
 use kit::codec::Reader;
 
 /// The directory of the snapshot files.
@@ -49,7 +50,7 @@ impl SnapshotFile {
 
 /// The name of the snapshot at a place.
 pub(super) fn path(place: Place) -> FilePath {
-    format!("{DIRECTORY}/{:016x}-{:016x}.snap", place.term, place.index).into()
+    numbered(DIRECTORY, &[place.term, place.index], ".snap")
 }
 
 /// The place in a file's name; `None` for a temporary or foreign file.
@@ -68,8 +69,7 @@ pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
     assert!(place.index > 0, "a snapshot of nothing");
     debug_assert!(place_of(&name) == Some(place), "{name} is not the name of {place:?}");
     debug_assert!(decode(encode(snapshot), place).is_some(), "{name} cannot be read");
-    let temporary: FilePath =
-        format!("{DIRECTORY}/{:016x}-{:016x}.tmp", snapshot.term, snapshot.index).into();
+    let temporary: FilePath = numbered(DIRECTORY, &[snapshot.term, snapshot.index], ".tmp");
     effects.push(Effect::Append { path: temporary.clone(), data: encode(snapshot) });
     effects.push(Effect::Sync { path: temporary.clone() });
     effects.push(Effect::Rename { from: temporary, to: name });

@@ -17,6 +17,7 @@ use system::{Effect, FilePath};
 use super::Effects;
 use super::item;
 use super::log::Place;
+use super::names::numbered;
 use kit::frame::{self, Position};
 
 /// The directory of the segments.
@@ -76,7 +77,7 @@ pub(super) struct Wal {
 
 /// The name of a segment.
 pub(super) fn path(sequence: u64) -> FilePath {
-    format!("{DIRECTORY}/{sequence:016x}.wal").into()
+    numbered(DIRECTORY, &[sequence], ".wal")
 }
 
 /// The sequence in a file's name; `None` for a foreign file.
