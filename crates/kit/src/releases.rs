@@ -77,7 +77,8 @@ fn common(old: Contract, new: Contract) -> Contract {
         reordering: old.link.reordering && new.link.reordering,
         bytes_max: old.link.bytes_max.min(new.link.bytes_max),
     };
-    Contract { link, capabilities, setup: &[Setup::RELEASE], ..new }
+    let voters_min = old.voters_min.max(new.voters_min);
+    Contract { link, capabilities, voters_min, setup: &[Setup::RELEASE], ..new }
 }
 
 /// Does the same with the node of either release.

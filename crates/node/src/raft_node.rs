@@ -101,6 +101,7 @@ impl System for RaftNode {
         Contract {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
+            voters_min: 1,
             files: FileNames::USUAL,
             setup: &[Setup::MEMBERS],
             capabilities: Capabilities {

@@ -15,6 +15,8 @@ pub struct Contract {
     pub restart: RestartContract,
     /// What users may request.
     pub capabilities: Capabilities,
+    /// The fewest voters that can found a cluster, from 1. A scenario with fewer gets this many.
+    pub voters_min: u64,
     /// How the system names its files.
     pub files: FileNames,
     /// What a restart can change beside the options of `[node]`: [`crate::Setup::MEMBERS`],
@@ -107,6 +109,7 @@ impl Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
         capabilities: Capabilities::NONE,
+        voters_min: 1,
         files: FileNames::USUAL,
         setup: &[],
     };

@@ -148,6 +148,12 @@ const SETTINGS: &[Setting] = &[
         leave_out: |scenario, _| scenario.workload.read = ReadMode::ReadIndex,
     },
     Setting {
+        what: "cluster.nodes",
+        why: "it needs more voters",
+        is_outside: |scenario, contract| scenario.cluster.nodes < contract.voters_min,
+        leave_out: |scenario, contract| scenario.cluster.nodes = contract.voters_min,
+    },
+    Setting {
         what: "cluster.learners",
         why: LEARNERS,
         is_outside: |scenario, contract| {
