@@ -1,5 +1,6 @@
 //! The systems under test that this binary knows, and which of them a scenario means.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::io;
@@ -202,6 +203,15 @@ pub(crate) fn options(scenario: &Scenario) -> String {
 /// What the system demands of its world in a scenario, and offers.
 pub(crate) fn contract(scenario: &Scenario) -> Contract {
     (of(scenario).contract)(scenario)
+}
+
+/// The plan with as many voters as its system needs; the same run.
+pub(crate) fn founded(plan: &Plan) -> Cow<'_, Plan> {
+    let (voters_min, mut plan) = (contract(&plan.scenario).voters_min, Cow::Borrowed(plan));
+    if plan.scenario.cluster.nodes < voters_min {
+        plan.to_mut().scenario.cluster.nodes = voters_min;
+    }
+    plan
 }
 
 /// Whether the first system is the key-value store of this project, for which the stock scenarios were

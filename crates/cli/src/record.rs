@@ -14,7 +14,8 @@ use crate::{program, runs, words};
 
 /// The first line of the trace of a plan.
 pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> Header {
-    plan.header(overrides, build(&plan.scenario))
+    // A reader of the trace may not know the system, and must know who founded its cluster.
+    program::founded(plan).header(overrides, build(&plan.scenario))
 }
 
 /// The plan that a trace was made from.

@@ -121,8 +121,8 @@ fn smallest(
         }
         trouble.is_none() && !signals.came() && started.elapsed() < search
     };
-    let mut run = program::run;
-    let shrunk = testbed::shrink::shrink(&failure.plan, &failure.signature, &mut run, &mut go_on);
+    let shrunk =
+        testbed::shrink::shrink(&failure.plan, &failure.signature, &mut attempt, &mut go_on);
     line.end();
     if let Some(stop) = trouble {
         return Err(stop);
@@ -134,6 +134,15 @@ fn smallest(
     let page = page::keep_case(&path, &text, color);
     let slipped = slipped(&failure, &shrunk, &path)?;
     Ok(Smaller { failure, shrunk, case, path, page, slipped, wall: started.elapsed() })
+}
+
+/// Runs a candidate. One with too few voters for its system gets more, and so is not smaller.
+fn attempt(plan: &Plan, observer: &mut dyn FnMut(&trace::Event)) -> testbed::Report {
+    let mut report = program::run(plan, observer);
+    if plan.scenario.cluster.nodes < program::contract(&plan.scenario).voters_min {
+        report.verdict = trace::Verdict::Unknown("the system needs more voters".into());
+    }
+    report
 }
 
 /// A run that should fail does not, or in another way.
@@ -154,7 +163,7 @@ pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandErr
                 "{name} expects to pass: nothing to shrink"
             )));
         };
-        let plan = testbed::plan(&scenario, seed);
+        let plan = program::founded(&testbed::plan(&scenario, seed)).into_owned();
         let report = program::run(&plan, &mut |_| {});
         let now = report.verdict.signature().filter(|now| scenario::is_signature(&signature, now));
         return Ok(Failure { title, signature: now.unwrap_or(signature), plan });
