@@ -6,7 +6,8 @@
 //! | `known-bugs` | cases that must fail, with their signature | the testbed still finds it |
 //! | `golden` | traces that must replay event by event | runs and file format stay the same |
 //!
-//! Each file has its own expectation; the folders are for people.
+//! Each file has its own expectation; the folders are for people. A folder with a file `.corpus` is a corpus of its
+//! own, such as that of another program: it is read only if `--dir` names it.
 
 mod add;
 mod list;
@@ -31,7 +32,7 @@ pub(crate) struct CorpusArgs {
     /// What to do.
     #[command(subcommand)]
     pub(crate) command: CorpusCommand,
-    /// The directory of the corpus.
+    /// The directory of the corpus. Folders in it that have a file `.corpus` are left out.
     #[arg(long, global = true, value_name = "DIR", default_value = "traces")]
     pub(crate) dir: PathBuf,
 }
@@ -53,6 +54,9 @@ const REGRESSIONS: &str = "regressions";
 
 /// Where cases that must fail lie.
 const KNOWN_BUGS: &str = "known-bugs";
+
+/// Marks a folder that is no part of the corpus around it.
+const OWN_CORPUS: &str = ".corpus";
 
 /// How the file of a case ends.
 const ENDING: &str = ".case.toml";
@@ -98,7 +102,7 @@ fn entries(directory: &Path) -> Result<Vec<Entry>, CommandError> {
         for path in listed.flatten().map(|entry| entry.path()) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() {
-                open.push(path);
+                open.extend(Some(path).filter(|folder| !folder.join(OWN_CORPUS).exists()));
             } else if name.ends_with(ENDING) || name.ends_with(".case.json") {
                 found.push(Entry::Case(path));
             } else if name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
