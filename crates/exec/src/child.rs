@@ -71,8 +71,10 @@ impl Child {
     /// Hands over a line and waits for one.
     /// Fails with what the process did instead.
     pub(crate) fn ask(&mut self, line: &Value) -> Result<String, String> {
+        // The pipe has no buffer: each piece that is written is a call of the system.
+        let line = format!("{line}\n");
         // A process that has ended is noticed below.
-        let _ = writeln!(self.stdin, "{line}").and_then(|()| self.stdin.flush());
+        let _ = self.stdin.write_all(line.as_bytes());
         self.lines.recv_timeout(TIMEOUT).map_err(|error| match error {
             RecvTimeoutError::Timeout => format!("did not answer for {}s", TIMEOUT.as_secs()),
             RecvTimeoutError::Disconnected => match self.process.wait() {
