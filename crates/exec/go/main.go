@@ -13,6 +13,7 @@ import (
 	"hash/crc32"
 	"math/rand"
 	"os"
+	"runtime"
 	"sort"
 	"strconv"
 	"strings"
@@ -57,6 +58,7 @@ type input struct {
 	Message *struct{ Body []byte }
 	Request *request
 	Stop    *struct{}
+	Failure *struct{} `json:"disk_failed"`
 }
 
 type request struct {
@@ -182,6 +184,9 @@ func (n *node) take(in input) {
 		_ = n.raft.Step(m)
 	case in.Request != nil:
 		n.ask(*in.Request)
+	case in.Failure != nil:
+		// Before all else: the library believes that it has saved what the disk may have lost.
+		n.effects = []object{{"halt": object{"reason": "disk-failed"}}}
 	case in.Stop != nil:
 		n.effect("halt", object{"reason": "stopped"})
 	}
@@ -346,6 +351,8 @@ func (n *node) answer(out *bufio.Writer) {
 
 func main() {
 	flag.Parse()
+	// One line at a time: more threads would only spin.
+	runtime.GOMAXPROCS(1)
 	lines, out := bufio.NewReader(os.Stdin), bufio.NewWriter(os.Stdout)
 	var n *node
 	for {
