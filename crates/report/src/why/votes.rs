@@ -38,6 +38,10 @@ pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why>
     };
     let mut reasons: Vec<Reason> =
         all.iter().rev().map(|(event, election)| election.reason(past, event)).collect();
+    if let Some(mut why) = all.iter().find_map(|(event, election)| election.old_vote(past, event)) {
+        reasons.append(&mut why.reasons);
+        return Some(Why::new(why.sentence, reasons));
+    }
     let twice = one.voters().intersection(other.voters());
     if let Some(voter) = twice.iter().next() {
         let vote = one.votes.get(&voter).or(other.votes.get(&voter))?;
@@ -127,9 +131,22 @@ impl<'a> Election<'a> {
         Some(Election { node, term, votes })
     }
 
-    /// Who voted.
+    /// The node became leader when a vote of an earlier term arrived.
+    fn old_vote(&self, past: &Past<'_>, leads: &Event) -> Option<Why> {
+        let Election { node, term, .. } = *self;
+        let vote = past.received(node, MessageKind::VoteResponse, 0..leads.seq).next_back()?;
+        let (from, given) = (vote.from, vote.summary.term);
+        let is_cause = vote.event.seq == leads.cause && !vote.summary.reject;
+        let sentence = format!(
+            "n{node} became leader of term {term} by a vote that n{from} had given in term {given}."
+        );
+        (is_cause && (1..term).contains(&given))
+            .then(|| Why::new(sentence, vec![Reason::of(vote.sent)]))
+    }
+
+    /// Who voted. A leader has its own vote, also if it reports none.
     pub(crate) fn voters(&self) -> NodeSet {
-        self.votes.keys().copied().filter(|node| *node <= NodeSet::MAX).collect()
+        self.votes.keys().copied().chain([self.node]).filter(|node| *node <= NodeSet::MAX).collect()
     }
 
     /// The election as a reason, with its votes and the members that the winner knew.
@@ -142,7 +159,11 @@ impl<'a> Election<'a> {
         });
         let mut votes: Vec<Reason> = self.votes.values().map(|event| Reason::of(event)).collect();
         votes.sort_by_key(|vote| std::cmp::Reverse(vote.seq));
-        let elected = format!("leads term {term}, elected by {}", nodes(self.voters().iter()));
+        // Without a vote of another node, the messages of the system may have no kinds.
+        let elected = match self.voters().len() {
+            1 => format!("leads term {term}; no vote of another node is known"),
+            _ => format!("leads term {term}, elected by {}", nodes(self.voters().iter())),
+        };
         Reason::described(leads, elected).because(votes).because(counted)
     }
 }
