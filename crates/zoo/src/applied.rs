@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kit::Snapshot;
 use kit::command::{Command, Proposals};
 use kit::machine::Machine;
-use system::{Boot, Effects, Note, Refusal, Reply, Request, RequestId, View};
+use system::{Boot, Effects, Note, Refusal, Reply, Request, RequestId, Role, View};
 
 /// Sessions that are remembered.
 const SESSIONS_MAX: u64 = 1_000;
@@ -17,6 +18,8 @@ pub(crate) struct Applied {
     waiting: BTreeMap<Bytes, RequestId>,
     machine: Machine,
     index: u64,
+    role: Role,
+    term: u64,
 }
 
 impl Applied {
@@ -26,7 +29,53 @@ impl Applied {
             waiting: BTreeMap::new(),
             machine: Machine::new(SESSIONS_MAX),
             index: 0,
+            role: Role::Follower,
+            term: 0,
         }
+    }
+
+    /// Starts again with the state of a snapshot; index 0 for none.
+    pub(crate) fn recover<M>(boot: &mut Boot, snapshot: &Snapshot, effects: &Effects<M>) -> Self {
+        let (mut applied, index) = (Applied::new(boot), snapshot.index);
+        let snapshot_digest = if index > 0 { applied.restore(snapshot) } else { 0 };
+        effects.note(Note::Recovered {
+            term: 0,
+            vote: 0,
+            commit: index,
+            first_index: index + 1,
+            base_term: 0,
+            snapshot_index: index,
+            snapshot_digest,
+        });
+        applied
+    }
+
+    /// Takes the state of another node's snapshot, if it is newer.
+    pub(crate) fn install<M>(&mut self, snapshot: &Snapshot, effects: &Effects<M>) {
+        if snapshot.index > self.index {
+            let digest = self.restore(snapshot);
+            effects.note(Note::SnapshotInstalled { index: self.index, term: 0, digest });
+        }
+    }
+
+    /// Returns the digest of the state.
+    fn restore(&mut self, snapshot: &Snapshot) -> u64 {
+        self.machine.restore(&snapshot.data).expect("a state is read as it was written");
+        self.index = snapshot.index;
+        self.machine.digest()
+    }
+
+    /// The state, as a snapshot holds it.
+    pub(crate) fn state(&self) -> Bytes {
+        self.machine.encode(0).into()
+    }
+
+    /// Reports when the node begins or ends to lead.
+    pub(crate) fn set_role<M>(&mut self, role: Role, term: u64, effects: &Effects<M>) {
+        if role != self.role || role == Role::Leader && term != self.term {
+            effects.note(Note::Role { role, term, leader: 0 });
+        }
+        (self.role, self.term) = (role, term);
     }
 
     /// The command of a request, to be proposed. The request is answered when it is applied.
@@ -60,6 +109,8 @@ impl Applied {
 
     pub(crate) fn view(&self) -> View {
         let digest = self.machine.digest();
-        View { commit: self.index, applied: self.index, digest, ..View::default() }
+        let Applied { role, term, index, .. } = *self;
+        let [commit, applied, last_index] = [index; 3];
+        View { role, term, commit, applied, first_index: 1, last_index, digest, ..View::default() }
     }
 }

@@ -23,8 +23,8 @@ use little_raft::state_machine::{
     Snapshot, StateMachine, StateMachineTransition, TransitionAbandonedReason, TransitionState,
 };
 use system::{
-    Boot, Contract, Effects, EntryMark, Halt, Input, LinkContract, MessageKind, Nanos, Note,
-    Random, Refusal, Reply, Role, Start, Summary, System, Timer, View,
+    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, Nanos, Random, Refusal, Reply,
+    Role, Start, Summary, System, Timer, View,
 };
 
 use crate::applied::Applied;
@@ -32,7 +32,9 @@ use crate::applied::Applied;
 const TIMEOUT: Timer = Timer("timeout");
 const MILLISECOND: Nanos = 1_000_000;
 
-type Packet = Message<Transition, ()>;
+/// A snapshot holds every command that was applied.
+type Commands = Arc<[Transition]>;
+type Packet = Message<Transition, Commands>;
 
 /// An encoded command; empty for the first entry of a leader.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +51,7 @@ impl StateMachineTransition for Transition {
 /// A node of the library, and all around it.
 pub(crate) struct Node {
     id: u64,
-    raft: Replica<Network, Store, Transition, ()>,
+    raft: Replica<Network, Store, Transition, Commands>,
     network: Arc<Mutex<Network>>,
     store: Arc<Mutex<Store>>,
     /// Tell the library that there are messages, or proposals.
@@ -57,20 +59,19 @@ pub(crate) struct Node {
     heard: [crossbeam_channel::Receiver<()>; 2],
     random: Box<dyn Random>,
     applied: Applied,
-    role: Role,
-    term: u64,
 }
 
 impl System for Node {
-    type Config = ();
+    /// Entries between two snapshots; 0 for none.
+    type Config = usize;
     type Message = Packet;
 
-    fn contract(_: &()) -> Contract {
+    fn contract(_: &usize) -> Contract {
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
         Contract { link, capabilities: kit::Replica::CAPABILITIES, ..Contract::LEAST }
     }
 
-    fn boot(_: &(), mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+    fn boot(every: &usize, mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
         let Start::Found { voters, .. } = boot.start else {
             return Err(Halt::library(&"nobody can join"));
         };
@@ -83,7 +84,7 @@ impl System for Node {
             peers.collect(),
             Arc::clone(&network),
             Arc::clone(&store),
-            0,
+            *every,
             Transition(Bytes::new()),
             Duration::MAX,
             (Duration::ZERO, Duration::ZERO),
@@ -98,15 +99,13 @@ impl System for Node {
             heard: [messages_heard, proposals_heard],
             random: boot.random,
             applied,
-            role: Role::Follower,
-            term: 0,
         };
         node.set_timeout(effects);
         Ok(node)
     }
 
     fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
-        let leads = self.role == Role::Leader;
+        let leads = self.view().role == Role::Leader;
         // A leader sends heartbeats however much it hears.
         let goes_on = leads && !matches!(input, Input::Timer(_));
         match input {
@@ -129,23 +128,29 @@ impl System for Node {
             Input::Stop => return effects.halt(Halt::stopped()),
             _ => return,
         }
-        if !goes_on || self.role != Role::Leader {
+        if !goes_on || self.view().role != Role::Leader {
             self.set_timeout(effects);
         }
     }
 
     fn view(&self) -> View {
-        let applied = self.applied.view();
-        let (role, term, last_index) = (self.role, self.term, applied.applied);
-        View { role, term, first_index: 1, last_index, ..applied }
-    }
-
-    fn entry(&self, _: u64) -> Option<EntryMark> {
-        None
+        self.applied.view()
     }
 
     fn summary(message: &Packet) -> Summary {
-        Summary::new(MessageKind::Other, term(message))
+        let (kind, term, reject) = match *message {
+            Message::AppendEntryRequest { term, .. } => (MessageKind::Append, term, false),
+            Message::AppendEntryResponse { term, success, .. } => {
+                (MessageKind::AppendResponse, term, !success)
+            }
+            Message::VoteRequest { term, .. } => (MessageKind::Vote, term, false),
+            Message::VoteResponse { term, vote_granted, .. } => {
+                (MessageKind::VoteResponse, term, !vote_granted)
+            }
+            Message::InstallSnapshotRequest { term, .. } => (MessageKind::Snapshot, term, false),
+            Message::InstallSnapshotResponse { term, .. } => (MessageKind::Other, term, false),
+        };
+        Summary { reject, ..Summary::new(kind, term as u64) }
     }
 }
 
@@ -158,25 +163,22 @@ impl Node {
         lock(&self.network).turns.set(1);
         let [messages, proposals] = self.heard.clone();
         self.raft.start(messages, proposals);
-        let mut network = lock(&self.network);
+        let (mut network, mut term) = (lock(&self.network), self.view().term);
         for (to, message) in std::mem::take(&mut network.outbox) {
-            self.term = term(&message);
+            term = Self::summary(&message).term;
             effects.send(to as u64, message);
         }
         let leads = network.leader == Some(self.id as usize);
         let role = if leads { Role::Leader } else { Role::Follower };
         drop(network);
-        if role != self.role {
-            self.role = role;
-            effects.note(Note::Role { role, term: self.term, leader: 0 });
-        }
+        self.applied.set_role(role, term, effects);
         self.apply(effects);
     }
 
     fn apply(&mut self, effects: &Effects<Packet>) {
         let mut store = lock(&self.store);
-        for Transition(data) in std::mem::take(&mut store.applied) {
-            self.applied.apply(&data, effects);
+        for Transition(data) in store.applied.iter().skip(self.applied.len()) {
+            self.applied.apply(data, effects);
         }
         for (data, reason) in std::mem::take(&mut store.abandoned) {
             let reply = match reason {
@@ -188,7 +190,7 @@ impl Node {
     }
 
     fn set_timeout(&mut self, effects: &Effects<Packet>) {
-        let is_leader = self.role == Role::Leader;
+        let is_leader = self.view().role == Role::Leader;
         let after = if is_leader { 50 } else { 200 + self.random.below(200) };
         effects.set_timer(TIMEOUT, after * MILLISECOND, false);
     }
@@ -196,20 +198,6 @@ impl Node {
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().expect("a node that panicked runs no more")
-}
-
-fn term(message: &Packet) -> u64 {
-    use Message::{
-        AppendEntryRequest, AppendEntryResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-        VoteRequest, VoteResponse,
-    };
-    let (AppendEntryRequest { term, .. }
-    | AppendEntryResponse { term, .. }
-    | VoteRequest { term, .. }
-    | VoteResponse { term, .. }
-    | InstallSnapshotRequest { term, .. }
-    | InstallSnapshotResponse { term, .. }) = message;
-    *term as u64
 }
 
 /// What the library receives and sends, and who leads.
@@ -222,7 +210,7 @@ struct Network {
     turns: Cell<u32>,
 }
 
-impl Cluster<Transition, ()> for Network {
+impl Cluster<Transition, Commands> for Network {
     fn send_message(&mut self, to: usize, message: Packet) {
         self.outbox.push((to, message));
     }
@@ -250,7 +238,7 @@ struct Store {
     abandoned: Vec<(Bytes, TransitionAbandonedReason)>,
 }
 
-impl StateMachine<Transition, ()> for Store {
+impl StateMachine<Transition, Commands> for Store {
     fn register_transition_state(&mut self, id: Bytes, state: TransitionState) {
         if let TransitionState::Abandoned(reason) = state {
             self.abandoned.push((id, reason));
@@ -265,13 +253,16 @@ impl StateMachine<Transition, ()> for Store {
         std::mem::take(&mut self.pending)
     }
 
-    fn get_snapshot(&mut self) -> Option<Snapshot<()>> {
+    fn get_snapshot(&mut self) -> Option<Snapshot<Commands>> {
         None
     }
 
-    fn create_snapshot(&mut self, _: usize, _: usize) -> Snapshot<()> {
-        unreachable!("the log is never compacted")
+    fn create_snapshot(&mut self, index: usize, term: usize) -> Snapshot<Commands> {
+        let data = self.applied.as_slice().into();
+        Snapshot { last_included_index: index, last_included_term: term, data }
     }
 
-    fn set_snapshot(&mut self, _: Snapshot<()>) {}
+    fn set_snapshot(&mut self, snapshot: Snapshot<Commands>) {
+        self.applied = snapshot.data.to_vec();
+    }
 }

@@ -27,15 +27,19 @@ fn main() -> ExitCode {
 /// Each library with its version.
 fn systems() -> Vec<Program> {
     vec![
-        Program::new::<noraft::Node>("noraft-0.4", "0.4.0", |_| ()),
+        Program::new::<noraft::old::node::Node>("noraft-0.4", "0.4.0", |_| ()),
         Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::None),
         Program::new::<openraft::Node>("openraft-0.9-purge", "0.9.25", |_| Workarounds::Purge),
         Program::new::<openraft::Node>("openraft-0.9-answers", "0.9.25", |_| Workarounds::Answers),
         Program::new::<raft_io::Node>("raft-io-1.0", "1.0.0", |_| ()),
         raft("raft-0.7", Habits::Careful),
         raft("raft-0.7-unusual", Habits::Unusual),
-        Program::new::<omnipaxos::Node>("omnipaxos-0.2", "0.2.4", |_| ()),
-        Program::new::<little_raft::Node>("little-raft-0.2", "0.2.0", |_| ()),
+        raft("raft-0.7-async", Habits::Async),
+        raft("raft-0.7-groups", Habits::Groups),
+        Program::new::<omnipaxos::Node>("omnipaxos-0.2", "0.2.4", |_| false),
+        Program::new::<omnipaxos::Node>("omnipaxos-0.2-snapshots", "0.2.4", |_| true),
+        Program::new::<noraft::new::node::Node>("noraft-0.7", "0.7.1", |_| ()),
+        Program::new::<little_raft::Node>("little-raft-0.2", "0.2.0", |_| 0),
         Program::new::<raft_consensus::Node>("raft-consensus-0.4", "0.4.0", |_| ()),
     ]
 }
@@ -47,6 +51,7 @@ fn careless() -> Vec<Program> {
         raft("raft-0.7-plain", Habits::Plain),
         raft("raft-0.7-leases", Habits::Leases),
         raft("raft-0.7-batches", Habits::Batches),
+        Program::new::<little_raft::Node>("little-raft-0.2-snapshots", "0.2.0", |_| 50),
     ];
     systems.extend(Care::ALL.map(without));
     systems

@@ -2,134 +2,152 @@
 //!
 //! Driven as its documentation says: what a call has stored is one durable record before its messages leave,
 //! and the library is told when a peer is connected again. Promised: connections that lose messages when they
-//! break and keep their order, and restarts. A follower forwards what clients propose, and does not report
-//! its fate, so a request may stay without an answer. Not driven: changes of members, which start a new
-//! log, and snapshots. Its entries have no terms, so nothing is told of its log but what was applied.
+//! break and keep their order, and restarts. Its entries have no terms, so nothing is reported of its log but
+//! what was applied.
+//!
+//! Each set of members has its own instance of the library, whose log ends with a stop sign. The library leaves it
+//! to its user to start the next one. Here a node that is behind gets the *origin* of the newest instance from a
+//! peer: a snapshot of the state at the stop sign, whose term is the number of the instance.
 
-use std::cell::RefCell;
-use std::rc::Rc;
+mod storage;
 
-use bytes::Bytes;
-use kit::codec::{Reader, put_bytes, put_u64};
-use kit::{Entry, Journal};
-use omnipaxos::ballot_leader_election::Ballot;
+use kit::codec::Reader;
+use kit::{Entry, Journal, Members, Recovered, Replica, Snapshot};
 use omnipaxos::messages::Message;
-use omnipaxos::storage::{NoSnapshot, StopSign, Storage, StorageOp, StorageResult};
 use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use system::{
-    Boot, Capabilities, Contract, Effects, EntryKind, EntryMark, Halt, HaltReason, Input,
-    LinkContract, MessageKind, Nanos, Note, Reply, Start, Summary, System, Timer, View,
+    Admin, Boot, Capabilities, Contract, Effects, EntryKind, Halt, HaltReason, Input, LinkContract,
+    MessageKind, Nanos, NodeId, NodeSet, Note, ReadPath, Refusal, Reply, Request, RequestId,
+    Response, Role, Start, Summary, System, Timer, View,
 };
 
 use crate::applied::Applied;
+use storage::{HAS_SNAPSHOTS, Held, Proposal};
 
 const TICK: Timer = Timer("tick");
-const TICK_NANOS: Nanos = 10_000_000;
-const CONFIGURATION: u32 = 1;
+/// By default each tick is a round of the election, which must be longer than a round trip.
+const TICK_NANOS: Nanos = 200_000_000;
+/// Entries between two snapshots.
+const SNAPSHOT_EVERY: usize = 200;
 
-/// What clients propose.
-#[derive(Clone, Debug)]
-pub(crate) struct Proposal(Bytes);
-
-impl omnipaxos::storage::Entry for Proposal {
-    type Snapshot = NoSnapshot;
+/// What one node sends to another.
+#[derive(Clone)]
+pub(crate) enum Packet {
+    /// A message of the instance with this number.
+    Message(u64, Message<Proposal>),
+    /// The origin of the sender's instance. A receiver that knows a later one answers with it.
+    Origin(Snapshot),
 }
 
 /// A node of the library, and all around it.
 pub(crate) struct Node {
-    paxos: OmniPaxos<Proposal, Held>,
+    id: NodeId,
+    origin: Snapshot,
+    /// `None` while the node is no member.
+    paxos: Option<OmniPaxos<Proposal, Held>>,
     held: Held,
     journal: Journal,
     records: u64,
     applied: Applied,
+    /// The members that a request waits for.
+    change: Option<(NodeSet, RequestId)>,
 }
 
 impl System for Node {
-    type Config = ();
-    type Message = Message<Proposal>;
+    /// Whether the library makes snapshots.
+    type Config = bool;
+    type Message = Packet;
 
-    fn contract(_: &()) -> Contract {
+    fn contract(_: &bool) -> Contract {
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
-        let capabilities = Capabilities { answers: false, ..kit::Replica::CAPABILITIES };
-        Contract { link, capabilities, ..kit::Replica::CONTRACT }
+        // A follower forwards what clients propose, and does not report its fate.
+        let capabilities =
+            Capabilities { answers: false, membership: true, ..Replica::CAPABILITIES };
+        Contract { link, capabilities, voters_min: 2, ..Replica::CONTRACT }
     }
 
-    fn boot(_: &(), mut boot: Boot, effects: &Effects<Self::Message>) -> Result<Self, Halt> {
+    fn boot(snapshots: &bool, mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+        HAS_SNAPSHOTS.set(*snapshots);
         let (journal, past) = Journal::open(effects)?;
         if past.is_none() && boot.has_lived {
             let detail = "the disk is empty, and this node has made promises".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
-        let records = past.unwrap_or_default().log;
-        let mut state = State::default();
-        for record in &records {
-            state.replay(Reader::new(record.data.clone())).expect("a record is read as written");
+        let Recovered { snapshot: mut origin, log, .. } = past.unwrap_or_default();
+        if let (0, Start::Found { voters, .. }) = (origin.term, boot.start) {
+            (origin.term, origin.context) = (1, voters.iter().map(|id| id as u8).collect());
         }
-        let held = Held(Rc::new(RefCell::new(state)));
-        let Start::Found { voters, .. } = boot.start else {
-            return Err(Halt::library(&"nobody can join"));
-        };
-        let nodes = voters.iter().collect();
-        let cluster =
-            ClusterConfig { configuration_id: CONFIGURATION, nodes, flexible_quorum: None };
-        let server = ServerConfig { pid: boot.id, ..ServerConfig::default() };
-        let paxos = cluster.build_for_server(server, held.clone());
-        let paxos = paxos.map_err(|error| Halt::library(&error))?;
+        let (held, records) = (Held::default(), origin.index + log.len() as u64);
+        for record in log {
+            held.0.borrow_mut().replay(Reader::new(record.data)).expect("it is read as written");
+        }
+        let (id, applied) = (boot.id, Applied::recover(&mut boot, &origin, effects));
+        let mut node =
+            Node { id, origin, paxos: None, held, journal, records, applied, change: None };
         effects.set_timer(TICK, TICK_NANOS, true);
-        let zero = (0, 0, 0, 0);
-        let (term, vote, commit, base_term) = zero;
-        let (first_index, snapshot_index, snapshot_digest) = (1, 0, 0);
-        effects.note(Note::Recovered {
-            term,
-            vote,
-            commit,
-            first_index,
-            base_term,
-            snapshot_index,
-            snapshot_digest,
-        });
-        let (records, applied) = (records.len() as u64, Applied::new(&mut boot));
-        let mut node = Node { paxos, held, journal, records, applied };
+        node.start(effects);
         node.act(effects);
         Ok(node)
     }
 
-    fn handle(&mut self, _: Nanos, input: Input<Self::Message>, effects: &Effects<Self::Message>) {
-        match input {
-            Input::Timer(_) => self.paxos.tick(),
-            Input::Message { message, .. } => self.paxos.handle_incoming(message),
-            Input::Link { peer, up: true } => self.paxos.reconnected(peer),
-            Input::Request { id, request } => match self.applied.command(id, request) {
-                Ok(command) => {
-                    let appended = self.paxos.append(Proposal(command));
-                    appended.expect("no change of members is pending");
+    fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
+        match (input, &mut self.paxos) {
+            (Input::Timer(_), Some(paxos)) => paxos.tick(),
+            (Input::Link { peer, up: true }, Some(paxos))
+                if self.origin.context.contains(&(peer as u8)) =>
+            {
+                paxos.reconnected(peer)
+            }
+            (Input::Message { from, message }, paxos) => match (message, paxos) {
+                (Packet::Message(of, message), Some(paxos)) if of == self.origin.term => {
+                    paxos.handle_incoming(message)
                 }
-                Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
+                (Packet::Origin(origin), _) if origin.term >= self.origin.term => {
+                    self.enter(origin, effects)
+                }
+                _ => effects.send(from, Packet::Origin(self.origin.clone())),
             },
-            Input::DiskFailed(failure) => return effects.halt(Halt::disk_failed(&failure)),
-            Input::Stop => return effects.halt(Halt::stopped()),
-            Input::Delivery { .. } | Input::Link { .. } | Input::Completed { .. } => {}
+            (Input::Request { id, request }, _) => {
+                if let Err(refusal) = self.propose(id, request) {
+                    effects.reply(id, Reply::Failed(refusal));
+                }
+            }
+            (Input::DiskFailed(failure), _) => return effects.halt(Halt::disk_failed(&failure)),
+            (Input::Stop, _) => return effects.halt(Halt::stopped()),
+            _ => {}
         }
         self.act(effects);
     }
 
     fn view(&self) -> View {
-        self.applied.view()
+        View { voters: self.voters(), ..self.applied.view() }
     }
 
-    fn entry(&self, _: u64) -> Option<EntryMark> {
-        None
-    }
-
-    fn summary(_: &Self::Message) -> Summary {
+    fn summary(_: &Packet) -> Summary {
         Summary::new(MessageKind::Other, 0)
     }
 }
 
 impl Node {
+    fn propose(&mut self, id: RequestId, request: Request) -> Result<(), Refusal> {
+        let members = Members { voters: self.voters(), ..Members::default() };
+        let paxos = self.paxos.as_mut().ok_or(Refusal::NotLeader { hint: 0 })?;
+        let Request::Admin(Admin::Reconfigure { changes, .. }) = request else {
+            let command = self.applied.command(id, request)?;
+            return paxos.append(Proposal(command.into())).map_err(|_| Refusal::Dropped);
+        };
+        let voters = members.after(&changes)?.voters;
+        let next = cluster(self.origin.term as u32 + 1, voters.iter().collect());
+        next.validate().map_err(|_| Refusal::Unsupported)?;
+        paxos.reconfigure(next, None).map_err(|_| Refusal::ChangePending)?;
+        self.change = Some((voters, id));
+        Ok(())
+    }
+
     /// Does what the library asks: first what must be durable, then the messages.
-    fn act(&mut self, effects: &Effects<Message<Proposal>>) {
+    fn act(&mut self, effects: &Effects<Packet>) {
+        let Some(paxos) = &mut self.paxos else { return };
         if let Some(data) = self.held.0.borrow_mut().record() {
             self.records += 1;
             let record = Entry { term: 0, kind: EntryKind::Command, data };
@@ -137,158 +155,87 @@ impl Node {
             self.journal.sync(effects);
         }
         let mut messages = Vec::new();
-        self.paxos.take_outgoing_messages(&mut messages);
-        messages.into_iter().for_each(|message| effects.send(message.get_receiver(), message));
-        for entry in self.paxos.read_decided_suffix(self.applied.len()).into_iter().flatten() {
-            if let LogEntry::Decided(Proposal(data)) = entry {
-                self.applied.apply(&data, effects);
+        paxos.take_outgoing_messages(&mut messages);
+        for message in messages {
+            effects.send(message.get_receiver(), Packet::Message(self.origin.term, message));
+        }
+        // Ballots are ordered by instance, number and node; as a term, they can be read in decimal.
+        let ballot = paxos.get_promise();
+        let term = (self.origin.term * 100_000 + u64::from(ballot.n)) * 100 + ballot.pid;
+        let leads = paxos.get_current_leader() == Some((self.id, true));
+        self.applied.set_role(if leads { Role::Leader } else { Role::Follower }, term, effects);
+        let done = self.applied.len() - self.origin.index as usize;
+        if HAS_SNAPSHOTS.get() && done >= paxos.get_compacted_idx() + SNAPSHOT_EVERY {
+            paxos.snapshot(None, true).expect("only what is decided is compacted");
+        }
+        for entry in paxos.read_decided_suffix(done).into_iter().flatten() {
+            self.apply(entry, done, effects);
+        }
+    }
+
+    /// `done` entries of this instance were applied before.
+    fn apply(&mut self, entry: LogEntry<Proposal>, done: usize, effects: &Effects<Packet>) {
+        match entry {
+            LogEntry::Decided(Proposal(data)) => self.applied.apply(&data.into(), effects),
+            LogEntry::Snapshotted(entry) => {
+                let (held, all) = (entry.snapshot.0.len(), entry.trimmed_idx);
+                if held != all {
+                    let detail = format!("a snapshot of {all} entries holds {held}");
+                    return effects.halt(Halt::library(&detail));
+                }
+                for Proposal(data) in entry.snapshot.0.into_iter().skip(done) {
+                    self.applied.apply(&data.into(), effects);
+                }
             }
-        }
-    }
-}
-
-/// What the library has stored, shared with it.
-#[derive(Clone)]
-struct Held(Rc<RefCell<State>>);
-
-#[derive(Default)]
-struct State {
-    /// The round that was promised, and that of the last entries.
-    rounds: [Option<Ballot>; 2],
-    decided: usize,
-    log: Vec<Proposal>,
-    /// The entries that the disk holds as they are; `None` if it holds everything.
-    kept: Option<usize>,
-}
-
-impl State {
-    fn apply(&mut self, op: StorageOp<Proposal>) -> StorageResult<()> {
-        let mut kept = self.log.len();
-        match op {
-            StorageOp::AppendEntry(entry) => self.log.push(entry),
-            StorageOp::AppendEntries(entries) => self.log.extend(entries),
-            StorageOp::AppendOnPrefix(from, entries) => {
-                kept = kept.min(from);
-                self.log.truncate(from);
-                self.log.extend(entries);
+            LogEntry::StopSign(sign, true) => {
+                self.applied.apply(&bytes::Bytes::new(), effects);
+                let context = sign.next_config.nodes.iter().map(|id| *id as u8).collect();
+                let (index, data) = (self.applied.len() as u64, self.applied.state());
+                self.enter(Snapshot { index, term: self.origin.term + 1, context, data }, effects);
             }
-            StorageOp::SetPromise(round) => self.rounds[0] = Some(round),
-            StorageOp::SetAcceptedRound(round) => self.rounds[1] = Some(round),
-            StorageOp::SetDecidedIndex(index) => self.decided = index,
-            StorageOp::SetStopsign(None) | StorageOp::SetSnapshot(None) => {}
-            _ => return Err("nothing is compacted, and no member changes".into()),
+            _ => {}
         }
-        self.kept = Some(self.kept.map_or(kept, |before| before.min(kept)));
-        Ok(())
     }
 
-    /// What has changed since the last record, if anything.
-    fn record(&mut self) -> Option<Bytes> {
-        let kept = self.kept.take()?;
-        let mut out = Vec::new();
-        for round in self.rounds {
-            let Ballot { n, pid, .. } = round.unwrap_or_default();
-            put_u64(&mut out, n.into());
-            put_u64(&mut out, pid);
+    /// Leaves this instance for a later one.
+    fn enter(&mut self, origin: Snapshot, effects: &Effects<Packet>) {
+        if origin.term == self.origin.term {
+            return;
         }
-        put_u64(&mut out, self.decided as u64);
-        put_u64(&mut out, kept as u64);
-        self.log[kept..].iter().for_each(|entry| put_bytes(&mut out, &entry.0));
-        Some(out.into())
+        let now = Recovered { snapshot: origin.clone(), ..Recovered::default() };
+        self.journal = Journal::begin(&now, effects);
+        self.applied.set_role(Role::Follower, self.view().term, effects);
+        self.applied.install(&origin, effects);
+        (self.records, self.origin, self.held) = (origin.index, origin, Held::default());
+        self.start(effects);
+        if let Some((_, id)) = self.change.take().filter(|(voters, _)| *voters == self.voters()) {
+            let (response, index) = (Response::Changed, self.origin.index);
+            effects.reply(id, Reply::Ok { response, index, path: ReadPath::Log });
+        }
     }
 
-    fn replay(&mut self, mut record: Reader) -> Option<()> {
-        for round in &mut self.rounds {
-            let (n, pid) = (record.u64()? as u32, record.u64()?);
-            *round = (pid != 0).then(|| Ballot::with(CONFIGURATION, n, 0, pid));
+    /// Starts the instance that the origin names, if the node is one of its members.
+    fn start(&mut self, effects: &Effects<Packet>) {
+        let (index, voters, none) = (self.origin.index, self.voters(), NodeSet::EMPTY);
+        if !voters.is_empty() {
+            effects.note(Note::Conf { index, voters, outgoing: none, learners: none });
         }
-        self.decided = record.u64()? as usize;
-        self.log.truncate(record.u64()? as usize);
-        while !record.is_empty() {
-            self.log.push(Proposal(record.bytes()?));
-        }
-        Some(())
+        self.paxos = voters.contains(self.id).then(|| {
+            let server = ServerConfig {
+                pid: self.id,
+                resend_message_tick_timeout: 2,
+                ..ServerConfig::default()
+            };
+            let cluster = cluster(self.origin.term as u32, voters.iter().collect());
+            cluster.build_for_server(server, self.held.clone()).expect("it has two members")
+        });
+    }
+
+    fn voters(&self) -> NodeSet {
+        self.origin.context.iter().map(|id| NodeId::from(*id)).collect()
     }
 }
 
-impl Storage<Proposal> for Held {
-    fn write_atomically(&mut self, ops: Vec<StorageOp<Proposal>>) -> StorageResult<()> {
-        ops.into_iter().try_for_each(|op| self.0.borrow_mut().apply(op))
-    }
-
-    fn append_entry(&mut self, entry: Proposal) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::AppendEntry(entry))
-    }
-
-    fn append_entries(&mut self, entries: Vec<Proposal>) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::AppendEntries(entries))
-    }
-
-    fn append_on_prefix(&mut self, from: usize, entries: Vec<Proposal>) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::AppendOnPrefix(from, entries))
-    }
-
-    fn set_promise(&mut self, round: Ballot) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::SetPromise(round))
-    }
-
-    fn set_decided_idx(&mut self, index: usize) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::SetDecidedIndex(index))
-    }
-
-    fn get_decided_idx(&self) -> StorageResult<usize> {
-        Ok(self.0.borrow().decided)
-    }
-
-    fn set_accepted_round(&mut self, round: Ballot) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::SetAcceptedRound(round))
-    }
-
-    fn get_accepted_round(&self) -> StorageResult<Option<Ballot>> {
-        Ok(self.0.borrow().rounds[1])
-    }
-
-    fn get_entries(&self, from: usize, to: usize) -> StorageResult<Vec<Proposal>> {
-        Ok(self.0.borrow().log.get(from..to).unwrap_or_default().to_vec())
-    }
-
-    fn get_log_len(&self) -> StorageResult<usize> {
-        Ok(self.0.borrow().log.len())
-    }
-
-    fn get_suffix(&self, from: usize) -> StorageResult<Vec<Proposal>> {
-        Ok(self.0.borrow().log.get(from..).unwrap_or_default().to_vec())
-    }
-
-    fn get_promise(&self) -> StorageResult<Option<Ballot>> {
-        Ok(self.0.borrow().rounds[0])
-    }
-
-    fn set_stopsign(&mut self, sign: Option<StopSign>) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::SetStopsign(sign))
-    }
-
-    fn get_stopsign(&self) -> StorageResult<Option<StopSign>> {
-        Ok(None)
-    }
-
-    fn trim(&mut self, index: usize) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::Trim(index))
-    }
-
-    fn set_compacted_idx(&mut self, index: usize) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::SetCompactedIdx(index))
-    }
-
-    fn get_compacted_idx(&self) -> StorageResult<usize> {
-        Ok(0)
-    }
-
-    fn set_snapshot(&mut self, snapshot: Option<NoSnapshot>) -> StorageResult<()> {
-        self.0.borrow_mut().apply(StorageOp::SetSnapshot(snapshot))
-    }
-
-    fn get_snapshot(&self) -> StorageResult<Option<NoSnapshot>> {
-        Ok(None)
-    }
+fn cluster(configuration_id: u32, nodes: Vec<u64>) -> ClusterConfig {
+    ClusterConfig { configuration_id, nodes, flexible_quorum: None }
 }

@@ -45,7 +45,10 @@ impl System for Node {
 
     fn boot(_: &(), mut boot: Boot, effects: &Effects<Message>) -> Result<Self, Halt> {
         let (mut replica, past) = Replica::open(&mut boot, effects)?;
-        let founders: Vec<u64> = replica.members().voters.iter().collect();
+        let Members { voters, learners, .. } = replica.members();
+        // In the library's snapshots the learners come after the greatest id.
+        let mark = (!learners.is_empty()).then_some(u64::MAX);
+        let founders: Vec<u64> = voters.iter().chain(mark).chain(learners.iter()).collect();
         if past.is_none() && !founders.is_empty() {
             let (index, term, context, data) = (1, 1, bytes(&founders), replica.state());
             let founding = kit::Snapshot { index, term, context, data };

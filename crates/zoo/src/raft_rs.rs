@@ -10,6 +10,8 @@ mod habits;
 mod ready;
 mod stored;
 
+use std::collections::VecDeque;
+
 use kit::{Members, RaftState, Replica};
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Message, MessageType,
@@ -40,6 +42,8 @@ pub(crate) struct Node {
     timeout: usize,
     /// Ticks since it was removed.
     leaving: u32,
+    /// Rounds that the library does not know to be durable, by number, with the messages that wait for it.
+    saving: VecDeque<(u64, Vec<Message>)>,
 }
 
 impl System for Node {
@@ -73,8 +77,8 @@ impl System for Node {
         let raft = RawNode::new(&config, storage, &Logger::root(Discard, o!()));
         let raft = raft.map_err(|error| Halt::library(&error))?;
         effects.set_timer(TICK, TICK_NANOS, true);
-        let (habits, random) = (*habits, boot.random);
-        let mut node = Node { habits, raft, replica, random, timeout: 0, leaving: 0 };
+        let (habits, random, saving) = (*habits, boot.random, VecDeque::new());
+        let mut node = Node { habits, raft, replica, random, timeout: 0, leaving: 0, saving };
         node.enter_snapshot(effects);
         node.learn_commit(effects);
         Ok(node)
@@ -84,6 +88,7 @@ impl System for Node {
         let has_reports = self.habits.has(Care::Reports);
         match input {
             Input::Timer(timer) if self.replica.takes_timer(timer, effects) => {}
+            Input::Timer(ready::SAVED) => self.saved(effects),
             Input::Timer(_) => self.tick(effects),
             // What the library refuses changes nothing.
             Input::Message { message, .. } => drop(self.raft.step(message)),
@@ -146,6 +151,11 @@ impl Node {
             return effects.halt(Halt { reason: HaltReason::Removed, detail });
         }
         let raft = &mut self.raft.raft;
+        if self.habits == Habits::Groups {
+            let groups: Vec<_> = raft.prs().iter().map(|(id, _)| (*id, 1 + id % 3)).collect();
+            raft.enable_group_commit(true);
+            raft.assign_commit_groups(&groups);
+        }
         if raft.randomized_election_timeout() != self.timeout {
             let ticks = raft.election_timeout();
             self.timeout = ticks + self.random.below(ticks as u64) as usize;

@@ -52,6 +52,10 @@ pub(crate) enum Habits {
     Batches,
     /// With every care, and reads rely on the leader's lease.
     Leases,
+    /// With every care, and the library goes on for a while before it hears that a `Ready` is durable.
+    Async,
+    /// With every care and group commit: two groups must hold an entry. There are three, by id.
+    Groups,
 }
 
 impl Habits {
@@ -69,6 +73,7 @@ impl Habits {
             Config { id, applied, max_election_tick, check_quorum, pre_vote, ..Config::default() };
         match self {
             Habits::Careful | Habits::Without(_) | Habits::Plain => usual,
+            Habits::Async | Habits::Groups => usual,
             Habits::Leases => Config { read_only_option: ReadOnlyOption::LeaseBased, ..usual },
             Habits::Batches => Config { batch_append: true, max_size_per_msg: 1 << 20, ..usual },
             Habits::Unusual => Config {

@@ -4,13 +4,16 @@ use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
 use raft::storage::Storage as _;
 use raft::{Ready, StateRole};
-use system::{Effect, Effects, Role, View};
+use system::{Effect, Effects, Nanos, Role, Timer, View};
 
-use super::habits::Care;
+use super::habits::{Care, Habits};
 use super::{Node, stored};
 
 /// Entries between two snapshots.
 const SNAPSHOT_EVERY: u64 = 50;
+pub(super) const SAVED: Timer = Timer("saved");
+/// With [`Habits::Async`], the library hears within this time that more is durable.
+const SAVING_NANOS_MAX: Nanos = 8_000_000;
 
 impl Node {
     /// Does all that the library has ready.
@@ -53,6 +56,15 @@ impl Node {
         self.save(&ready, effects);
         self.learn_commit(effects);
         self.send(messages, effects);
+        if self.habits == Habits::Async {
+            if self.saving.is_empty() {
+                effects.set_timer(SAVED, 1 + self.random.below(SAVING_NANOS_MAX), false);
+            }
+            self.saving.push_back((ready.number(), ready.take_persisted_messages()));
+            self.raft.advance_append_async(ready);
+            self.change_members(&committed, effects);
+            return self.advance_apply();
+        }
         self.send(ready.take_persisted_messages(), effects);
         let mut light =
             if is_late { self.raft.advance_append(ready) } else { self.raft.advance(ready) };
@@ -67,6 +79,25 @@ impl Node {
         self.apply(&committed, effects);
         self.change_members(&committed, effects);
         self.raft.advance_apply();
+    }
+
+    /// Reports the oldest rounds as durable.
+    pub(super) fn saved(&mut self, effects: &Effects<Message>) {
+        let count = 1 + self.random.below(self.saving.len() as u64) as usize;
+        for (number, messages) in self.saving.drain(..count).collect::<Vec<_>>() {
+            self.raft.on_persist_ready(number);
+            self.send(messages, effects);
+        }
+        self.advance_apply();
+        if !self.saving.is_empty() {
+            effects.set_timer(SAVED, 1 + self.random.below(SAVING_NANOS_MAX), false);
+        }
+    }
+
+    /// The library panics if it hears that a snapshot is applied before it has heard that it is durable.
+    fn advance_apply(&mut self) {
+        let persisted = self.raft.raft.raft_log.persisted;
+        self.raft.advance_apply_to(self.replica.view().applied.min(persisted));
     }
 
     /// Makes durable what a round has changed.

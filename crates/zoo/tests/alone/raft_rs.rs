@@ -179,3 +179,19 @@ fn a_copied_request_confirms_later_reads() {
     let confirmed = ready.read_states().iter().map(|read| &read.request_ctx[..]);
     assert_eq!(confirmed.collect::<Vec<_>>(), [b"new"]);
 }
+
+/// The entry that leaves a joint configuration has no data, and the documentation passes over such entries.
+#[test]
+fn the_documented_steps_never_leave_a_joint_configuration() {
+    let mut node = leader(&Config::new(1), &[1, 2, 3]);
+    let change_type = ConfChangeType::AddLearnerNode;
+    let add = |node_id| ConfChangeSingle { change_type, node_id, ..Default::default() };
+    let changes = vec![add(4), add(5)].into();
+    node.propose_conf_change(Vec::new(), ConfChangeV2 { changes, ..Default::default() }).unwrap();
+    for _ in 0..20 {
+        proceed(&mut node);
+        acknowledge(&mut node);
+    }
+    assert!(node.raft.raft_log.committed > 20, "it writes the entry again and again");
+    assert!(!node.raft.prs().conf().to_conf_state().voters_outgoing.is_empty());
+}

@@ -1,0 +1,124 @@
+//! `little_raft` 0.2.0: node 1 of three, whose loop runs one turn at a time.
+
+#![expect(clippy::disallowed_types, reason = "the library asks for `Arc<Mutex>`")]
+
+use std::cell::Cell;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use little_raft::cluster::Cluster;
+use little_raft::message::{LogEntry, Message};
+use little_raft::replica::Replica;
+use little_raft::state_machine::{Snapshot, StateMachine, StateMachineTransition, TransitionState};
+
+type Packet = Message<Term, ()>;
+
+/// A candidate counts only votes of its own term (*Raft §5.2*).
+#[test]
+fn a_vote_of_an_earlier_term_elects() {
+    let vote = Message::VoteResponse { from_id: 2, term: 1, vote_granted: true };
+    let (leader, _) = run(0, vec![None, None, Some(vote)]);
+    assert_eq!(leader, Some(1));
+}
+
+/// A leader that has no answer yet sends its entries again.
+#[test]
+#[should_panic(expected = "LogCompacted")]
+fn entries_before_the_snapshot_panic() {
+    run(3, vec![append(1, 0, 3, 3), append(1, 0, 3, 3)]);
+}
+
+/// A follower replaces an entry that conflicts with the leader's (*Raft §5.3*). After a snapshot it does not.
+#[test]
+fn a_replaced_entry_is_applied() {
+    let turns = || vec![append(1, 0, 4, 3), append(2, 3, 1, 4)];
+    assert_eq!(run(0, turns()).1, [1, 1, 1, 2]);
+    assert_eq!(run(3, turns()).1, [1, 1, 1, 1]);
+}
+
+/// The leader of `term` sends so many entries of its own, after one of term 1.
+fn append(term: usize, prev_log_index: usize, count: usize, commit_index: usize) -> Option<Packet> {
+    let entry = |index| LogEntry { index, term, transition: Term(term) };
+    let entries = (prev_log_index + 1..).take(count).map(entry).collect();
+    let (from_id, prev_log_term) = (1 + term, prev_log_index.min(1));
+    Some(Message::AppendEntryRequest {
+        from_id,
+        term,
+        prev_log_index,
+        prev_log_term,
+        entries,
+        commit_index,
+    })
+}
+
+/// Each turn is a message, or an election timeout. Returns the leader, and the terms of what was applied.
+fn run(snapshot_delta: usize, turns: Vec<Option<Packet>>) -> (Option<usize>, Vec<usize>) {
+    let (network, store) = (Arc::<Mutex<Network>>::default(), Arc::<Mutex<Store>>::default());
+    let (never, now) = (Duration::MAX, (Duration::ZERO, Duration::ZERO));
+    let mut node = Replica::new(
+        1,
+        vec![2, 3],
+        network.clone(),
+        store.clone(),
+        snapshot_delta,
+        Term(0),
+        never,
+        now,
+    );
+    let (signal, heard) = crossbeam_channel::unbounded();
+    for turn in turns {
+        network.lock().unwrap().inbox.extend(turn.inspect(|_| signal.send(()).unwrap()));
+        node.start(heard.clone(), crossbeam_channel::never());
+    }
+    (network.lock().unwrap().leader, store.lock().unwrap().0.clone())
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Term(usize);
+
+impl StateMachineTransition for Term {
+    type TransitionID = usize;
+    fn get_id(&self) -> usize {
+        self.0
+    }
+}
+
+#[derive(Default)]
+struct Network {
+    inbox: Vec<Packet>,
+    leader: Option<usize>,
+    has_run: Cell<bool>,
+}
+
+impl Cluster<Term, ()> for Network {
+    fn send_message(&mut self, _: usize, _: Packet) {}
+    fn receive_messages(&mut self) -> Vec<Packet> {
+        std::mem::take(&mut self.inbox)
+    }
+    fn halt(&self) -> bool {
+        self.has_run.replace(!self.has_run.get())
+    }
+    fn register_leader(&mut self, leader: Option<usize>) {
+        self.leader = leader;
+    }
+}
+
+#[derive(Default)]
+struct Store(Vec<usize>);
+
+impl StateMachine<Term, ()> for Store {
+    fn register_transition_state(&mut self, _: usize, _: TransitionState) {}
+    fn apply_transition(&mut self, term: Term) {
+        self.0.push(term.0);
+    }
+    fn get_pending_transitions(&mut self) -> Vec<Term> {
+        Vec::new()
+    }
+    fn get_snapshot(&mut self) -> Option<Snapshot<()>> {
+        None
+    }
+    fn create_snapshot(&mut self, index: usize, term: usize) -> Snapshot<()> {
+        Snapshot { last_included_index: index, last_included_term: term, data: () }
+    }
+    fn set_snapshot(&mut self, _: Snapshot<()>) {}
+}

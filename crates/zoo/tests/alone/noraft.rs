@@ -1,0 +1,74 @@
+//! `noraft` 0.4.0 and 0.7.1.
+
+use noraft_old::{
+    Action, ClusterConfig, Log, LogEntries, LogEntry, LogIndex, LogPosition, Message, Node,
+    NodeGeneration, NodeId, Term,
+};
+
+/// `noraft` 0.4.0 compares the lengths of logs and not their last terms, so a node with a long log of an
+/// old term wins against committed entries (*Raft §5.4.1*). If this fails, the library has been mended.
+#[test]
+fn noraft_votes_for_a_log_that_ends_in_an_older_term() {
+    let mut config = ClusterConfig::new();
+    config.voters.extend([1, 2, 3].map(NodeId::new));
+    let log = [LogEntry::ClusterConfig(config), LogEntry::Term(Term::new(4)), LogEntry::Command];
+    let log = Log::new(ClusterConfig::new(), LogEntries::from_iter(LogPosition::ZERO, log));
+    let id = NodeId::new(1);
+    let mut node = Node::restart(id, NodeGeneration::new(1), Term::new(4), None, log);
+    // The candidate's log is longer, and its last entry is of term 1.
+    let last_position = LogPosition { term: Term::new(1), index: LogIndex::new(7) };
+    let (from, term) = (NodeId::new(2), Term::new(5));
+    node.handle_message(&Message::RequestVoteCall { from, term, last_position });
+    let is_vote = |action: Action| {
+        matches!(
+            action,
+            Action::SendMessage(_, Message::RequestVoteReply { vote_granted: true, .. })
+        )
+    };
+    assert!(node.actions_mut().any(is_vote));
+}
+
+/// A leader of `noraft` 0.4.0 that has removed itself forgets its vote, and votes again in its term (*Raft
+/// §5.2*).
+#[test]
+fn noraft_votes_twice_after_its_removal() {
+    let [id, other, third] = [1, 2, 3].map(NodeId::new);
+    let mut node = Node::start(id);
+    node.create_cluster(&[id]);
+    let mut config = node.config().to_joint_consensus(&[other], &[]);
+    node.propose_config(config.clone());
+    config = ClusterConfig { voters: [id, other].into(), ..ClusterConfig::default() };
+    let acknowledge = |node: &mut Node| {
+        let (term, last_position) = (node.current_term(), node.log().last_position());
+        let generation = NodeGeneration::ZERO;
+        let from = other;
+        node.handle_message(&Message::AppendEntriesReply { from, term, generation, last_position });
+    };
+    acknowledge(&mut node);
+    acknowledge(&mut node);
+    node.propose_config(config.to_joint_consensus(&[], &[id]));
+    acknowledge(&mut node);
+    acknowledge(&mut node);
+    assert!(node.role().is_follower() && node.voted_for().is_none());
+    let (term, last_position) = (node.current_term(), node.log().last_position());
+    node.handle_message(&Message::RequestVoteCall { from: third, term, last_position });
+    assert_eq!(node.voted_for(), Some(third));
+}
+
+/// The same in 0.7.1.
+#[test]
+fn the_newest_noraft_votes_twice_after_its_removal() {
+    use noraft::{Message, Node, NodeId};
+    let [id, from, third] = [1, 2, 3].map(NodeId::new);
+    let mut node = Node::start(id);
+    node.create_cluster(&[id]);
+    let term = node.current_term();
+    node.propose_config(node.config().to_joint_consensus(&[from], &[id]));
+    for _ in ["joint", "new"] {
+        let last_position = node.log().last_position();
+        node.handle_message(&Message::AppendEntriesReply { from, term, last_position }).unwrap();
+    }
+    let last_position = node.log().last_position();
+    node.handle_message(&Message::RequestVoteCall { from: third, term, last_position }).unwrap();
+    assert_eq!((node.current_term(), node.voted_for()), (term, Some(third)));
+}

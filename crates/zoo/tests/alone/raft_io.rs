@@ -1,0 +1,47 @@
+//! `raft-io` 1.0.0.
+
+use raft_io::{Action, Event, MemoryLog, RaftConfig, RaftLog, RaftNode};
+
+/// The first entry of a leader of `raft-io` 1.0.0 says who the members are, and leaves the learners out.
+#[test]
+fn a_leader_of_raft_io_drops_the_learners() {
+    let mut log = MemoryLog::new();
+    log.append(&[raft_io::LogEntry::config_with_learners(1, 1, &[1], &[2])]).unwrap();
+    let mut node = RaftNode::with_log(RaftConfig::single(1), log);
+    while !node.is_leader() {
+        node.step(Event::Tick).unwrap();
+    }
+    let first = node.log().entry(2).unwrap();
+    assert_eq!((node.learners(), first.learners()), (&[2][..], Some(Vec::new())));
+}
+
+/// Gives a node an event, and delivers all messages that follow from it.
+fn settle(nodes: &mut [RaftNode], id: u64, event: Event) {
+    for action in nodes[id as usize - 1].step(event).unwrap() {
+        if let Action::Send { to, message } = action {
+            settle(nodes, to, Event::Message(message));
+        }
+    }
+}
+
+/// A leader that removes itself does not count in the new majority (*thesis §4.2.2*). For reads it does.
+#[test]
+fn a_leader_that_removes_itself_reads_stale() {
+    let mut nodes = [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer])));
+    while !nodes[0].is_leader() {
+        settle(&mut nodes, 1, Event::Tick);
+    }
+    let [mut old, mut new] = nodes;
+    // The change arrives, and from then on no message does.
+    for action in old.step(Event::RemoveServer(1)).unwrap() {
+        if let Action::Send { message, .. } = action {
+            new.step(Event::Message(message)).unwrap();
+        }
+    }
+    while !new.is_leader() {
+        new.step(Event::Tick).unwrap();
+    }
+    new.step(Event::Propose(b"write".to_vec())).unwrap();
+    let is_stale = |action: &Action| matches!(action, Action::ReadReady { index, .. } if *index < new.commit_index());
+    assert!(old.step(Event::Read { id: 7 }).unwrap().iter().any(is_stale));
+}
