@@ -1,25 +1,51 @@
-//! What storms found in the libraries is found again.
+//! What storms found in the libraries is found again, by the program as people start it.
 
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "this test starts a process"
+    reason = "these tests start a process"
 )]
 
+use std::fs;
 use std::process::Command;
 
+const FOUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../traces/known-bugs/zoo");
+
+/// What the program prints; it must end with `code`.
+fn zoo(code: i32, arguments: &[&str]) -> String {
+    let mut zoo = Command::new(env!("CARGO_BIN_EXE_zoo"));
+    let output = zoo.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).output();
+    let output = output.expect("the program starts");
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
 #[test]
-fn every_case_fails_as_it_did() {
-    let mut verify = Command::new(env!("CARGO_BIN_EXE_zoo"));
-    verify.args(["corpus", "verify", "--dir", concat!(env!("CARGO_MANIFEST_DIR"), "/found")]);
-    let verified = verify.output().expect("the program starts");
-    let said = String::from_utf8_lossy(&verified.stdout);
-    assert!(verified.status.success(), "{verified:?}");
-    for case in [
-        "noraft-0.4-older-log-wins",
-        "openraft-0.9-purge-before-snapshot",
-        "openraft-0.9-write-never-answered",
-    ] {
-        assert!(said.contains(case), "{said}");
+fn every_case_fails_as_it_did_and_has_a_report() {
+    let said = zoo(0, &["corpus", "verify", "--dir", FOUND]);
+    for file in fs::read_dir(FOUND).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap();
+        let Some(name) = name.strip_suffix(".case.toml") else { continue };
+        assert!(said.contains(name), "{said}");
+        let report = fs::read_to_string(format!("{FOUND}/{name}.md")).expect(name);
+        for part in ["Versions", "Schedule", "Expected", "Observed", "Minimal code"] {
+            assert!(report.contains(&format!("**{part}")), "{name} has no {part}");
+        }
     }
+}
+
+#[test]
+fn a_vote_of_an_earlier_term_is_named_as_the_reason() {
+    let case = format!("{FOUND}/little-raft-0.2-counts-an-old-vote.case.toml");
+    let why = zoo(0, &["inspect", &case, "--why"]);
+    assert!(why.contains("by a vote that"), "{why}");
+}
+
+#[test]
+fn a_library_that_needs_two_voters_gets_them() {
+    let run = ["run", "single-node", "--seed", "0", "--sut", "omnipaxos-0.2"];
+    let said = zoo(0, &[&run[..], &["--trace", "two-voters.jsonl"]].concat());
+    assert!(said.contains("it needs more voters"), "{said}");
+    zoo(0, &["check", "two-voters.jsonl"]);
+    zoo(0, &["replay", "two-voters.jsonl"]);
 }
