@@ -34,6 +34,8 @@ impl Proposed {
                 return before.chain([(event.seq, *event.note)]).collect();
             }
             Note::Truncate { from } => waiting.retain(|(_, note)| index(note) < from),
+            // The entries that it replaces need not be those that were committed.
+            Note::SnapshotInstalled { .. } => waiting.clear(),
             Note::Commit { index: commit } => {
                 return waiting.extract_if(.., |(_, note)| index(note) <= commit).collect();
             }

@@ -165,3 +165,13 @@ fn a_configuration_that_is_used_before_its_commit_may_be_replaced() {
     run.change(2, 1, 1).conf(2, 1, &five, &[]).holds();
     run.commit(2, 1).breaks("diverged");
 }
+
+#[test]
+fn a_snapshot_replaces_a_configuration_that_was_not_committed() {
+    let (four, five) = ([1, 2, 3, 4], [1, 2, 3, 5]);
+    let mut run = Run::new();
+    run.change(1, 1, 1).conf(1, 1, &four, &[]);
+    run.change(2, 1, 2).conf(2, 1, &five, &[]).commit(2, 1);
+    run.say(1, Note::SnapshotInstalled { index: 1, term: 2, digest: 7 });
+    run.conf(1, 1, &five, &[]).commit(1, 1).holds();
+}
