@@ -83,8 +83,11 @@ impl<S: System> Run<'_, S> {
             let (commit, last) = (view.commit, view.last_index);
             let Progress { at, still, .. } = self.world.watch().node(leader).commit;
             let since = trace::text::time(at);
-            let message =
-                format!("n{leader} has committed {commit} of {last}, no more since {since}");
+            let message = if commit < last {
+                format!("n{leader} has committed {commit} of {last}, no more since {since}")
+            } else {
+                format!("n{leader} has committed its whole log and stays in a joint configuration")
+            };
             return Some(Finding::new(Liveness::NoCommit, message).since(still).of_nodes([leader]));
         }
         for id in view.voters.union(view.learners).intersection(healed).iter() {
