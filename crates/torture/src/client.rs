@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use history::{OpId, Outcome};
 use scenario::{Pace, ScriptedOp, Workload};
 use sim::Chance;
-use system::{ClientId, NodeId, Op, Output, ReadMode, ReadPath, SessionSeq};
+use system::{ClientId, Nanos, NodeId, Op, Output, ReadMode, ReadPath, SessionSeq};
 use testbed::Generator;
 use trace::{Event, Kind};
 
@@ -75,12 +75,16 @@ impl<'a> Client<'a> {
         Client { field, id, api, generator, number: 0, session: None, sequence: 0, prefer }
     }
 
-    /// Works until `over` becomes true.
-    pub(crate) fn work(&mut self) {
+    /// Works until `over` becomes true. The times of a script count from `begun`, as those of faults do.
+    pub(crate) fn work(&mut self, begun: Nanos) {
         let workload = self.field.workload;
         if !workload.script.is_empty() {
             let id = self.id;
-            workload.script.iter().filter(|op| op.client == id).for_each(|op| self.follow(op));
+            workload
+                .script
+                .iter()
+                .filter(|op| op.client == id)
+                .for_each(|op| self.follow(op, begun));
             return;
         }
         let mut due = Instant::now();
@@ -97,8 +101,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn follow(&mut self, scripted: &ScriptedOp) {
-        if self.sleep_until(self.field.recorder.instant(scripted.at)) {
+    fn follow(&mut self, scripted: &ScriptedOp, begun: Nanos) {
+        if self.sleep_until(self.field.recorder.instant(begun + scripted.at)) {
             self.prefer = scripted.to.unwrap_or(self.prefer);
             self.operate(scripted.op.clone(), None, self.field.workload.op_timeout);
         }

@@ -185,7 +185,7 @@ impl Run<'_> {
         );
         std::thread::scope(|scope| {
             for client in clients {
-                scope.spawn(|| client.work());
+                scope.spawn(move || client.work(begun));
             }
             let nemesis = scope.spawn(|| nemesis.storm(scope, begun));
             let mut rested = Ok(());
