@@ -7,7 +7,7 @@ use std::path::Path;
 use super::{Source, children};
 
 /// What each crate of the workspace may use of the others.
-const ARROWS: [(&str, &[&str]); 20] = [
+const ARROWS: [(&str, &[&str]); 21] = [
     ("system", &["options"]),
     ("options", &[]),
     ("sim", &["system", "options"]),
@@ -32,6 +32,7 @@ const ARROWS: [(&str, &[&str]); 20] = [
         ],
     ),
     ("zoo", &["system", "kit", "cli"]),
+    ("storage", &["system", "sim", "kit"]),
     ("server", &["system", "node"]),
     ("xtask", &["system", "flaw", "history", "trace", "scenario", "checker", "testbed", "sweep"]),
 ];
