@@ -32,6 +32,12 @@ fn a_leader_that_starts_again_may_lead_on() {
     squall::test(careful, "single-node", 3);
 }
 
+#[test]
+fn openraft_changes_its_members() {
+    let careful = Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::All);
+    squall::test(careful, "grow-and-shrink", 2);
+}
+
 /// `noraft` 0.4.0 compares the lengths of logs and not their last terms, so a node with a long log of an
 /// old term wins against committed entries (*Raft §5.4.1*). If this fails, the library has been mended.
 #[test]

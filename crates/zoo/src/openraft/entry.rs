@@ -4,17 +4,15 @@
 //!   pair of term and node. So the checks see both in one number: term 3 of n2 is 302.
 //! * The first entry has the index 0 there, and 1 here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kit::Entry;
-use kit::codec::{Reader, put_u64};
-use openraft::{EntryPayload, LeaderId, LogId, Membership, StoredMembership};
-use system::{EntryKind, NodeId};
+use kit::codec::{Reader, put};
+use kit::{Entry, Members};
+use openraft::{EntryPayload, LeaderId, LogId, Membership};
+use system::{EntryKind, NodeId, NodeSet};
 
 use super::Types;
-
-pub(super) type Members = StoredMembership<NodeId, ()>;
 
 /// Nodes have ids up to 63.
 const NODES: u64 = 100;
@@ -30,6 +28,11 @@ pub(super) fn leader(term: u64) -> LeaderId<NodeId> {
 /// The index of an entry; 0 for none.
 pub(super) fn index(id: Option<LogId<NodeId>>) -> u64 {
     id.map_or(0, |id| id.index + 1)
+}
+
+/// The term of an entry; 0 for none.
+pub(super) fn log_term(id: Option<LogId<NodeId>>) -> u64 {
+    id.map_or(0, |id| term(&id.leader_id))
 }
 
 /// The library's name of an entry; none for index 0.
@@ -65,29 +68,31 @@ pub(super) fn loaded(index: u64, entry: &Entry) -> openraft::Entry<Types> {
         EntryKind::Empty => EntryPayload::Blank,
         EntryKind::Command => EntryPayload::Normal(entry.data.clone()),
         EntryKind::Conf => {
-            let members = members(&mut Reader::new(entry.data.clone()));
-            EntryPayload::Membership(members.expect("it was written by this program"))
+            EntryPayload::Membership(take_members(&mut Reader::new(entry.data.clone())))
         }
     };
     openraft::Entry { log_id: log_id(index, entry.term).expect("indexes begin at 1"), payload }
 }
 
-pub(super) fn put_members(out: &mut Vec<u8>, members: &Membership<NodeId, ()>) {
-    let nodes = members.nodes().map(|(id, ())| *id).collect();
-    let configs = members.get_joint_config();
-    put_u64(out, configs.len() as u64);
-    for set in [&nodes].into_iter().chain(configs) {
-        put_u64(out, set.len() as u64);
-        set.iter().for_each(|id| put_u64(out, *id));
-    }
+/// In a joint configuration the library lists the voters that are left first.
+pub(super) fn members(membership: &Membership<NodeId, ()>) -> Members {
+    let mut halves = membership.get_joint_config().iter().rev();
+    let mut half = || halves.next().into_iter().flatten().copied().collect();
+    Members { voters: half(), outgoing: half(), learners: membership.learner_ids().collect() }
 }
 
-pub(super) fn members(reader: &mut Reader) -> Option<Membership<NodeId, ()>> {
-    let set = |reader: &mut Reader| -> Option<BTreeSet<NodeId>> {
-        (0..reader.u64()?).map(|_| reader.u64()).collect()
-    };
-    let configs = reader.u64()?;
-    let nodes: BTreeMap<NodeId, ()> = set(reader)?.into_iter().map(|id| (id, ())).collect();
-    let configs: Option<Vec<_>> = (0..configs).map(|_| set(reader)).collect();
-    Some(Membership::new(configs?, nodes))
+pub(super) fn nodes(members: Members) -> NodeSet {
+    members.voters.union(members.outgoing).union(members.learners)
+}
+
+pub(super) fn put_members(out: &mut Vec<u8>, membership: &Membership<NodeId, ()>) {
+    let Members { voters, outgoing, learners } = members(membership);
+    put(out, &[outgoing, voters, learners].map(NodeSet::bits));
+}
+
+pub(super) fn take_members(reader: &mut Reader) -> Membership<NodeId, ()> {
+    let sets: [u64; 3] = reader.take().expect("it was written by this program");
+    let [halves @ .., learners] =
+        sets.map(|set| BTreeSet::from_iter(NodeSet::from_bits(set).iter()));
+    Membership::new(halves.into_iter().filter(|half| !half.is_empty()).collect(), learners)
 }

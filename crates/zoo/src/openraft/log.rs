@@ -1,15 +1,15 @@
 //! The log and the vote, as the library asks for them.
 
 use std::fmt::Debug;
-use std::ops::{Bound, RangeBounds};
+use std::ops::RangeBounds;
 
 use kit::{Journal, Snapshot};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{Entry, LogId, RaftLogReader, Vote};
-use system::{Effects, NodeId, Note};
+use system::{Effects, Halt, HaltReason, NodeId, Note};
 
 use super::entry::{index, loaded, log_id, stored, term};
-use super::store::{COMMITTED, Failure, GIVEN, Store, appended};
+use super::store::{COMMITTED, Failure, GIVEN, Store};
 use super::{Message, Types, Workarounds};
 
 impl Store {
@@ -39,15 +39,8 @@ impl RaftLogReader<Types> for Store {
         range: R,
     ) -> Result<Vec<Entry<Types>>, Failure> {
         let state = self.state();
-        let base = state.log.snapshot.index;
         // The library counts from 0.
-        let first = match range.start_bound() {
-            Bound::Included(first) => first + 1,
-            Bound::Excluded(before) => before + 2,
-            Bound::Unbounded => 0,
-        };
-        let entries = (base + 1..).zip(&state.log.log).skip_while(|(index, _)| *index < first);
-        let entries = entries.take_while(|(index, _)| range.contains(&(index - 1)));
+        let entries = state.entries_after(0).filter(|(index, _)| range.contains(&(index - 1)));
         Ok(entries.map(|(index, entry)| loaded(index, entry)).collect())
     }
 }
@@ -58,10 +51,9 @@ impl RaftLogStorage<Types> for Store {
     async fn get_log_state(&mut self) -> Result<LogState<Types>, Failure> {
         let state = self.state();
         let base = &state.log.snapshot;
-        let last = state.log.log.last().map_or(base.term, |entry| entry.term);
         Ok(LogState {
             last_purged_log_id: log_id(base.index, base.term),
-            last_log_id: log_id(state.last_index(), last),
+            last_log_id: state.last_log_id(),
         })
     }
 
@@ -72,15 +64,12 @@ impl RaftLogStorage<Types> for Store {
     async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), Failure> {
         let (term, node) = (term(&vote.leader_id), vote.leader_id.node_id);
         let kind = if vote.committed { COMMITTED } else { GIVEN };
-        let now = {
-            let mut state = self.state();
-            (state.log.term, state.log.vote) = (term, kind);
-            state.view(self.host.id())
-        };
+        self.state().log.term = term;
+        self.state().log.vote = kind;
         if !vote.committed {
             self.host.note(Note::Vote { term, candidate: node });
         }
-        self.host.note(Note::Role { role: now.role, term, leader: now.leader });
+        self.note_role();
         self.write(|journal, effects| journal.vote(term, kind, effects)).await
     }
 
@@ -112,12 +101,18 @@ impl RaftLogStorage<Types> for Store {
         entries: I,
         callback: LogFlushed<Types>,
     ) -> Result<(), Failure> {
-        let entries: Vec<_> = entries.into_iter().map(|entry| stored(&entry)).collect();
         let first = self.state().last_index() + 1;
-        for (index, entry) in (first..).zip(&entries) {
-            self.host.note(appended(index, entry));
-        }
+        let entries = (first..).zip(entries).map(|(next, entry)| {
+            let given = index(Some(entry.log_id));
+            if given != next {
+                let detail = format!("entry {given} is appended where {next} belongs");
+                self.host.effects().halt(Halt { reason: HaltReason::Inconsistent, detail });
+            }
+            stored(&entry)
+        });
+        let entries: Vec<_> = entries.collect();
         self.state().log.log.extend(entries.iter().cloned());
+        self.note_entries(first - 1);
         self.write(|journal, effects| journal.entries(first, &entries, effects)).await?;
         callback.log_io_completed(Ok(()));
         Ok(())
@@ -128,6 +123,7 @@ impl RaftLogStorage<Types> for Store {
         self.host.note(Note::Truncate { from });
         let kept = from - self.state().log.snapshot.index - 1;
         self.state().log.log.truncate(kept as usize);
+        self.note_members(0);
         self.write(|journal, effects| journal.entries(from, &[], effects)).await
     }
 

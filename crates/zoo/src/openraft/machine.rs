@@ -8,8 +8,8 @@ use openraft::{EntryPayload, LogId, RaftSnapshotBuilder, SnapshotMeta};
 use system::{NodeId, Note, ReadPath, Reply, Response};
 
 use super::Types;
-use super::entry::{Members, index, term};
-use super::store::{Failure, Snapshot, Store, appended, write_snapshot};
+use super::entry::{index, log_term, term};
+use super::store::{Failure, Members, Snapshot, Store, write_snapshot};
 
 /// The state at one moment.
 pub(crate) struct Builder {
@@ -40,19 +40,15 @@ impl Store {
     fn apply_one(&self, entry: openraft::Entry<Types>) -> Reply {
         let mut state = self.state();
         let (at, id) = (index(Some(entry.log_id)), entry.log_id);
-        let reply = match entry.payload {
+        let mut reply = Reply::Ok { response: Response::Changed, index: at, path: ReadPath::Log };
+        match entry.payload {
             EntryPayload::Normal(data) => {
                 let command = Command::decode(&data).expect("it was written by this program");
-                state.machine.apply(at, &command)
+                reply = state.machine.apply(at, &command);
             }
-            EntryPayload::Membership(members) => {
-                state.members = Members::new(Some(id), members);
-                Reply::Ok { response: Response::Changed, index: at, path: ReadPath::Log }
-            }
-            EntryPayload::Blank => {
-                Reply::Ok { response: Response::Changed, index: at, path: ReadPath::Log }
-            }
-        };
+            EntryPayload::Membership(members) => state.members = Members::new(Some(id), members),
+            EntryPayload::Blank => {}
+        }
         state.applied = Some(id);
         let (term, digest) = (term(&id.leader_id), state.machine.digest());
         self.host.note(Note::Apply { index: at, term, digest });
@@ -61,13 +57,7 @@ impl Store {
 
     /// The state has changed: those who waited for it go on.
     fn has_applied(&self) {
-        let now = index(self.state().applied) + 1;
-        let later = self.state().waiting.split_off(&now);
-        let due = std::mem::replace(&mut self.state().waiting, later);
-        // Some may wait no longer.
-        for waits in due.into_values().flatten() {
-            let _ = waits.send(());
-        }
+        self.progress.notify_waiters();
         self.show();
     }
 }
@@ -110,19 +100,12 @@ impl RaftStateMachine<Types> for Store {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), Failure> {
         let snapshot = Snapshot { meta: meta.clone(), data: snapshot.into_inner().into() };
-        let last = meta.last_log_id.expect("a snapshot holds something");
-        {
-            let state = &mut *self.state();
-            state.machine.restore(&snapshot.data).expect("it was written by this program");
-            (state.applied, state.members) = (meta.last_log_id, meta.last_membership.clone());
-            let (at, digest) = (index(state.applied), state.machine.digest());
-            let term = term(&last.leader_id);
-            self.host.note(Note::SnapshotInstalled { index: at, term, digest });
-            let log = (state.log.snapshot.index + 1..).zip(&state.log.log);
-            for (index, entry) in log.filter(|(index, _)| *index > at) {
-                self.host.note(appended(index, entry));
-            }
-        }
+        self.state().restore(&snapshot);
+        let (index, term) = (index(meta.last_log_id), log_term(meta.last_log_id));
+        let digest = self.state().machine.digest();
+        self.host.note(Note::SnapshotInstalled { index, term, digest });
+        self.note_entries(index);
+        self.note_members(0);
         self.has_applied();
         self.keep(snapshot).await?;
         Ok(())
@@ -138,7 +121,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let Builder { store, snapshot, digest } = self;
         if store.keep(snapshot.clone()).await? {
             let last = snapshot.meta.last_log_id;
-            let (index, term) = (index(last), last.map_or(0, |last| term(&last.leader_id)));
+            let (index, term) = (index(last), log_term(last));
             store.host.note(Note::SnapshotTaken { index, term, digest: *digest });
         }
         Ok(snapshot.given())

@@ -1,203 +1,162 @@
 //! The library's network: each of its calls is a message, and its answer is another one.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use kit::runtime::program::Host;
-use kit::runtime::{Sender, channel};
-use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
+use openraft::error::{
+    Infallible, InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable,
+};
 use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{AnyError, RaftNetwork, RaftNetworkFactory, Vote};
+use openraft::{AnyError, RaftNetwork, RaftNetworkFactory};
 use system::{MessageKind, NodeId, Summary};
+use tokio::sync::oneshot;
 
-use super::entry::{index, term};
-use super::{Raft, Types};
+use super::entry::{bytes, index, log_term, term};
+use super::store::Store;
+use super::{Raft, Types, Workarounds};
 
-type CallError<E> = RPCError<NodeId, (), RaftError<NodeId, E>>;
+type Answer<T, E = Infallible> = Result<T, RPCError<NodeId, (), RaftError<NodeId, E>>>;
 
-/// A call or its answer, with the number of the call.
+/// A call or its answer.
 #[derive(Clone)]
 pub(crate) struct Message {
+    /// The number of the call.
     call: u64,
-    body: Body,
+    pub(super) summary: Summary,
+    /// A value of the library, whose type follows from the kind in the summary. Not all can be cloned.
+    body: Rc<Cell<Option<Box<dyn Any>>>>,
 }
 
+/// The calls of a node, and the peer that new ones go to.
 #[derive(Clone)]
-enum Body {
-    Vote(VoteRequest<NodeId>),
-    Append(AppendEntriesRequest<Types>),
-    Install(Rc<InstallSnapshotRequest<Types>>),
-    /// The answers, and the term that the node is in.
-    Voted(VoteResponse<NodeId>),
-    Appended(u64, Rc<AppendEntriesResponse<NodeId>>),
-    Installed(Rc<Result<Vote<NodeId>, RaftError<NodeId, InstallSnapshotError>>>),
+pub(super) struct Network {
+    store: Store,
+    peer: NodeId,
+    next: Rc<Cell<u64>>,
+    callers: Rc<RefCell<Callers>>,
 }
 
-/// All calls of a node.
-#[derive(Clone)]
-pub(super) struct Network(Rc<Calls>);
+/// The tasks that wait for an answer, by peer and call.
+type Callers = BTreeMap<(NodeId, u64), oneshot::Sender<Message>>;
 
-struct Calls {
-    host: Host<Message>,
-    next: Cell<u64>,
-    /// Who waits for the answer of which node.
-    open: RefCell<BTreeMap<u64, (NodeId, Sender<Body>)>>,
-}
+impl Message {
+    fn new(call: u64, summary: Summary, body: impl Any) -> Self {
+        Message { call, summary, body: Rc::new(Cell::new(Some(Box::new(body)))) }
+    }
 
-/// The way to another node.
-pub(super) struct Peer {
-    calls: Rc<Calls>,
-    id: NodeId,
-}
-
-/// A call that somebody waits for.
-struct Open<'a>(&'a Calls, u64);
-
-impl Drop for Open<'_> {
-    fn drop(&mut self) {
-        self.0.open.borrow_mut().remove(&self.1);
+    fn body<T: Any>(&self) -> T {
+        let body = self.body.take().expect("a message arrives once");
+        *body.downcast().expect("the body fits the kind")
     }
 }
 
 impl Network {
-    pub(super) fn new(host: Host<Message>) -> Self {
-        Network(Rc::new(Calls { host, next: Cell::new(0), open: RefCell::default() }))
+    pub(super) fn new(store: Store) -> Self {
+        // A late answer to a call from before a restart must fit no new call.
+        let next = Rc::new(Cell::new(store.host.incarnation() << 32));
+        Network { store, peer: 0, next, callers: Rc::default() }
     }
 
     /// The connection to a node broke, and with it all calls.
     pub(super) fn disconnected(&self, peer: NodeId) {
-        self.0.open.borrow_mut().retain(|_, (id, _)| *id != peer);
+        self.callers.borrow_mut().retain(|(id, _), _| *id != peer);
     }
 
     /// Takes a message: an answer goes to the caller, and a call to the library.
-    pub(super) async fn hear(self, from: NodeId, message: Message, raft: Raft) {
-        let Message { call, body } = message;
-        let answer = match body {
-            Body::Vote(request) => raft.vote(request).await.ok().map(Body::Voted),
-            Body::Append(request) => {
-                let sent = term(request.vote.leader_id());
-                let answer = raft.append_entries(request).await.ok();
-                answer.map(|answer| Body::Appended(sent, Rc::new(answer)))
+    pub(super) async fn receive(self, from: NodeId, message: Message, raft: Raft) {
+        let Message { call, summary: Summary { kind, term, .. }, .. } = message;
+        let summary = |kind, is_ok: bool| Summary { reject: !is_ok, ..Summary::new(kind, term) };
+        let answer = match kind {
+            MessageKind::Vote => {
+                let answer = raft.vote(message.body()).await;
+                let is_ok = answer.as_ref().is_ok_and(|answer| answer.vote_granted);
+                Message::new(call, summary(MessageKind::VoteResponse, is_ok), answer)
             }
-            Body::Install(request) => {
-                let answer = raft.install_snapshot(Rc::unwrap_or_clone(request)).await;
-                Some(Body::Installed(Rc::new(answer.map(|answer| answer.vote))))
+            MessageKind::Append => {
+                let answer = raft.append_entries(message.body()).await;
+                let is_ok = answer.as_ref().is_ok_and(AppendEntriesResponse::is_success);
+                Message::new(call, summary(MessageKind::AppendResponse, is_ok), answer)
             }
-            answer => {
-                let caller = self.0.open.borrow_mut().remove(&call);
-                return drop(caller.map(|(_, caller)| caller.send(answer)));
+            MessageKind::Snapshot => {
+                let answer = raft.install_snapshot(message.body()).await;
+                Message::new(call, summary(MessageKind::Other, answer.is_ok()), answer)
+            }
+            _ => {
+                if let Some(caller) = self.callers.borrow_mut().remove(&(from, call)) {
+                    drop(caller.send(message));
+                }
+                return;
             }
         };
-        // A node whose library has ended answers nothing.
-        if let Some(body) = answer {
-            self.0.host.send(from, Message { call, body });
-        }
+        self.store.host.send(from, answer);
+    }
+
+    async fn call<T: Any, E>(&self, summary: Summary, request: impl Any) -> Answer<T, E>
+    where
+        E: Any + std::error::Error,
+    {
+        let call = self.next.replace(self.next.get() + 1);
+        let (caller, answer) = oneshot::channel();
+        self.callers.borrow_mut().insert((self.peer, call), caller);
+        self.store.host.send(self.peer, Message::new(call, summary, request));
+        let broken = |_| Unreachable::from(AnyError::error("the connection broke"));
+        let answer: Result<T, RaftError<NodeId, E>> = answer.await.map_err(broken)?.body();
+        answer.map_err(|error| RemoteError::new(self.peer, error).into())
     }
 }
 
 impl RaftNetworkFactory<Types> for Network {
-    type Network = Peer;
+    type Network = Network;
 
-    async fn new_client(&mut self, id: NodeId, (): &()) -> Peer {
-        Peer { calls: Rc::clone(&self.0), id }
+    async fn new_client(&mut self, peer: NodeId, (): &()) -> Network {
+        Network { peer, ..self.clone() }
     }
 }
 
-impl Peer {
-    async fn call(&self, body: Body) -> Result<Body, Unreachable> {
-        let Peer { calls, id } = self;
-        let call = calls.next.replace(calls.next.get() + 1);
-        let (caller, mut answer) = channel();
-        calls.open.borrow_mut().insert(call, (*id, caller));
-        let _open = Open(calls, call);
-        calls.host.send(*id, Message { call, body });
-        answer.next().await.ok_or_else(|| AnyError::error("the connection broke").into())
-    }
-}
-
-impl RaftNetwork<Types> for Peer {
+impl RaftNetwork<Types> for Network {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, CallError<openraft::error::Infallible>> {
-        let Body::Appended(_, answer) = self.call(Body::Append(request)).await? else {
-            unreachable!("the number is that of another call")
+    ) -> Answer<AppendEntriesResponse<NodeId>> {
+        let is_deposed = request.vote < self.store.state().vote();
+        if is_deposed && self.store.workarounds >= Workarounds::Streams {
+            return Err(Unreachable::from(AnyError::error("the node no longer leads")).into());
+        }
+        let summary = Summary {
+            entries: request.entries.len() as u32,
+            bytes: 64 + request.entries.iter().map(bytes).sum::<u32>(),
+            index: index(request.prev_log_id),
+            log_term: log_term(request.prev_log_id),
+            commit: index(request.leader_commit),
+            ..Summary::new(MessageKind::Append, term(&request.vote.leader_id))
         };
-        Ok(match &*answer {
-            AppendEntriesResponse::Success => AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(last) => {
-                AppendEntriesResponse::PartialSuccess(*last)
-            }
-            AppendEntriesResponse::Conflict => AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => AppendEntriesResponse::HigherVote(*vote),
-        })
+        self.call(summary, request).await
     }
 
     async fn install_snapshot(
         &mut self,
         request: InstallSnapshotRequest<Types>,
         _: RPCOption,
-    ) -> Result<InstallSnapshotResponse<NodeId>, CallError<InstallSnapshotError>> {
-        let Body::Installed(answer) = self.call(Body::Install(Rc::new(request))).await? else {
-            unreachable!("the number is that of another call")
-        };
-        match Rc::unwrap_or_clone(answer) {
-            Ok(vote) => Ok(InstallSnapshotResponse { vote }),
-            Err(error) => Err(RemoteError::new(self.id, error).into()),
-        }
+    ) -> Answer<InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
+        let (bytes, index) = (128 + request.data.len() as u32, index(request.meta.last_log_id));
+        let summary = Summary::new(MessageKind::Snapshot, term(&request.vote.leader_id));
+        self.call(Summary { bytes, index, ..summary }, request).await
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<NodeId>,
         _: RPCOption,
-    ) -> Result<VoteResponse<NodeId>, CallError<openraft::error::Infallible>> {
-        match self.call(Body::Vote(request)).await? {
-            Body::Voted(answer) => Ok(answer),
-            _ => unreachable!("the number is that of another call"),
-        }
-    }
-}
-
-/// A message in a few numbers.
-pub(super) fn summary(message: &Message) -> Summary {
-    let of = |kind, vote: &Vote<NodeId>| Summary::new(kind, term(vote.leader_id()));
-    match &message.body {
-        Body::Vote(request) => Summary {
-            index: index(request.last_log_id),
-            log_term: request.last_log_id.map_or(0, |last| term(&last.leader_id)),
-            ..of(MessageKind::Vote, &request.vote)
-        },
-        Body::Append(request) => Summary {
-            entries: request.entries.len() as u32,
-            bytes: 64 + request.entries.iter().map(super::entry::bytes).sum::<u32>(),
-            index: index(request.prev_log_id),
-            log_term: request.prev_log_id.map_or(0, |last| term(&last.leader_id)),
-            commit: index(request.leader_commit),
-            ..of(MessageKind::Append, &request.vote)
-        },
-        Body::Install(request) => Summary {
-            bytes: 128 + request.data.len() as u32,
-            index: index(request.meta.last_log_id),
-            ..of(MessageKind::Snapshot, &request.vote)
-        },
-        Body::Voted(answer) => {
-            let reject = !answer.vote_granted;
-            Summary { reject, ..of(MessageKind::VoteResponse, &answer.vote) }
-        }
-        Body::Appended(term, answer) => {
-            let reject = !answer.is_success();
-            Summary { reject, ..Summary::new(MessageKind::AppendResponse, *term) }
-        }
-        Body::Installed(answer) => match &**answer {
-            Ok(vote) => of(MessageKind::AppendResponse, vote),
-            Err(_) => Summary::new(MessageKind::Other, 0),
-        },
+    ) -> Answer<VoteResponse<NodeId>> {
+        let (index, log_term) = (index(request.last_log_id), log_term(request.last_log_id));
+        let summary = Summary::new(MessageKind::Vote, term(&request.vote.leader_id));
+        self.call(Summary { index, log_term, ..summary }, request).await
     }
 }

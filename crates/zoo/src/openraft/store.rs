@@ -4,22 +4,19 @@
 //! on, so that the log and the snapshot are durable at different times, and a crash may come between.
 
 use std::cell::{RefCell, RefMut};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use kit::codec::{Reader, put_bytes, put_u64};
+use kit::codec::{Reader, put, put_bytes};
 use kit::frame::{self, Position};
 use kit::machine::Machine;
 use kit::runtime::program::Host;
-use kit::runtime::{Sender, channel};
 use kit::{Journal, Recovered};
 use openraft::{AnyError, LogId, SnapshotMeta, StorageError, StorageIOError, Vote};
-use system::{
-    Effect, Effects, EntryMark, Halt, HaltReason, NodeId, NodeSet, Note, Role, Start, View,
-};
+use system::{Effect, Effects, EntryKind, EntryMark, Halt, HaltReason, NodeId, Note, Role, View};
+use tokio::sync::{Mutex, Notify};
 
-use super::entry::{Members, index, leader, log_id, members, put_members, term};
+use super::entry::{index, leader, log_id, log_term, members, put_members, take_members};
 use super::{Message, Workarounds};
 
 const SNAPSHOT: &str = "snap/now";
@@ -33,6 +30,7 @@ const SESSIONS_MAX: u64 = 1_000;
 pub(super) const GIVEN: u64 = 1;
 pub(super) const COMMITTED: u64 = 2;
 
+pub(super) type Members = openraft::StoredMembership<NodeId, ()>;
 pub(super) type Failure = StorageError<NodeId>;
 
 /// A snapshot with its state.
@@ -47,6 +45,10 @@ pub(super) struct Snapshot {
 pub(crate) struct Store {
     pub(super) host: Host<Message>,
     pub(super) workarounds: Workarounds,
+    /// Wakes the tasks that wait until an index is applied.
+    pub(super) progress: Rc<Notify>,
+    /// Held during a change of members, which takes several calls.
+    pub(super) change: Rc<Mutex<()>>,
     state: Rc<RefCell<State>>,
 }
 
@@ -58,8 +60,10 @@ pub(super) struct State {
     pub(super) applied: Option<LogId<NodeId>>,
     pub(super) members: Members,
     pub(super) snapshot: Option<Snapshot>,
-    /// Those who wait until an index is applied.
-    pub(super) waiting: BTreeMap<u64, Vec<Sender<()>>>,
+    /// The members that the library uses, committed or not, and the index of their entry.
+    pub(super) in_force: (u64, kit::Members),
+    /// A vote of the node for itself that it no longer uses, because it was removed.
+    pub(super) given_up: Option<Vote<NodeId>>,
 }
 
 impl Store {
@@ -70,24 +74,22 @@ impl Store {
             let detail = "the disk is empty, and this node has made promises".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
-        let snapshot = read_snapshot(host.effects())?;
-        let mut machine = Machine::new(SESSIONS_MAX);
-        let (mut applied, mut members) = (None, Members::default());
-        if let Some(Snapshot { meta, data }) = &snapshot {
-            machine.restore(data).ok_or_else(corrupt)?;
-            (applied, members) = (meta.last_log_id, meta.last_membership.clone());
-        }
-        let state = State {
+        let mut state = State {
             journal,
             log: log.unwrap_or_default(),
-            machine,
-            applied,
-            members,
-            snapshot,
-            waiting: BTreeMap::new(),
+            machine: Machine::new(SESSIONS_MAX),
+            applied: None,
+            members: Members::default(),
+            snapshot: read_snapshot(host.effects())?,
+            in_force: Default::default(),
+            given_up: None,
         };
-        state.note_start(host);
-        let store = Store { host: host.clone(), workarounds, state: Rc::new(RefCell::new(state)) };
+        if let Some(snapshot) = state.snapshot.clone() {
+            state.restore(&snapshot);
+        }
+        let (progress, change, state) = (Rc::default(), Rc::default(), Rc::new(state.into()));
+        let store = Store { host: host.clone(), workarounds, progress, change, state };
+        store.note_start();
         let shown = Rc::clone(&store.state);
         host.show_entries(move |index| shown.borrow().entry(index));
         store.show();
@@ -111,10 +113,8 @@ impl Store {
 
     /// Waits until the state holds the entry at `index`.
     pub(super) async fn applied(&self, at: u64) {
-        if index(self.state().applied) < at {
-            let (sender, mut applied) = channel();
-            self.state().waiting.entry(at).or_default().push(sender);
-            applied.next().await;
+        while index(self.state().applied) < at {
+            self.progress.notified().await;
         }
     }
 
@@ -122,6 +122,58 @@ impl Store {
     pub(super) fn show(&self) {
         let view = self.state().view(self.host.id());
         self.host.set_view(view);
+    }
+
+    pub(super) fn note_role(&self) {
+        let View { role, term, leader, .. } = self.state().view(self.host.id());
+        self.host.note(Note::Role { role, term, leader });
+        self.show();
+    }
+
+    /// Reports the entries after an index, and the members that they bring.
+    pub(super) fn note_entries(&self, after: u64) {
+        for (index, entry) in self.state().entries_after(after) {
+            let EntryMark { term, digest } = entry.mark();
+            self.host.note(Note::Append { index, term, kind: entry.kind, digest });
+        }
+        self.note_members(after);
+    }
+
+    /// Reports the configurations after an index, from the applied one on. The library uses the last.
+    pub(super) fn note_members(&self, after: u64) {
+        let mut state = self.state();
+        let mut all = vec![(index(*state.members.log_id()), members(state.members.membership()))];
+        let open = state.entries_after(after.max(index(state.applied)));
+        for (index, entry) in open.filter(|(_, entry)| entry.kind == EntryKind::Conf) {
+            all.push((index, members(&take_members(&mut Reader::new(entry.data.clone())))));
+        }
+        for (index, members) in all.into_iter().filter(|(index, _)| *index > after) {
+            let kit::Members { voters, outgoing, learners } = members;
+            self.host.note(Note::Conf { index, voters, outgoing, learners });
+            state.in_force = (index, members);
+        }
+    }
+
+    fn note_start(&self) {
+        let state = self.state();
+        let View { term, vote, commit, applied, digest, .. } = state.view(self.host.id());
+        // A snapshot that a leader sent takes the place of the whole log: the library cuts it next.
+        let (base, base_term) = match applied > state.last_index() {
+            true => (applied, log_term(state.applied)),
+            false => (state.log.snapshot.index, state.log.snapshot.term),
+        };
+        drop(state);
+        self.host.note(Note::Recovered {
+            term,
+            vote,
+            commit,
+            first_index: base + 1,
+            base_term,
+            snapshot_index: applied,
+            snapshot_digest: if applied > 0 { digest } else { 0 },
+        });
+        self.note_entries(base);
+        self.note_members(0);
     }
 }
 
@@ -134,6 +186,21 @@ impl State {
         self.log.snapshot.index + self.log.log.len() as u64
     }
 
+    pub(super) fn last_log_id(&self) -> Option<LogId<NodeId>> {
+        let term = self.log.log.last().map_or(self.log.snapshot.term, |entry| entry.term);
+        log_id(self.last_index(), term)
+    }
+
+    pub(super) fn entries_after(&self, after: u64) -> impl Iterator<Item = (u64, &kit::Entry)> {
+        let base = self.log.snapshot.index;
+        (base + 1..).zip(&self.log.log).skip(after.saturating_sub(base) as usize)
+    }
+
+    pub(super) fn restore(&mut self, Snapshot { meta, data }: &Snapshot) {
+        self.machine.restore(data).expect("it was written by this program");
+        (self.applied, self.members) = (meta.last_log_id, meta.last_membership.clone());
+    }
+
     pub(super) fn entry(&self, index: u64) -> Option<EntryMark> {
         let place = index.checked_sub(self.log.snapshot.index + 1)?;
         self.log.log.get(usize::try_from(place).ok()?).map(kit::Entry::mark)
@@ -141,7 +208,9 @@ impl State {
 
     pub(super) fn view(&self, id: NodeId) -> View {
         let Vote { leader_id, committed } = self.vote();
-        let role = match (leader_id.node_id == id, committed) {
+        let is_used = self.given_up != Some(self.vote());
+        let kit::Members { voters, outgoing, learners } = self.in_force.1;
+        let role = match (leader_id.node_id == id && is_used, committed) {
             (true, true) => Role::Leader,
             (true, false) => Role::Candidate,
             (false, _) => Role::Follower,
@@ -151,46 +220,17 @@ impl State {
             role,
             term: self.log.term,
             vote: leader_id.node_id,
-            leader: if committed { leader_id.node_id } else { 0 },
+            leader: if committed && is_used { leader_id.node_id } else { 0 },
             commit: self.log.commit.max(applied),
             applied,
             first_index: self.log.snapshot.index + 1,
             last_index: self.last_index(),
             digest: self.machine.digest(),
-            ..View::default()
+            voters,
+            outgoing,
+            learners,
         }
     }
-
-    fn note_start(&self, host: &Host<Message>) {
-        let applied = index(self.applied);
-        let (mut base, mut log) = (&self.log.snapshot, &*self.log.log);
-        // A snapshot that a leader sent takes the place of the whole log: the library cuts it next.
-        let replaced = kit::Snapshot { index: applied, ..kit::Snapshot::default() };
-        if applied > self.last_index() {
-            (base, log) = (&replaced, &[]);
-        }
-        host.note(Note::Recovered {
-            term: self.log.term,
-            vote: self.vote().leader_id.node_id,
-            commit: self.log.commit.max(applied),
-            first_index: base.index + 1,
-            base_term: base.term,
-            snapshot_index: applied,
-            snapshot_digest: if applied > 0 { self.machine.digest() } else { 0 },
-        });
-        for (index, entry) in (base.index + 1..).zip(log) {
-            host.note(appended(index, entry));
-        }
-        if let Start::Found { voters, .. } = host.start() {
-            let (outgoing, learners) = (NodeSet::EMPTY, NodeSet::EMPTY);
-            host.note(Note::Conf { index: 0, voters, outgoing, learners });
-        }
-    }
-}
-
-pub(super) fn appended(index: u64, entry: &kit::Entry) -> Note {
-    let EntryMark { term, digest } = entry.mark();
-    Note::Append { index, term, kind: entry.kind, digest }
 }
 
 fn corrupt() -> Halt {
@@ -213,8 +253,7 @@ pub(super) fn write_snapshot(snapshot: &Snapshot, effects: &Effects<Message>) {
     let Snapshot { meta, data } = snapshot;
     let mut file = frame::begin(data.len());
     for id in [meta.last_log_id, *meta.last_membership.log_id()] {
-        put_u64(&mut file, index(id));
-        put_u64(&mut file, id.map_or(0, |id| term(&id.leader_id)));
+        put(&mut file, &(index(id), log_term(id)));
     }
     put_members(&mut file, meta.last_membership.membership());
     put_bytes(&mut file, meta.snapshot_id.as_bytes());
@@ -230,7 +269,7 @@ pub(super) fn write_snapshot(snapshot: &Snapshot, effects: &Effects<Message>) {
 fn decode(reader: &mut Reader) -> Option<Snapshot> {
     let last_log_id = log_id(reader.u64()?, reader.u64()?);
     let changed = log_id(reader.u64()?, reader.u64()?);
-    let last_membership = Members::new(changed, members(reader)?);
+    let last_membership = Members::new(changed, take_members(reader));
     let snapshot_id = String::from_utf8(reader.bytes()?.to_vec()).ok()?;
     let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
     Some(Snapshot { meta, data: reader.bytes()? })

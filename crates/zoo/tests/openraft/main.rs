@@ -1,0 +1,187 @@
+//! What storms found in `openraft` 0.9.25, shown with the library and `tokio` alone.
+//!
+//! Each test asserts the defect. If one fails, the library has been mended.
+
+mod node;
+
+use openraft::raft::AppendEntriesRequest;
+use openraft::raft::AppendEntriesResponse::{Conflict, HigherVote};
+use openraft::{
+    Entry, EntryPayload, LeaderId, LogId, Membership, Raft, Snapshot, SnapshotMeta,
+    StoredMembership, Vote,
+};
+use tokio::task::{LocalSet, spawn_local, yield_now};
+
+use node::{State, Types, start};
+
+#[test]
+fn a_deposed_leader_sends_the_entries_of_its_successor() {
+    run(async {
+        // Entry 2 of term 1 reaches node 2 alone.
+        let state = State { acknowledged: Some(id(1, 2)), cut_off: vec![3, 4, 5], ..leader() };
+        let (raft, world) = start(1, state).await;
+        let _second = raft.client_write_ff(()).await.unwrap();
+        settle().await;
+        let disk = world.0.borrow().clone();
+        let (follower, its_world) = start(2, State { applied: Vec::new(), ..disk }).await;
+
+        // A heartbeat to node 2 is slow, and the order to send entry 3 waits for it.
+        world.0.borrow_mut().acknowledged = None;
+        raft.trigger().heartbeat().await.unwrap();
+        settle().await;
+        let _third = raft.client_write_ff(()).await.unwrap();
+        settle().await;
+
+        // Nodes 4 and 5 elect node 3, which replaces both entries. Then the heartbeat ends.
+        replicate(&raft, 3, id(1, 1), &[id(3, 2), id(3, 3)], id(3, 3)).await;
+        world.0.borrow_mut().acknowledged = Some(id(1, 2));
+        settle().await;
+        let late = world.0.borrow_mut().sent.pop().unwrap();
+        assert_eq!((late.prev_log_id, late.entries[0].log_id), (Some(id(1, 2)), id(3, 3)));
+
+        // Node 2 takes the message. Its last entry now fits the log of node 3.
+        assert!(follower.append_entries(late).await.unwrap().is_success());
+        replicate(&follower, 3, id(3, 3), &[], id(3, 3)).await;
+        assert_eq!(world.0.borrow().applied[2..], [id(3, 2), id(3, 3)]);
+        assert_eq!(its_world.0.borrow().applied[2..], [id(1, 2), id(3, 3)]);
+    });
+}
+
+#[test]
+fn a_higher_vote_before_a_snapshot_ends_the_leader() {
+    run(async {
+        let state = State {
+            snapshot: snapshot_at(id(1, 1)),
+            log: vec![Entry { log_id: id(1, 2), payload: EntryPayload::Blank }],
+            cut_off: vec![2],
+            acknowledged: Some(id(1, 2)),
+            ..leader()
+        };
+        let (raft, world) = start(1, state).await;
+        settle().await;
+        // Node 2 lacks the entries of the snapshot. It begins an election before the next heartbeat.
+        world.0.borrow_mut().refusals = vec![|| HigherVote(Vote::new(2, 2)), || Conflict];
+        world.0.borrow_mut().cut_off.clear();
+        settle().await;
+        let fatal = raft.metrics().borrow().running_state.clone().unwrap_err();
+        assert!(fatal.to_string().contains("replication channel closed"), "{fatal}");
+    });
+}
+
+#[test]
+fn the_log_is_purged_before_the_snapshot_is_there() {
+    run(async {
+        let (raft, world) = start(1, State { is_slow: true, ..leader() }).await;
+        let installed = spawn_local(install_snapshot(raft));
+        settle().await;
+        assert!(!installed.is_finished());
+        assert!(world.0.borrow().log.is_empty());
+    });
+}
+
+#[test]
+fn a_write_under_a_snapshot_is_never_answered() {
+    run(async {
+        let (raft, world) = start(1, leader()).await;
+        let written = spawn_local(raft.client_write_ff(()).await.unwrap());
+        settle().await;
+        install_snapshot(raft.clone()).await;
+        replicate(&raft, 2, id(2, 9), &[id(2, 10)], id(2, 10)).await;
+        assert_eq!(world.0.borrow().applied.last(), Some(&id(2, 10)));
+        assert!(!written.is_finished());
+    });
+}
+
+#[test]
+fn a_restarted_leader_reads_before_what_it_announced_as_committed() {
+    run(async {
+        let state = State { is_slow: true, acknowledged: Some(id(1, 2)), ..leader() };
+        let (raft, world) = start(1, state).await;
+        let _written = raft.client_write_ff(()).await.unwrap();
+        settle().await;
+        // The node crashes inside `save_committed`. Its followers apply entry 2.
+        let disk = world.0.borrow().clone();
+        assert!(disk.sent.iter().any(|sent| sent.leader_commit == Some(id(1, 2))));
+        let (raft, _) = start(1, State { is_slow: false, acknowledged: None, ..disk }).await;
+        assert_eq!(raft.ensure_linearizable().await.unwrap(), Some(id(1, 1)));
+    });
+}
+
+#[test]
+fn a_write_is_applied_after_forward_to_leader() {
+    run(async {
+        let (raft, world) = start(1, leader()).await;
+        let written = raft.client_write_ff(()).await.unwrap();
+        settle().await;
+        // Node 3 has got the entry. Nodes 4 and 5 elect node 2, which reaches this node alone.
+        replicate(&raft, 2, id(1, 1), &[id(2, 2)], id(1, 1)).await;
+        let error = written.await.unwrap().unwrap_err();
+        assert!(matches!(error, openraft::error::ClientWriteError::ForwardToLeader(_)));
+        // Then they elect node 3 (Raft, figure 8).
+        replicate(&raft, 3, id(1, 1), &[id(1, 2), id(3, 3)], id(3, 3)).await;
+        assert!(world.0.borrow().applied.contains(&id(1, 2)));
+    });
+}
+
+/// Node 1 leads five nodes in term 1, and entry 1 is committed. Its peers acknowledge no later one.
+fn leader() -> State {
+    let first = Entry { log_id: id(0, 0), payload: EntryPayload::Membership(members()) };
+    State {
+        vote: Some(Vote::new_committed(1, 1)),
+        log: vec![first, Entry { log_id: id(1, 1), payload: EntryPayload::Blank }],
+        committed: Some(id(1, 1)),
+        acknowledged: Some(id(1, 1)),
+        ..State::default()
+    }
+}
+
+fn members() -> Membership<u64, ()> {
+    Membership::new(vec![(1..=5).collect()], ())
+}
+
+/// Node n leads term n.
+fn id(term: u64, index: u64) -> LogId<u64> {
+    LogId::new(LeaderId::new(term, term), index)
+}
+
+fn snapshot_at(last: LogId<u64>) -> SnapshotMeta<u64, ()> {
+    let last_membership = StoredMembership::new(Some(id(0, 0)), members());
+    SnapshotMeta { last_log_id: Some(last), last_membership, ..Default::default() }
+}
+
+/// Node 2 sends a snapshot that ends at entry 9.
+async fn install_snapshot(raft: Raft<Types>) {
+    let snapshot = Snapshot { meta: snapshot_at(id(2, 9)), snapshot: Box::default() };
+    raft.install_full_snapshot(Vote::new_committed(2, 2), snapshot).await.unwrap();
+}
+
+/// The leader of a term sends entries.
+async fn replicate(
+    raft: &Raft<Types>,
+    term: u64,
+    after: LogId<u64>,
+    ids: &[LogId<u64>],
+    commit: LogId<u64>,
+) {
+    let entries = ids.iter().map(|&log_id| Entry { log_id, payload: EntryPayload::Normal(()) });
+    let request = AppendEntriesRequest {
+        vote: Vote::new_committed(term, term),
+        prev_log_id: Some(after),
+        entries: entries.collect(),
+        leader_commit: Some(commit),
+    };
+    assert!(raft.append_entries(request).await.unwrap().is_success());
+    settle().await;
+}
+
+/// Lets all tasks run until they wait.
+async fn settle() {
+    for _ in 0..100 {
+        yield_now().await;
+    }
+}
+
+fn run(test: impl Future<Output = ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    LocalSet::new().block_on(&runtime, test);
+}
