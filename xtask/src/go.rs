@@ -15,6 +15,9 @@ const SEEDS: &str = "0..2";
 /// Scenarios that it is put through.
 const SCENARIOS: [&str; 3] = ["steady", "chaos", "crashes"];
 
+/// A scenario in which raftexample must lose writes that it has acknowledged.
+const LOST_WRITES: &str = "crates/zoo/libraries/raftexample/lost-writes.toml";
+
 /// Builds the program and runs it through storms; nothing is downloaded.
 /// Fails if a storm finds something, or if the flaw that the program can have is not found.
 pub(crate) fn go() -> Result<String, String> {
@@ -46,24 +49,46 @@ pub(crate) fn go() -> Result<String, String> {
     Ok(format!("go: {SEEDS} of {} pass, -no-sync is found; {found}", SCENARIOS.join(", ")))
 }
 
-/// Puts etcd's `contrib/raftexample` through storms until one finds it wanting, as the scenario of that name does
-/// with the same semantics in the simulator: it reads without asking others, and acknowledges before it commits.
+/// Shows on etcd's `contrib/raftexample` what the scenario of that name predicts: it reads without asking others,
+/// and acknowledges before it commits.
 fn raftexample(squall: &Path) -> Result<String, String> {
     let program = build("raftexample", "go.etcd.io/etcd/contrib/raftexample")?;
+    for scenario in [PathBuf::from("processes"), process::root().join(LOST_WRITES)] {
+        let history = failing_history(squall, &program, &scenario)?;
+        let porcupine = history.with_file_name("porcupine.json");
+        let mut export = Command::new(squall);
+        export.arg("export").arg(&history).args(["--to", "porcupine", "--out"]).arg(&porcupine);
+        process::run(&mut export)?;
+        for file in [history, porcupine] {
+            let (code, output, _) = process::output(Command::new(squall).arg("check").arg(&file))?;
+            if code != 100 {
+                return Err(format!(
+                    "go: the check of {} ends with {code}\n{output}",
+                    file.display()
+                ));
+            }
+        }
+    }
+    Ok("raftexample reads stale values and loses writes".to_owned())
+}
+
+/// Runs storms until a history is not linearizable. Real time decides, so there are several tries.
+fn failing_history(squall: &Path, program: &Path, scenario: &Path) -> Result<PathBuf, String> {
+    let kept = process::target().join("raftexample-storm");
     for seed in 1..=4 {
+        let _ = std::fs::remove_dir_all(&kept);
         let mut torture = Command::new(squall);
-        torture.args(["torture", "--interface", "raftexample", "--time", "3s", "--program"]);
-        torture.arg(&program).args(["--seed", &seed.to_string()]);
-        let (code, output, complaint) = process::output(torture.current_dir(process::target()))?;
+        torture.arg("torture").arg(scenario).args(["--interface", "raftexample", "--time", "3s"]);
+        torture.arg("--program").arg(program).arg("--keep").arg(&kept);
+        let (code, output, complaint) =
+            process::output(torture.args(["--seed", &seed.to_string()]))?;
         match code {
             0 => {}
-            100 if output.contains("linearizable/") => {
-                return Ok(format!("raftexample is found wanting with seed {seed}"));
-            }
+            100 if output.contains("linearizable/") => return Ok(kept.join("history.jsonl")),
             _ => return Err(format!("go: raftexample ends with {code}\n{output}{complaint}")),
         }
     }
-    Err("go: four storms found nothing in raftexample".to_owned())
+    Err(format!("go: four storms of {} found nothing in raftexample", scenario.display()))
 }
 
 /// Builds a program from a package; nothing is downloaded.
