@@ -22,3 +22,9 @@ fn a_leader_that_starts_again_may_lead_on() {
         Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::Answers);
     squall::test(careful, "single-node", 3);
 }
+
+#[test]
+fn openraft_changes_its_members() {
+    let careful = Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::All);
+    squall::test(careful, "grow-and-shrink", 2);
+}
