@@ -36,7 +36,7 @@ type lockedRand struct {
 	rand *rand.Rand
 }
 
-const logFile = "log"
+const logFile, nextFile = "log", "log.next"
 
 var noSync = flag.Bool("no-sync", false, "never sync the log: a mistake that Squall must find")
 
@@ -48,8 +48,9 @@ type boot struct {
 	Voters         []uint64
 	Seed           string
 	Tick           uint64
-	ElectionTicks  int `json:"election_ticks"`
-	HeartbeatTicks int `json:"heartbeat_ticks"`
+	ElectionTicks  int  `json:"election_ticks"`
+	HeartbeatTicks int  `json:"heartbeat_ticks"`
+	HasLived       bool `json:"has_lived"`
 	Files          map[string][]byte
 }
 
@@ -140,7 +141,8 @@ func start(b boot) *node {
 	return n
 }
 
-// recover replays the log up to the first line that a loss of power has torn, and cuts the rest.
+// recover replays the log up to the first line that a loss of power has torn, and writes it anew without the rest:
+// what can be read need not be durable.
 func (n *node) recover(log string) {
 	whole := 0
 	for _, line := range strings.SplitAfter(log, "\n") {
@@ -160,16 +162,24 @@ func (n *node) recover(log string) {
 		}
 		whole += len(line)
 	}
-	if whole < len(log) {
-		n.effect("truncate", object{"path": logFile, "len": whole})
-		n.sync()
+	// Only the last line can be torn: it is too short, or has sectors of zeros.
+	line, more, isWhole := strings.Cut(log[whole:], "\n")
+	if more != "" || isWhole && !strings.Contains(line, "\x00") {
+		n.effect("halt", object{"reason": "corrupt"})
 	}
+	if _, exists := n.Files[logFile]; n.HasLived && !exists {
+		n.effect("halt", object{"reason": "inconsistent"})
+	}
+	n.effect("remove", object{"path": nextFile})
+	n.effect("append", object{"path": nextFile, "data": []byte(log[:whole])})
+	n.effect("sync", object{"path": nextFile})
+	n.effect("rename", object{"from": nextFile, "to": logFile})
+	n.effect("sync_dir", object{})
 }
 
 func (n *node) sync() {
 	if !*noSync {
 		n.effect("sync", object{"path": logFile})
-		n.effect("sync_dir", object{})
 	}
 }
 
