@@ -112,11 +112,16 @@ impl Case {
         (seed, faults): (u64, &[ScriptedFault]),
         recorded: Recorded,
     ) -> Case {
+        // A run that was shrunk may end its storm with a fault. A file can have that only if it is optional.
+        let readable = |fault: &ScriptedFault| {
+            let optional = fault.optional || fault.at >= scenario.limits.storm;
+            ScriptedFault { optional, ..fault.clone() }
+        };
         let scenario = Scenario {
             about: title.clone(),
             draws: Vec::new(),
             swarm: Vec::new(),
-            faults: faults.to_vec(),
+            faults: faults.iter().map(readable).collect(),
             require: Vec::new(),
             expect: scenario_expect(&expect),
             // Bounds apply to a sweep, and a case is one run.

@@ -306,6 +306,11 @@ proptest! {
             events: seed >> 1,
         };
         let expect = CaseExpect::Pass { was: Some("a/b".to_owned()) };
+        // As after shrinking, a fault may begin when the storm ends.
+        let last = |fault: &ScriptedFault| ScriptedFault {
+            id: "last".to_owned(), at: scenario.limits.storm, optional: false, ..fault.clone()
+        };
+        let faults: Vec<_> = faults.iter().cloned().chain(faults.first().map(last)).collect();
         let case = Case::of_run("A \"case\".".to_owned(), expect, &scenario, (seed, &faults), recorded);
         match parse_case("other.case.toml", &case.to_text(), &[], &mut |_| Err(String::new())) {
             Ok(read) => prop_assert_eq!(read, case),
