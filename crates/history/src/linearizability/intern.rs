@@ -5,20 +5,21 @@
 //! operations has a million values.
 
 /// The mark of an empty slot.
-const EMPTY: u64 = 0;
+const EMPTY: u32 = 0;
 
 /// Numbers for byte strings, each within a space of its own; `None` is the absent value.
 #[derive(Debug, Default)]
 pub(super) struct Interner<'a> {
-    /// Half a hash, and after it the number plus one; a power of two of them.
-    slots: Vec<u64>,
+    /// A power of two of slots. The low bits of each are the number plus one. The bits that no number
+    /// needs are a part of the hash.
+    slots: Vec<u32>,
     list: Vec<(u32, Option<&'a [u8]>)>,
 }
 
 impl<'a> Interner<'a> {
     /// An interner with room for so many.
     pub(super) fn with_capacity(count: usize) -> Self {
-        let slots = vec![EMPTY; count.next_power_of_two().max(16)];
+        let slots = vec![EMPTY; (2 * count).next_power_of_two().max(16)];
         Interner { slots, list: Vec::with_capacity(count) }
     }
 
@@ -41,7 +42,7 @@ impl<'a> Interner<'a> {
             Ok(number) => number,
             Err(free) => {
                 let number = self.list.len() as u32;
-                self.slots[free.slot] = free.tag | (u64::from(number) + 1);
+                self.slots[free.slot] = free.tag | (number + 1);
                 self.list.push((space, value));
                 number
             }
@@ -58,6 +59,7 @@ impl<'a> Interner<'a> {
 
     /// The number, or where it would go. The first space to have a string has it where the string
     /// alone says; the others have it where the space says too.
+    #[inline(always)]
     fn look(&self, space: u32, value: Option<&[u8]>) -> Result<u32, Free> {
         let hash = hash(value);
         let first = self.probe(hash, |entry| entry.1 == value)?;
@@ -68,23 +70,25 @@ impl<'a> Interner<'a> {
         self.probe(hash, |entry| entry == (space, value))
     }
 
+    #[inline(always)]
     fn probe(&self, hash: Hash, is_it: impl Fn((u32, Option<&[u8]>)) -> bool) -> Result<u32, Free> {
         let mask = self.slots.len() - 1;
-        let tag = hash.tag >> 32 << 32;
+        let tag = (hash.tag >> 32) as u32 & !(mask as u32);
         let mut slot = hash.place as usize & mask;
         loop {
             let found = self.slots[slot];
             if found == EMPTY {
                 return Err(Free { slot, tag });
             }
-            let number = found as u32 - 1;
-            if found >> 32 << 32 == tag && is_it(self.list[number as usize]) {
+            let number = (found & mask as u32) - 1;
+            if found & !(mask as u32) == tag && is_it(self.list[number as usize]) {
                 return Ok(number);
             }
-            slot = (slot + 1) & mask;
+            slot = slot.wrapping_add(hash.step as usize) & mask;
         }
     }
 
+    #[cold]
     fn grow(&mut self) {
         let size = (self.slots.len() * 2).max(16);
         self.slots.clear();
@@ -92,7 +96,7 @@ impl<'a> Interner<'a> {
         for number in 0..self.list.len() {
             let (space, value) = self.list[number];
             if let Err(free) = self.look(space, value) {
-                self.slots[free.slot] = free.tag | (number as u64 + 1);
+                self.slots[free.slot] = free.tag | (number as u32 + 1);
             }
         }
     }
@@ -102,7 +106,7 @@ impl<'a> Interner<'a> {
 #[derive(Clone, Copy, Debug)]
 struct Free {
     slot: usize,
-    tag: u64,
+    tag: u32,
 }
 
 /// The hash of a string.
@@ -111,6 +115,9 @@ struct Hash {
     /// Where to look first. Strings that differ in their last two bytes only are near each other:
     /// those that are written one after the other often do, and then share lines of the cache.
     place: u64,
+    /// How far it is to the next place; odd, so that every slot is reached. Strings that are near each
+    /// other have the same step, and so stay near each other.
+    step: u64,
     /// Tells strings apart, by its upper half.
     tag: u64,
 }
@@ -119,7 +126,7 @@ impl Hash {
     /// The same string in another space.
     fn within(self, space: u32) -> Hash {
         let tag = mix(self.tag, u64::from(space));
-        Hash { place: tag >> 16, tag }
+        Hash { place: tag >> 16, step: tag | 1, tag }
     }
 }
 
@@ -131,22 +138,40 @@ fn mix(hash: u64, word: u64) -> u64 {
 }
 
 /// A hash that is quick for short strings. Strings that collide on purpose only take longer.
+#[inline(always)]
 fn hash(value: Option<&[u8]>) -> Hash {
     let Some(value) = value else {
         let tag = mix(FACTOR, 1);
-        return Hash { place: tag, tag };
+        return Hash { place: tag, step: tag | 1, tag };
     };
-    let (front, last) = value.split_at(value.len().saturating_sub(2));
+    let (front, last) = match value.split_last_chunk::<2>() {
+        Some((front, last)) => (front, last.map(u64::from)),
+        None => (value, [0; 2]),
+    };
     let mut hash = value.len() as u64;
     let (words, rest) = front.as_chunks::<8>();
     for word in words {
         hash = mix(hash, u64::from_le_bytes(*word));
     }
-    hash = mix(hash, rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)));
-    let near = last.iter().fold(0, |place, byte| place << 5 | u64::from(byte & 31));
-    let last = last.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    hash = mix(hash, short_word(rest));
+    // Decimal numbers follow each other without gaps.
+    let near = last[0] * 10 + last[1];
     let place = (hash.wrapping_mul(FACTOR) >> 20).wrapping_add(near);
-    Hash { place, tag: mix(hash, last).wrapping_mul(FACTOR) }
+    Hash {
+        place,
+        step: hash >> 32 | 1,
+        tag: mix(hash, last[0] << 8 | last[1]).wrapping_mul(FACTOR),
+    }
+}
+
+/// Fewer than eight bytes as one word.
+#[inline]
+fn short_word(bytes: &[u8]) -> u64 {
+    let half = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes));
+    match (bytes.first_chunk(), bytes.last_chunk()) {
+        (Some(first), Some(last)) => half(first) << 32 | half(last),
+        _ => bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+    }
 }
 
 #[cfg(test)]

@@ -36,8 +36,6 @@ mod zones;
 
 use std::collections::BTreeMap;
 
-use system::OpKind;
-
 use crate::{History, Operation, Violation};
 
 pub use claim::{Claim, Kind};
@@ -153,9 +151,7 @@ fn judge_keys<'a>(
     first_only: bool,
     watch: &mut Watch<'_>,
 ) -> (Vec<Broken<'a>>, Option<String>) {
-    let has_objects = history.operations.iter().any(|o| o.op.kind() == OpKind::Call);
-    let has_zones = limits.method.has_zones() && !has_objects;
-    let decisions = has_zones.then(|| zones::by_key(history));
+    let decisions = if limits.method.has_zones() { zones::by_key(history) } else { None };
     if let (true, Some(decisions)) = (first_only, &decisions)
         && let Some(number) = decisions.iter().position(|d| matches!(d, KeyDecision::No(..)))
         && let Some(operation) = zones::first_of(history, number)

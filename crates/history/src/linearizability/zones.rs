@@ -102,8 +102,9 @@ impl Clusters {
     }
 
     /// Makes room for a cluster.
+    #[inline]
     fn cluster(&mut self, cluster: u32, key: u32) {
-        if self.list.len() <= cluster as usize {
+        while self.list.len() <= cluster as usize {
             let empty = Cluster {
                 call: NEVER,
                 returned: NEVER,
@@ -115,8 +116,7 @@ impl Clusters {
                 seen: false,
                 shared: false,
             };
-            self.list.resize(cluster as usize + 1, empty);
-            self.list[cluster as usize].key = key;
+            self.list.push(empty);
         }
     }
 
@@ -174,5 +174,5 @@ pub(super) fn of_model(model: &Model) -> KeyDecision {
             Action::Swap(..) | Action::Append(_) => return KeyDecision::Hard,
         }
     }
-    clusters.decide().0.pop().expect("one key")
+    clusters.decide().pop().expect("one key")
 }

@@ -30,8 +30,8 @@ struct Zones {
 }
 
 impl Clusters {
-    /// Decides every key, and says for each cluster which block it is in.
-    pub(super) fn decide(mut self) -> (Vec<KeyDecision>, Vec<u32>) {
+    /// Decides every key, and gives each cluster its block.
+    pub(super) fn decide(&mut self) -> Vec<KeyDecision> {
         let mut decisions = vec![KeyDecision::Yes; self.hard.len()];
         self.drop_unseen();
         let (blocks, mut zones) = self.build_blocks(&mut decisions);
@@ -40,7 +40,7 @@ impl Clusters {
                 let key = self.list[other.cluster as usize].key;
                 self.hard[key as usize] = true;
             } else if other.returned != NEVER {
-                zones.add(other.returned, other.call, other.cluster, &self);
+                zones.add(other.returned, other.call, other.cluster, self);
             }
         }
         zones.sort();
@@ -51,7 +51,7 @@ impl Clusters {
                 *decision = KeyDecision::Hard;
             }
         }
-        (decisions, self.list.iter().map(|cluster| cluster.block).collect())
+        decisions
     }
 
     /// A write of unknown outcome happened if an operation saw it; then so did what it took.

@@ -1,6 +1,6 @@
 //! All keys of a history in one pass over its operations, without a model of each.
 
-use system::{Change, Output};
+use system::{Change, Op, Output};
 
 use super::super::intern::Interner;
 use super::super::model::{expected_by, seen_by};
@@ -10,12 +10,15 @@ use crate::{History, Operation, Outcome};
 /// The space of keys; key `n` has the space `n + 1` for its values.
 const KEYS: u32 = 0;
 
-/// Decides every key, in the order in which they were met.
-pub(in super::super) fn by_key(history: &History) -> Vec<KeyDecision> {
+/// Decides every key, in the order in which they were met; `None` if a key names an object.
+pub(in super::super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
     let operations = history.operations.iter();
     let mut stream = Stream::new(operations.len(), u64::MAX);
     let mut last: Option<(&[u8], u32)> = None;
     for operation in operations {
+        if matches!(operation.op, Op::Call { .. }) {
+            return None;
+        }
         let name: &[u8] = operation.op.key();
         let key = match last {
             Some((same, key)) if std::ptr::eq(same, name) => key,
@@ -24,7 +27,7 @@ pub(in super::super) fn by_key(history: &History) -> Vec<KeyDecision> {
         last = Some((name, key));
         stream.take(key, operation);
     }
-    stream.decide(history.initial.as_deref())
+    Some(stream.decide(history.initial.as_deref()))
 }
 
 /// The first operation on the key of this number.
@@ -59,10 +62,10 @@ pub(in super::super) fn conflict<'a>(
         stream.take(key, operation);
     }
     stream.begin(initial);
-    let Stream { values, clusters, .. } = stream;
-    let (mut decisions, blocks) = clusters.decide();
+    let Stream { values, mut clusters, .. } = stream;
+    let mut decisions = clusters.decide();
     let KeyDecision::No(one, other) = decisions.pop()? else { return None };
-    let block = |cluster: u32| blocks[cluster as usize];
+    let block = |cluster: u32| clusters.list[cluster as usize].block;
     let chosen = |value: Option<&[u8]>| {
         values.find(key + 1, value).is_some_and(|cluster| {
             let is_tied = block(cluster) != NONE
@@ -127,6 +130,8 @@ impl<'a> Stream<'a> {
                     let latest = self.latest[key as usize];
                     let cluster = match latest {
                         NONE => self.cluster(key, value),
+                        // With one key, the values that are read are in the cache anyway.
+                        _ if self.latest.len() == 1 => self.cluster(key, value),
                         latest if self.values.get(latest) == value => latest,
                         _ => self.cluster(key, value),
                     };
@@ -156,6 +161,7 @@ impl<'a> Stream<'a> {
         }
     }
 
+    #[inline]
     fn cluster(&mut self, key: u32, value: Option<&'a [u8]>) -> u32 {
         let cluster = self.values.add(key + 1, value);
         self.clusters.cluster(cluster, key);
@@ -173,7 +179,7 @@ impl<'a> Stream<'a> {
 
     fn decide(mut self, initial: Option<&[u8]>) -> Vec<KeyDecision> {
         self.begin(initial);
-        self.clusters.decide().0
+        self.clusters.decide()
     }
 }
 
