@@ -6,6 +6,9 @@ use std::fmt;
 
 use system::{Nanos, Op, Output, ReadPath, RequestId, Value};
 
+use crate::fold::fold;
+use crate::linearizability::Limits;
+
 /// The bit of a time that is none: without it, the time is the place of an event in a history whose
 /// events have no times.
 pub const UNTIMED: u64 = 1 << 63;
@@ -151,6 +154,24 @@ impl HistoryBuilder {
     #[must_use]
     pub fn find(&self, id: OpId) -> Option<&Operation> {
         self.operations.iter().rev().find(|operation| operation.id == id)
+    }
+
+    /// How many operations it holds.
+    #[must_use]
+    pub fn retained(&self) -> usize {
+        self.operations.len()
+    }
+
+    /// Drops operations that are decided, but none of the `recent` newest ones: see [`crate::fold`].
+    /// `decided` gets those of each key. `limits` is for each part that is checked.
+    pub fn fold(&mut self, recent: usize, limits: Limits, decided: &mut dyn FnMut(&History)) {
+        let first_recent = self.operations.len().saturating_sub(recent);
+        let first_kept = self.open.values().copied().fold(first_recent, usize::min);
+        let horizon = self.operations.get(first_kept).map_or(u64::MAX, |kept| kept.invoked_seq);
+        fold(&mut self.operations, horizon, limits, decided);
+        for (place, operation) in self.operations.iter().enumerate() {
+            self.open.entry(operation.id).and_modify(|open| *open = place);
+        }
     }
 
     /// The history. Operations still open have an unknown outcome.
