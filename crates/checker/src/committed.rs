@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use system::{NodeId, Note};
 
+use crate::by_index::ByIndex;
 use crate::findings::NodeNote;
 use crate::log_view::LogEntry;
 use crate::replica::Replica;
@@ -27,7 +28,7 @@ pub(crate) struct CommittedEntry {
 #[derive(Debug, Default)]
 pub(crate) struct Committed {
     /// By index, from 1; `None` where nobody held the entry when it was called committed.
-    entries: Vec<Option<CommittedEntry>>,
+    pub(crate) entries: ByIndex<Option<CommittedEntry>>,
     /// For a term in which commits became known: the highest entry known by then. Both rise.
     highest: BTreeMap<u64, CommittedEntry>,
 }
@@ -35,13 +36,12 @@ pub(crate) struct Committed {
 impl Committed {
     /// The entry committed at an index.
     pub(crate) fn at(&self, index: u64) -> Option<CommittedEntry> {
-        let place = usize::try_from(index.checked_sub(1)?).ok()?;
-        self.entries.get(place).copied().flatten()
+        self.entries.get(index).copied().flatten()
     }
 
     /// The highest index called committed.
     pub(crate) fn last_index(&self) -> u64 {
-        self.entries.len() as u64
+        self.entries.last_index()
     }
 
     /// The highest entry whose commit was known in a term before `term`.

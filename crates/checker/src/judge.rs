@@ -4,6 +4,8 @@
 //! * Invariants that need the state before a note are asked before the note is folded into
 //!   the node's [`Replica`], the others after that.
 
+mod fold;
+
 use history::linearizability::{Explained, Limits, explain};
 use history::{History, OpId, Outcome, Violation};
 use system::{DiskFault, EntryMark, NodeId, Note, View};
@@ -54,6 +56,8 @@ pub struct Judge {
     sut: Sut,
     /// Whether the run was ended before its end.
     stopped: bool,
+    /// `None` as long as it keeps everything.
+    folded: Option<fold::Folded>,
 }
 
 impl Judge {
@@ -166,6 +170,7 @@ impl Judge {
     /// * `Fail` holds all violations, the one with the earliest proof first.
     /// * `Unknown` if the budget was spent, or if no operation of a client succeeded: a run in
     ///   which nothing was promised has not kept a promise.
+    /// * After [`Judge::fold`], `Unknown` for everything but a pass.
     #[must_use]
     pub fn finish(mut self, history: &History, limits: Limits) -> Verdict {
         if !self.stopped {
@@ -179,6 +184,9 @@ impl Judge {
             lost_writes::find(history, &mut self.findings);
             exactly_once::find(history, &mut self.findings);
         }
+        if self.has_folded() {
+            return self.confirm(history, limits);
+        }
         let clients_saw = explain(history, limits, &mut |_, _| true);
         if let Explained::No(proof) = &clients_saw {
             self.findings.add(proof.violation.clone());
@@ -190,8 +198,7 @@ impl Judge {
         if let Explained::Unknown(reason) = clients_saw {
             return Verdict::Unknown(reason);
         }
-        let is_ok = |outcome: &Outcome| matches!(outcome, Outcome::Ok { .. });
-        if !history.operations.iter().any(|operation| is_ok(&operation.outcome)) {
+        if !has_success(history) {
             return Verdict::Unknown("no client operation succeeded: nothing was checked".into());
         }
         Verdict::Pass
@@ -311,4 +318,8 @@ impl Judge {
             state_machine_safety::report(&mismatch, &mut self.findings);
         }
     }
+}
+
+fn has_success(history: &History) -> bool {
+    history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
 }

@@ -7,6 +7,7 @@
 //! **Invariant:** nothing here knows how a run is made; a recorded trace is judged as a live run.
 //! **Invariant:** nothing here fails. What cannot be decided is [`trace::Verdict::Unknown`].
 
+mod by_index;
 mod committed;
 mod configuration;
 pub mod exercised;

@@ -3,6 +3,7 @@
 
 use system::{NodeId, Note};
 
+use crate::by_index::ByIndex;
 use crate::findings::NodeNote;
 
 /// The state after an index, as one node reports it.
@@ -48,25 +49,23 @@ impl Mismatch {
 #[derive(Debug, Default)]
 pub(crate) struct States {
     /// By index, from 1.
-    reports: Vec<Option<ReportedState>>,
+    pub(crate) reports: ByIndex<Option<ReportedState>>,
 }
 
 impl States {
     /// Whether no node reported any.
     pub(crate) fn is_empty(&self) -> bool {
-        self.reports.is_empty()
+        self.reports.last_index() == 0
     }
 
     /// The hash of the state after the entry at `index`, if a node reported one.
     pub(crate) fn digest_at(&self, index: u64) -> Option<u64> {
-        let place = usize::try_from(index.checked_sub(1)?).ok()?;
-        self.reports.get(place).copied().flatten().map(|reports| reports.digest)
+        self.reports.get(index).copied().flatten().map(|reports| reports.digest)
     }
 
     /// The event that first reported the state after the entry at `index`.
     pub(crate) fn reported_at(&self, index: u64) -> Option<u64> {
-        let place = usize::try_from(index.checked_sub(1)?).ok()?;
-        self.reports.get(place).copied().flatten().map(|reports| reports.seq)
+        self.reports.get(index).copied().flatten().map(|reports| reports.seq)
     }
 
     /// Takes in a note, and returns what it contradicts.
@@ -80,12 +79,8 @@ impl States {
             }
             _ => return None,
         };
-        let place = usize::try_from(index.checked_sub(1)?).ok()?;
-        if self.reports.len() <= place {
-            self.reports.resize(place + 1, None);
-        }
         let new = ReportedState { term, digest, is_snapshot, node: event.node, seq: event.seq };
-        let old = self.reports[place].get_or_insert(new);
+        let old = self.reports.slot(index)?.get_or_insert(new);
         let mismatch = Mismatch { index, old: *old, new };
         if old.term == 0 {
             old.term = term;

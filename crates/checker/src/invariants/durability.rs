@@ -37,6 +37,10 @@ pub(crate) struct Durability {
     /// The event at which all had converged after the storm, before clients wrote once more. What
     /// was committed only then is not what was acknowledged before.
     settled: Option<u64>,
+    /// The highest index of an acknowledged write that the history has dropped.
+    folded_writes: u64,
+    /// No committed entry after this index was dropped.
+    folded_log: u64,
 }
 
 impl Durability {
@@ -50,6 +54,45 @@ impl Durability {
         self.settled = Some(seq);
     }
 
+    /// The history drops these operations.
+    pub(crate) fn fold_writes(&mut self, decided: &History) {
+        assert!(self.settled.is_none(), "a fold after the storm");
+        let indexes = decided.operations.iter().filter_map(acknowledged_at);
+        self.folded_writes = indexes.fold(self.folded_writes, u64::max);
+    }
+
+    /// Committed entries up to `index` may be dropped.
+    pub(crate) fn fold_log(&mut self, index: u64) {
+        self.folded_log = self.folded_log.max(index);
+    }
+
+    /// Whether the disks certainly hold every write that was dropped, or whose entry was. It is not known
+    /// any more which indexes were acknowledged, so all are asked for.
+    pub(crate) fn holds_folded(
+        &self,
+        configuration: &Configuration,
+        committed: &Committed,
+        states: &States,
+    ) -> bool {
+        if !self.can_judge(committed, states) {
+            return true;
+        }
+        let has_snapshot = |found: &Autopsy| {
+            found.refused.is_none()
+                && found.first_index > self.folded_log
+                && is_in_snapshot(found, self.folded_log, states)
+        };
+        let holders = self.disks.iter().filter(|(_, (_, found))| has_snapshot(found));
+        let is_in_snapshots = configuration.keeps(holders.map(|(node, _)| *node).collect());
+        (1..=self.folded_writes.max(self.folded_log)).all(|index| {
+            if committed.entries.is_dropped(index) {
+                return is_in_snapshots;
+            }
+            !self.is_of_another(0, index, committed, states)
+                && self.judge(index, configuration, committed, states).is_none()
+        })
+    }
+
     /// Looks for every acknowledged write. Without any autopsy, or where no node ever called anything
     /// committed, there is nothing to say.
     pub(crate) fn finish(
@@ -60,14 +103,16 @@ impl Durability {
         states: &States,
         findings: &mut Findings,
     ) {
-        let is_reported = committed.last_index() > 0 || !states.is_empty();
-        if self.disks.is_empty() || !is_reported {
+        if !self.can_judge(committed, states) {
             return;
         }
         let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
-            let found = if self.is_of_another(operation, index, committed, states) {
+            if committed.entries.is_dropped(index) {
+                continue; // See `holds_folded`.
+            }
+            let found = if self.is_of_another(operation.returned_seq, index, committed, states) {
                 Some((Kind::AckedNotCommitted, never_committed(index)))
             } else {
                 self.judge(index, configuration, committed, states)
@@ -81,11 +126,15 @@ impl Durability {
         }
     }
 
-    /// Whether what was committed at `index` cannot be the operation, for all had converged without
-    /// that index when the operation was over.
+    fn can_judge(&self, committed: &Committed, states: &States) -> bool {
+        !self.disks.is_empty() && (committed.last_index() > 0 || !states.is_empty())
+    }
+
+    /// Whether what was committed at `index` cannot be an operation, for all had converged without
+    /// that index when the operation returned.
     fn is_of_another(
         &self,
-        operation: &Operation,
+        returned_seq: u64,
         index: u64,
         committed: &Committed,
         states: &States,
@@ -93,7 +142,7 @@ impl Durability {
         let Some(settled) = self.settled else { return false };
         let known = [committed.at(index).map(|entry| entry.seq), states.reported_at(index)];
         let known = known.into_iter().flatten().min();
-        operation.returned_seq < settled && known.is_some_and(|known| known > settled)
+        returned_seq < settled && known.is_some_and(|known| known > settled)
     }
 
     /// What is wrong with the entry at `index`, if anything.
@@ -141,10 +190,7 @@ impl Durability {
         if held == Some(&(entry.term, entry.digest)) {
             return true;
         }
-        let state = states.digest_at(found.snapshot_index);
-        held.is_none()
-            && found.snapshot_index >= entry.index
-            && state.is_none_or(|digest| digest == found.snapshot_digest)
+        held.is_none() && is_in_snapshot(found, entry.index, states)
     }
 
     /// Proven by the first of the writes, and by what every disk holds.
@@ -161,6 +207,14 @@ impl Durability {
         let ops = operations.iter().take(OPS_MAX).map(|operation| operation.id);
         Violation { ops: ops.collect(), ..found }
     }
+}
+
+/// Whether a disk has a snapshot that includes `index` and has the right state.
+fn is_in_snapshot(found: &Autopsy, index: u64, states: &States) -> bool {
+    found.snapshot_index >= index
+        && states
+            .digest_at(found.snapshot_index)
+            .is_none_or(|digest| digest == found.snapshot_digest)
 }
 
 fn never_committed(index: u64) -> String {

@@ -10,6 +10,7 @@
 
 use system::{NodeId, Note};
 
+use crate::by_index::ByIndex;
 use crate::findings::{Findings, NodeNote};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -26,8 +27,9 @@ invariant! {
     }
 }
 
+/// An entry, as the first node reports it.
 #[derive(Clone, Copy, Debug)]
-struct SeenEntry {
+pub(crate) struct SeenEntry {
     term: u64,
     digest: u64,
     /// The term of the entry in front; `None` if the node that appended it did not know.
@@ -42,7 +44,7 @@ struct SeenEntry {
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
     /// By index, from 1. Nearly always of length 1: one term for one index.
-    entries: Vec<Vec<SeenEntry>>,
+    pub(crate) entries: ByIndex<Vec<SeenEntry>>,
     /// What each node had when it last recovered: its crash may have taken the rest.
     recovered: PerNode<Recovered>,
 }
@@ -64,7 +66,7 @@ impl LogMatching {
     pub(crate) fn term_in_log(&self, last: (u64, u64), index: u64) -> Option<u64> {
         let (mut at, mut term) = last;
         while at > index {
-            let known = self.entries.get(usize::try_from(at - 1).ok()?)?;
+            let known = self.entries.get(at)?;
             term = known.iter().find(|known| known.term == term)?.previous_term?;
             at -= 1;
         }
@@ -124,13 +126,10 @@ impl LogMatching {
     }
 
     fn compare(&mut self, index: u64, new: SeenEntry, findings: &mut Findings) {
-        let place = usize::try_from(index - 1).expect("an index fits into memory");
-        if self.entries.len() <= place {
-            self.entries.resize_with(place + 1, Vec::new);
-        }
-        let (before, after) = self.entries.split_at_mut(place);
-        let Some(old) = after[0].iter_mut().find(|old| old.term == new.term) else {
-            after[0].push(new);
+        let Some(known) = self.entries.slot(index) else { return };
+        let Some(old) = known.iter_mut().find(|old| old.term == new.term) else {
+            known.reserve_exact(1);
+            known.push(new);
             return;
         };
         let kept = self.recovered[old.node];
@@ -144,11 +143,13 @@ impl LogMatching {
             (Some(old), Some(new)) => old != new,
             _ => false,
         };
+        old.previous_term = old.previous_term.or(new.previous_term);
         if old.digest != new.digest || front_differs {
+            let old = *old;
             let mut proof = vec![(old.node, old.seq), (new.node, new.seq)];
             if front_differs {
                 let terms = [old.previous_term, new.previous_term];
-                let fronts = before.last().into_iter().flatten();
+                let fronts = self.entries.get(index - 1).into_iter().flatten();
                 let fronts = fronts.filter(|front| terms.contains(&Some(front.term)));
                 proof.extend(fronts.map(|front| (front.node, front.seq)));
             }
@@ -162,6 +163,5 @@ impl LogMatching {
                 ),
             );
         }
-        old.previous_term = old.previous_term.or(new.previous_term);
     }
 }

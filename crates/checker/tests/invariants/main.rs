@@ -5,6 +5,7 @@ mod run;
 mod admin;
 mod commits;
 mod disks;
+mod folds;
 mod notes;
 mod proofs;
 mod reads;
