@@ -39,7 +39,8 @@ impl StateWriter {
 
     /// The next bytes: as many as asked for, or fewer, which are the last ones.
     pub fn next(&mut self, bytes: usize) -> Vec<u8> {
-        let mut out = Vec::with_capacity(bytes.min(1 << 20));
+        // A snapshot keeps this buffer, and most states are small.
+        let mut out = Vec::with_capacity(bytes.min(4096));
         while out.len() < bytes {
             if let Some(part) = self.open.front_mut() {
                 out.extend_from_slice(&part.split_to(part.len().min(bytes - out.len())));
