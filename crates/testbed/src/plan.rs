@@ -32,7 +32,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
         }
     }
     knobs.sort();
-    faults.sort_by_key(|fault| fault.at);
+    faults.sort_by_cached_key(|fault| fault.at);
     for (position, fault) in faults.iter_mut().enumerate() {
         if fault.id.is_empty() {
             fault.id = format!("f{}", position + 1);

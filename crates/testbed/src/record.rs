@@ -41,6 +41,16 @@ pub(crate) struct Events<'a> {
     now: Nanos,
     hash: RunHash,
     observer: &'a mut dyn FnMut(&Event),
+    /// What the caller has seen of a run that must be played again.
+    pub(crate) abandoned: Option<Prefix>,
+}
+
+/// The first events of a run.
+#[derive(Clone, Copy)]
+pub(crate) struct Prefix {
+    /// How many.
+    pub(crate) events: u64,
+    pub(crate) hash: u64,
 }
 
 impl Events<'_> {
@@ -60,6 +70,13 @@ impl Events<'_> {
             let event = self.make(Event::NO_CAUSE, Kind::Violation { found });
             (self.observer)(&event);
         }
+    }
+
+    /// The run must be played again: the caller sees no more events of this play.
+    pub(crate) fn abandon(&mut self) {
+        self.abandoned.get_or_insert(Prefix { events: self.seq, hash: self.hash.value() });
+        // The closure has no size, so no memory is lost.
+        self.observer = Box::leak(Box::new(|_: &Event| {}));
     }
 
     /// How many events there are.
@@ -85,7 +102,7 @@ impl<'a> Recorder<'a> {
         observer: &'a mut dyn FnMut(&Event),
     ) -> Self {
         Recorder {
-            events: Events { seq: 0, now: 0, hash: RunHash::new(), observer },
+            events: Events { seq: 0, now: 0, hash: RunHash::new(), observer, abandoned: None },
             judge: Judge::new(founding),
             situations: Situations::new(founding).with_files(files),
             exercised: Exercised::default(),

@@ -6,6 +6,7 @@
 //! run ─> nemesis ─> cluster, clients ─> world (queue, wires, recorder)
 //! ```
 
+mod again;
 mod autopsy;
 mod heal;
 mod liveness;
@@ -19,6 +20,7 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::nemesis::{Injector, Nemesis, backup};
 use crate::options::node_config;
+use crate::record::Prefix;
 use crate::scope::Scope;
 use crate::stage::Phase;
 use crate::world::{Due, Report, World, parts};
@@ -34,13 +36,26 @@ pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
 }
 
 /// Runs a plan with any system.
+///
+/// After its first virtual minute a run drops what is decided. If it then cannot be confirmed, it is played
+/// a second time and keeps everything. `observer` still sees each event once.
 pub fn run_system<S: System>(
     plan: &Plan,
     config: &S::Config,
     observer: &mut dyn FnMut(&Event),
 ) -> Report {
     let scope = Scope::new(plan, S::contract(config));
-    let mut run = Run::<S>::new(World::new(&scope, observer), config.clone());
+    match play::<S>(World::new(&scope, observer), config) {
+        (report, None) => report,
+        (first, Some(shown)) => {
+            again::play_again::<S>(&scope, config, (first.verdict, shown), observer)
+        }
+    }
+}
+
+/// Plays a run once: see [`World::finish`].
+fn play<S: System>(world: World<'_, S::Message>, config: &S::Config) -> (Report, Option<Prefix>) {
+    let mut run = Run::<S>::new(world, config.clone());
     run.begin();
     while run.world.stage().phase() != Phase::Over
         && let Some(due) = run.world.step()

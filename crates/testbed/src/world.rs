@@ -4,6 +4,7 @@
 //! through it, and record in it.
 
 mod due;
+mod fold;
 mod limits;
 mod report;
 mod send;
@@ -46,6 +47,8 @@ pub(crate) struct World<'a, M> {
     liveness: Option<Violation>,
     /// Which limit ended the run, if one did.
     cut_off: Option<String>,
+    /// The judge drops nothing until this time.
+    fold_at: Nanos,
 }
 
 /// Time and events.
@@ -67,6 +70,7 @@ impl<'a, M> World<'a, M> {
             chosen_loss: ChosenLoss::default(),
             liveness: None,
             cut_off: None,
+            fold_at: fold::FOLD_AFTER,
             chances: Chances::new(chance, plan.reseed),
         }
     }

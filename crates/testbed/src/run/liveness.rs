@@ -35,6 +35,7 @@ impl<S: System> Run<'_, S> {
             return self.world.not_live(finding);
         }
         self.world.schedule(now + CHECK_EVERY, Due::Watch);
+        self.world.fold();
     }
 
     /// What this quorum could have done within the bound, and did not.

@@ -54,7 +54,7 @@ impl Size {
         let cluster = &scenario.cluster;
         Size {
             faults: faults as u64,
-            operations: report.history.operations.len() as u64,
+            operations: report.counters.invoked,
             nodes: cluster.nodes + cluster.learners + cluster.spares,
             events: report.events,
         }

@@ -74,6 +74,10 @@ impl<M> World<'_, M> {
     /// the first event at which it made no progress, or the invocation of the operation concerned, or
     /// else the beginning of the phase.
     pub(crate) fn not_live(&mut self, finding: Finding) {
+        if self.recorder.judge.has_folded() {
+            // The invocation that proves it may have been dropped.
+            self.recorder.events.abandon();
+        }
         let Finding { kind, message, since, nodes, ops } = finding;
         let invoked = |id: &OpId| Some(self.recorder.history.find(*id)?.invoked_seq);
         let since = since.or_else(|| ops.first().and_then(invoked));

@@ -10,6 +10,7 @@ use trace::{Histogram, Verdict};
 use super::World;
 use crate::counters::Counters;
 use crate::nemesis::missed::{self, MissedFault};
+use crate::record::Prefix;
 use crate::scope::LeftOut;
 
 /// The result of a run.
@@ -31,8 +32,8 @@ pub struct Report {
     pub situations: Vec<Reached>,
     /// Each check of a run, and whether it had something to judge.
     pub exercised: Vec<(&'static str, bool)>,
-    /// What the clients saw.
-    pub history: History,
+    /// What the clients saw; `None` for a long run that dropped it, which a run that fails never does.
+    pub history: Option<History>,
     /// Virtual time from the healing to convergence.
     pub recovery: Nanos,
     /// In the storm, each time that a quorum could decide again: the virtual time from then to
@@ -73,8 +74,8 @@ impl<M> World<'_, M> {
         self.chosen_loss.next_effect = next;
     }
 
-    /// Judges the run.
-    pub(crate) fn finish(mut self) -> Report {
+    /// Judges the run. If it must be played again, also returns what the caller has seen of it.
+    pub(crate) fn finish(mut self) -> (Report, Option<Prefix>) {
         let at = self.queue.now();
         let history = std::mem::take(&mut self.recorder.history).finish();
         let missed = std::mem::take(&mut self.recorder.misses).report(self.plan);
@@ -86,7 +87,11 @@ impl<M> World<'_, M> {
         exercised.close(&history);
         let was_asked = self.stage.healed_at() > 0 || counters.demands > 0;
         let limits = self.check_limits();
+        let has_folded = self.recorder.judge.has_folded();
         let judged = self.recorder.judge.finish(&history, limits);
+        if has_folded && judged != Verdict::Pass {
+            self.recorder.events.abandon();
+        }
         self.recorder.events.add_verdict(&judged);
         let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
         let verdict = match (judged, self.liveness) {
@@ -99,7 +104,7 @@ impl<M> World<'_, M> {
                 why.map_or(Verdict::Pass, Verdict::Unknown)
             }
         };
-        Report {
+        let report = Report {
             verdict,
             hash,
             events,
@@ -108,7 +113,7 @@ impl<M> World<'_, M> {
             counters,
             situations,
             exercised: exercised.each().chain([("liveness", was_asked)]).collect(),
-            history,
+            history: (!has_folded).then_some(history),
             recovery: self.stage.recovery(),
             recoveries: self.recorder.watch.recoveries,
             missed,
@@ -116,6 +121,7 @@ impl<M> World<'_, M> {
             next_effect: self.chosen_loss.next_effect,
             left_out: self.scope.left_out.clone(),
             knobs: self.plan.knobs.clone(),
-        }
+        };
+        (report, self.recorder.events.abandoned)
     }
 }

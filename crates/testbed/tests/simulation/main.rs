@@ -14,6 +14,7 @@ mod forward;
 mod keeper;
 mod livelock;
 mod liveness;
+mod long;
 mod missed;
 mod pictures;
 mod releases;
