@@ -112,8 +112,9 @@ impl Selection {
         let plan = testbed::plan(scenario, seed);
         let mut timeline = Timeline::default();
         let started = Instant::now();
-        let report = program::run(&plan, &mut |event| timeline.observe(event));
+        let report = program::run(&plan, &mut |event| timeline.observe_short(event));
         let wall = started.elapsed();
+        timeline.complete(&plan, &report.verdict);
         let mut result = RunResult {
             plan: &plan,
             overrides: &[],

@@ -50,7 +50,8 @@ impl Rerun {
     /// Runs the plan.
     pub(crate) fn of(plan: &Plan) -> Self {
         let mut timeline = Timeline::default();
-        let report = program::run(plan, &mut |event| timeline.observe(event));
+        let report = program::run(plan, &mut |event| timeline.observe_short(event));
+        timeline.complete(plan, &report.verdict);
         let mut rerun = Rerun { hash: report.hash, at: report.at, timeline: Vec::new() };
         if let Verdict::Fail(violations) = &report.verdict {
             let first = &violations[0];

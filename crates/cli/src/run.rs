@@ -6,6 +6,7 @@
 mod json;
 mod result;
 
+use std::cell::LazyCell;
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -74,7 +75,8 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         find::subject(&args.scenario, &overrides, color)?;
     let seed = args.seed.seed.or(own.map(Seed::of_case)).unwrap_or_else(Seed::random);
     let plan = testbed::plan(&scenario, seed.value);
-    let header = record::header(&plan, &overrides);
+    // The header of a long run is large, and a run that passes needs none.
+    let header = LazyCell::new(|| record::header(&plan, &overrides));
     let format = args.output.result.format;
     if args.dry_run {
         return dry_run::print(format, &plan, &header);
@@ -86,6 +88,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let started = Instant::now();
     let (report, mut trace) = first(args, &plan, &header, &mut timeline)?;
     let wall = started.elapsed();
+    timeline.complete(&plan, &report.verdict);
     let (mut verified, mut page) = (Verified::No, None);
     if matches!(report.verdict, Verdict::Fail(_)) {
         if !args.no_verify {
@@ -140,10 +143,10 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
 fn first(
     args: &RunArgs,
     plan: &Plan,
-    header: &Header,
+    header: &LazyCell<Header, impl FnOnce() -> Header>,
     timeline: &mut Timeline,
 ) -> Result<(Report, Option<PathBuf>), CommandError> {
-    let mut observer = |event: &trace::Event| timeline.observe(event);
+    let mut observer = |event: &trace::Event| timeline.observe_short(event);
     match args.trace.as_deref() {
         None | Some("none") => Ok((program::run(plan, &mut observer), None)),
         Some("-") => Ok((record::traced_to_stdout(plan, header, &mut observer)?, None)),

@@ -4,19 +4,25 @@
 use std::collections::BTreeMap;
 
 use history::{OpId, Outcome, Violation, Word};
+use scenario::Plan;
 use system::{Nanos, NodeId, Note, Op, Output, ReadPath, Role};
-use trace::{Event, FaultDetail, Kind};
+use trace::{Event, FaultDetail, Kind, Verdict};
 
-use crate::words;
+use crate::{program, words};
 
 /// Lines of operations and of faults that a report shows at most.
 const LINES_MAX: usize = 5;
+
+/// Operations that are collected while it is not known whether the run fails.
+const OPS_MAX: usize = 4096;
 
 /// Operations, faults and roles, collected from the events.
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     ops: BTreeMap<OpId, OperationRecord>,
     faults: Vec<FaultRecord>,
+    /// Whether the run was too long, so that nothing is collected.
+    is_dropped: bool,
     roles: BTreeMap<NodeId, (Role, u64)>,
 }
 
@@ -83,6 +89,25 @@ impl Timeline {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// As [`Timeline::observe`], but drops everything when the run becomes long: see
+    /// [`Timeline::complete`].
+    pub(crate) fn observe_short(&mut self, event: &Event) {
+        if self.ops.len() > OPS_MAX {
+            *self = Timeline { is_dropped: true, ..Timeline::default() };
+        }
+        if !self.is_dropped {
+            self.observe(event);
+        }
+    }
+
+    /// Runs the plan again if it has failed and its timeline was dropped.
+    pub(crate) fn complete(&mut self, plan: &Plan, verdict: &Verdict) {
+        if self.is_dropped && matches!(verdict, Verdict::Fail(_)) {
+            *self = Timeline::default();
+            program::run(plan, &mut |event| self.observe(event));
         }
     }
 
@@ -194,6 +219,26 @@ fn served(path: ReadPath) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_run_is_collected_only_if_it_fails() {
+        program::set_of_test(program::Program::store());
+        let text = "about = \"Long.\"\n[workload]\npace = { closed = { think = \"1ms\" } }\n\
+                    [limits]\nstorm = \"40s\"";
+        let scenario = scenario::parse_scenario("long.toml", text, &[]).unwrap();
+        let plan = testbed::plan(&scenario, 1);
+        let (mut timeline, mut last) = (Timeline::default(), Violation::default());
+        program::run(&plan, &mut |event| {
+            timeline.observe_short(event);
+            if let Kind::Invoke { id, .. } = event.kind {
+                last.ops = vec![id];
+            }
+        });
+        timeline.complete(&plan, &Verdict::Pass);
+        assert!(timeline.ops.is_empty());
+        timeline.complete(&plan, &Verdict::Fail(vec![last.clone()]));
+        assert_eq!(timeline.ops(&last).len(), 1);
+    }
 
     #[test]
     fn of_many_operations_those_that_the_sentence_names_are_told() {

@@ -4,7 +4,7 @@
 //! run of it. On stdout each seed is announced before it runs, and the record ends the answer. The
 //! parent owns files, messages and the clock. If a worker dies, the others go on.
 
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -136,7 +136,7 @@ impl Worker<'_> {
             return Ok(run);
         };
         let hash = self.fault.hash(seed, report.hash);
-        let header = record::header(&plan, &self.plan.set);
+        let header = LazyCell::new(|| record::header(&plan, &self.plan.set));
         run.finding = finding(chunk, scenario, seed, &report);
         let mut again = None;
         match &mut run.finding {
