@@ -69,8 +69,9 @@ fn read(answer: &Value) -> Result<Declared, String> {
     Ok(Declared { name: text("name")?, version: text("version")?, contract })
 }
 
-/// What a process can offer. Sessions and changes of members have no form in the lines yet.
-const NAMES: [&str; 5] = ["delete", "cas", "append", "answers", "undisturbed"];
+/// What a process can offer. Sessions, leases and transfers have no form in the lines yet.
+const NAMES: [&str; 8] =
+    ["delete", "cas", "append", "answers", "undisturbed", "membership", "joint", "learners"];
 
 fn capability<'a>(offers: &'a mut Capabilities, name: &str) -> Option<&'a mut bool> {
     Some(match name {
@@ -79,6 +80,9 @@ fn capability<'a>(offers: &'a mut Capabilities, name: &str) -> Option<&'a mut bo
         "append" => &mut offers.append,
         "answers" => &mut offers.answers,
         "undisturbed" => &mut offers.undisturbed,
+        "membership" => &mut offers.membership,
+        "joint" => &mut offers.joint,
+        "learners" => &mut offers.learners,
         _ => return None,
     })
 }
@@ -105,7 +109,7 @@ mod tests {
                 "expected datagrams or streams",
             ),
             (
-                json!({ "name": "x", "version": "1", "offers": ["joint"] }),
+                json!({ "name": "x", "version": "1", "offers": ["sessions"] }),
                 "expected some of call, delete",
             ),
         ] {

@@ -7,8 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use system::{
-    Effect, Effects, FilePath, Halt, HaltReason, MessageKind, Output, ReadPath, Refusal, Reply,
-    Response, Role, Summary, Timer, View,
+    Effect, Effects, FilePath, Halt, HaltReason, MessageKind, NodeSet, Note, Output, ReadPath,
+    Refusal, Reply, Response, Role, Summary, Timer, View,
 };
 
 use crate::Message;
@@ -22,7 +22,11 @@ pub(crate) fn read(
 ) -> Result<(), String> {
     for (number, effect) in (1..).zip(answer["effects"].as_array().into_iter().flatten()) {
         let read = effect_of(effect);
-        effects.push(read.map_err(|problem| format!("wrote effect {number} wrongly: {problem}"))?);
+        let read = read.map_err(|problem| format!("wrote effect {number} wrongly: {problem}"))?;
+        if let Effect::Note(Note::Conf { voters, outgoing, learners, .. }) = read {
+            *view = View { voters, outgoing, learners, ..*view };
+        }
+        effects.push(read);
     }
     if let Some(value) = answer.get("view") {
         let number = |key: &str, old: u64| value[key].as_u64().unwrap_or(old);
@@ -88,6 +92,12 @@ fn effect_of(value: &Value) -> Result<Effect<Message>, String> {
             periodic: of["periodic"] == true,
         },
         "cancel_timer" => Effect::CancelTimer { timer: timer(fields.text("name")?) },
+        "members" => Effect::Note(Note::Conf {
+            index: fields.number("index")?,
+            voters: fields.nodes("voters")?,
+            outgoing: fields.nodes("outgoing")?,
+            learners: fields.nodes("learners")?,
+        }),
         "halt" => {
             let name = fields.text("reason")?;
             let reasons = names(HaltReason::ALL.map(HaltReason::name));
@@ -108,6 +118,16 @@ struct Fields<'a> {
 impl<'a> Fields<'a> {
     fn text(&self, key: &str) -> Result<&'a str, String> {
         self.of[key].as_str().ok_or_else(|| format!("`{}` needs a text `{key}`", self.kind))
+    }
+
+    /// A list of ids; none if it is left out.
+    fn nodes(&self, key: &str) -> Result<NodeSet, String> {
+        let id = |id: &Value| id.as_u64().filter(|id| (1..=NodeSet::MAX).contains(id));
+        let nodes = match &self.of[key] {
+            Value::Null => Some(NodeSet::EMPTY),
+            value => value.as_array().and_then(|ids| ids.iter().map(id).collect()),
+        };
+        nodes.ok_or_else(|| format!("`{key}` must be a list of ids from 1 to {}", NodeSet::MAX))
     }
 
     fn number(&self, key: &str) -> Result<u64, String> {
@@ -151,15 +171,18 @@ pub(crate) fn summary_document(of: &Summary) -> Value {
     })
 }
 
-/// One of `value`, `done`, `swapped`, `refused` and `unknown`.
+/// One of `value`, `done`, `swapped`, `changed`, `refused` and `unknown`.
 fn reply(fields: &Fields<'_>) -> Result<Reply, String> {
     let of = fields.of;
+    let index = of["index"].as_u64().unwrap_or_default();
     let output = if let Some(value) = of.get("value") {
         Output::Value(value.as_str().map(|text| text.to_owned().into()))
     } else if of["done"] == true {
         Output::Done
     } else if let Some(swapped) = of["swapped"].as_bool() {
         Output::Swapped(swapped)
+    } else if of["changed"] == true {
+        return Ok(Reply::Ok { response: Response::Changed, index, path: ReadPath::Log });
     } else if let Some(why) = of["refused"].as_str() {
         return Ok(Reply::Failed(match why {
             "not-leader" => Refusal::NotLeader { hint: of["leader"].as_u64().unwrap_or_default() },
@@ -167,19 +190,21 @@ fn reply(fields: &Fields<'_>) -> Result<Reply, String> {
             "overloaded" => Refusal::Overloaded,
             "stopping" => Refusal::Stopping,
             "unsupported" => Refusal::Unsupported,
+            "invalid-change" => Refusal::InvalidChange,
+            "change-pending" => Refusal::ChangePending,
             "too-large" => Refusal::TooLarge,
             _ => {
-                let expected =
-                    "not-leader, dropped, overloaded, stopping, unsupported or too-large";
+                let expected = "not-leader, dropped, overloaded, stopping, invalid-change, \
+                                change-pending, unsupported or too-large";
                 return Err(format!("`refused` is \"{why}\", expected {expected}"));
             }
         }));
     } else if of["unknown"] == true {
         return Ok(Reply::Unknown("the process says so"));
     } else {
-        return Err("`reply` needs `value`, `done`, `swapped`, `refused` or `unknown`".to_owned());
+        return Err("`reply` needs `value`, `done`, `swapped`, `changed`, `refused` or `unknown`"
+            .to_owned());
     };
-    let index = of["index"].as_u64().unwrap_or_default();
     let path = match of["path"].as_str() {
         None => ReadPath::Log,
         Some(name) => {
@@ -212,4 +237,21 @@ fn timer(name: &str) -> Timer {
     let name: &'static str = Box::leak(name.to_owned().into_boxed_str());
     names.insert(name);
     Timer(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_are_lists_of_ids() {
+        let members =
+            |voters: Value| effect_of(&json!({ "members": { "index": 7, "voters": voters } }));
+        let Ok(Effect::Note(note)) = members(json!([1, 2])) else { panic!("no note") };
+        let (voters, none) = (NodeSet::first(2), NodeSet::EMPTY);
+        assert_eq!(note, Note::Conf { index: 7, voters, outgoing: none, learners: none });
+        for wrong in [json!([0]), json!([1000]), json!("n1")] {
+            assert!(members(wrong).is_err_and(|why| why.contains("list of ids")));
+        }
+    }
 }

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use system::{
-    DiskError, DiskFailure, Effects, Halt, HaltReason, Input, NodeSet, Op, ReadMode, Request,
-    files::directory,
+    Admin, ConfChange, DiskError, DiskFailure, Effects, Halt, HaltReason, Input, NodeSet, Op,
+    ReadMode, Request, Transition, files::directory,
 };
 
 use crate::Message;
@@ -70,9 +70,20 @@ fn request_of(id: u64, request: &Request) -> Value {
             }
             fields
         }
+        Request::Admin(Admin::Reconfigure { changes, transition }) => {
+            let of = |kind: fn(u64) -> ConfChange| {
+                let changes = changes.iter().filter(|change| **change == kind(change.node()));
+                changes.map(|change| change.node()).collect::<Vec<_>>()
+            };
+            json!({
+                "id": id, "op": "reconfigure", "joint": *transition == Transition::Joint,
+                "voters": of(ConfChange::AddVoter), "learners": of(ConfChange::AddLearner),
+                "remove": of(ConfChange::Remove),
+            })
+        }
         // A contract that a process can declare has neither, so nobody asks.
         Request::OpenSession => json!({ "id": id, "op": "open-session" }),
-        Request::Admin(_) => json!({ "id": id, "op": "admin" }),
+        Request::Admin(Admin::Transfer { .. }) => json!({ "id": id, "op": "transfer" }),
     }
 }
 
