@@ -1,8 +1,6 @@
 // Command etcdraft is a key-value store on etcd's own Raft library, as a system under test of Squall. It has no clock,
 // network or disk: it reads a line for everything that happens, and answers with a line of effects.
-// ../README.md has the lines; every one of them is used here.
-//
-// The log is one file, of which each line is a Ready: a checksum, and what had to be saved before messages left.
+// ../README.md has the lines.
 package main
 
 import (
@@ -10,13 +8,10 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"hash/crc32"
 	"math/rand"
 	"os"
 	"runtime"
-	"sort"
 	"strconv"
-	"strings"
 	"sync"
 	_ "unsafe" // For go:linkname.
 
@@ -36,15 +31,12 @@ type lockedRand struct {
 	rand *rand.Rand
 }
 
-const logFile, nextFile = "log", "log.next"
-
-var noSync = flag.Bool("no-sync", false, "never sync the log: a mistake that Squall must find")
-
 type object = map[string]interface{}
 
 type boot struct {
 	ID             uint64
 	Incarnation    uint64
+	Learners       []uint64
 	Voters         []uint64
 	Seed           string
 	Tick           uint64
@@ -55,9 +47,13 @@ type boot struct {
 }
 
 type input struct {
-	Timer   string
-	Message *struct{ Body []byte }
-	Request *request
+	Timer    string
+	Message  *struct{ Body []byte }
+	Request  *request
+	Delivery *struct {
+		To        uint64
+		Delivered bool
+	}
 	Stop    *struct{}
 	Failure *struct{} `json:"disk_failed"`
 }
@@ -68,29 +64,15 @@ type request struct {
 	Key    string
 	Value  string
 	Expect *string
+	// Of a change of members.
+	Voters, Learners, Remove []uint64 `json:",omitempty"`
+	Joint                    bool     `json:",omitempty"`
 }
 
 // A proposal names the request that it is for, so that only the node that was asked answers.
 type proposal struct {
 	Node, Incarnation, Number uint64
 	Request                   request
-}
-
-// A record is what a Ready wants to be durable.
-type record struct {
-	State   pb.HardState
-	Entries []pb.Entry
-}
-
-// The voters never change, and no snapshot has them.
-type storage struct {
-	*raft.MemoryStorage
-	voters []uint64
-}
-
-func (s storage) InitialState() (pb.HardState, pb.ConfState, error) {
-	state, _, err := s.MemoryStorage.InitialState()
-	return state, pb.ConfState{Voters: s.voters}, err
 }
 
 type read struct {
@@ -101,7 +83,8 @@ type read struct {
 type node struct {
 	boot
 	raft    *raft.RawNode
-	storage storage
+	storage *raft.MemoryStorage
+	members members
 	effects []object
 	state   map[string]string
 	applied uint64
@@ -127,66 +110,34 @@ func start(b boot) *node {
 	check(err)
 	*globalRand = lockedRand{rand: rand.New(rand.NewSource(int64(seed)))}
 	n := &node{boot: b, state: map[string]string{}, writes: map[uint64]request{}, asked: map[uint64]request{}}
-	n.storage = storage{raft.NewMemoryStorage(), b.Voters}
+	n.storage = raft.NewMemoryStorage()
 	n.recover(string(b.Files[logFile]))
-	config := &raft.Config{
-		ID: b.ID, ElectionTick: b.ElectionTicks, HeartbeatTick: b.HeartbeatTicks, Storage: n.storage,
-		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, PreVote: true, CheckQuorum: true,
-		// Without sessions, a request that is forwarded twice would happen twice.
-		DisableProposalForwarding: true,
-	}
-	n.raft, err = raft.NewRawNode(config)
-	check(err)
+	n.startRaft()
 	n.effect("set_timer", object{"name": "tick", "after": b.Tick, "periodic": true})
 	return n
 }
 
-// recover replays the log up to the first line that a loss of power has torn, and writes it anew without the rest:
-// what can be read need not be durable.
-func (n *node) recover(log string) {
-	whole := 0
-	for _, line := range strings.SplitAfter(log, "\n") {
-		var sum uint32
-		var rec record
-		if _, err := fmt.Sscanf(line, "%08x ", &sum); err != nil || !strings.HasSuffix(line, "\n") {
-			break
-		}
-		text := line[9 : len(line)-1]
-		if crc32.ChecksumIEEE([]byte(text)) != sum {
-			break
-		}
-		check(json.Unmarshal([]byte(text), &rec))
-		check(n.storage.Append(rec.Entries))
-		if !raft.IsEmptyHardState(rec.State) {
-			check(n.storage.SetHardState(rec.State))
-		}
-		whole += len(line)
+func (n *node) startRaft() {
+	config := &raft.Config{
+		ID: n.ID, ElectionTick: n.ElectionTicks, HeartbeatTick: n.HeartbeatTicks, Storage: n.storage,
+		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, PreVote: true, CheckQuorum: true, Applied: n.applied,
+		// Without sessions, a request that is forwarded twice would happen twice.
+		DisableProposalForwarding: true,
 	}
-	// Only the last line can be torn: it is too short, or has sectors of zeros.
-	line, more, isWhole := strings.Cut(log[whole:], "\n")
-	if more != "" || isWhole && !strings.Contains(line, "\x00") {
-		n.effect("halt", object{"reason": "corrupt"})
-	}
-	if _, exists := n.Files[logFile]; n.HasLived && !exists {
-		n.effect("halt", object{"reason": "inconsistent"})
-	}
-	n.effect("remove", object{"path": nextFile})
-	n.effect("append", object{"path": nextFile, "data": []byte(log[:whole])})
-	n.effect("sync", object{"path": nextFile})
-	n.effect("rename", object{"from": nextFile, "to": logFile})
-	n.effect("sync_dir", object{})
-}
-
-func (n *node) sync() {
-	if !*noSync {
-		n.effect("sync", object{"path": logFile})
-	}
+	var err error
+	n.raft, err = raft.NewRawNode(config)
+	check(err)
 }
 
 func (n *node) take(in input) {
 	switch {
 	case in.Timer == "tick":
 		n.raft.Tick()
+		n.leaveIfRemoved()
+	case in.Delivery != nil && in.Delivery.Delivered:
+		n.raft.ReportSnapshot(in.Delivery.To, raft.SnapshotFinish)
+	case in.Delivery != nil:
+		n.raft.ReportSnapshot(in.Delivery.To, raft.SnapshotFailure)
 	case in.Message != nil:
 		var m pb.Message
 		check(m.Unmarshal(in.Message.Body))
@@ -204,6 +155,10 @@ func (n *node) take(in input) {
 
 func (n *node) ask(r request) {
 	n.number++
+	if !n.members.has(n.ID) {
+		n.effect("reply", object{"id": r.ID, "refused": "stopping"})
+		return
+	}
 	if r.Op == "get" {
 		n.asked[n.number] = r
 		n.raft.ReadIndex([]byte(fmt.Sprint(n.ID, n.Incarnation, n.number)))
@@ -211,6 +166,10 @@ func (n *node) ask(r request) {
 	}
 	data, err := json.Marshal(proposal{n.ID, n.Incarnation, n.number, r})
 	check(err)
+	if r.Op == "reconfigure" && n.raft.BasicStatus().RaftState == raft.StateLeader {
+		n.reconfigure(r, data)
+		return
+	}
 	if n.raft.Propose(data) != nil {
 		leader := n.raft.BasicStatus().Lead
 		n.effect("reply", object{"id": r.ID, "refused": "not-leader", "leader": leader})
@@ -223,9 +182,7 @@ func (n *node) ask(r request) {
 func (n *node) ready() {
 	for n.raft.HasReady() {
 		rd := n.raft.Ready()
-		if len(rd.Entries) > 0 || !raft.IsEmptyHardState(rd.HardState) {
-			n.save(record{rd.HardState, rd.Entries})
-		}
+		n.save(rd)
 		for _, m := range rd.Messages {
 			n.send(m)
 		}
@@ -245,19 +202,9 @@ func (n *node) ready() {
 			n.giveUp()
 		}
 		n.raft.Advance(rd)
+		n.compact()
 	}
-}
-
-func (n *node) save(rec record) {
-	check(n.storage.Append(rec.Entries))
-	if !raft.IsEmptyHardState(rec.State) {
-		check(n.storage.SetHardState(rec.State))
-	}
-	text, err := json.Marshal(rec)
-	check(err)
-	line := fmt.Sprintf("%08x %s\n", crc32.ChecksumIEEE(text), text)
-	n.effect("append", object{"path": logFile, "data": []byte(line)})
-	n.sync()
+	n.yieldIfNoVoter()
 }
 
 // The names that the library's messages have in figure 2 of the Raft paper and in traces.
@@ -271,14 +218,22 @@ var kinds = map[pb.MessageType]string{
 func (n *node) send(m pb.Message) {
 	body, err := m.Marshal()
 	check(err)
+	// The library must hear whether a snapshot has arrived.
+	var token interface{}
+	if m.Type == pb.MsgSnap {
+		token = 0
+	}
 	n.effect("send", object{
 		"to": m.To, "body": body, "kind": kinds[m.Type], "term": m.Term, "index": m.Index, "log_term": m.LogTerm,
-		"commit": m.Commit, "reject": m.Reject, "entries": len(m.Entries), "bytes": len(body),
+		"commit": m.Commit, "reject": m.Reject, "entries": len(m.Entries), "bytes": len(body), "token": token,
 	})
 }
 
 func (n *node) apply(e pb.Entry) {
 	n.applied = e.Index
+	if e.Type == pb.EntryConfChangeV2 {
+		n.applyChange(e)
+	}
 	if e.Type != pb.EntryNormal || len(e.Data) == 0 {
 		return
 	}
@@ -289,54 +244,6 @@ func (n *node) apply(e pb.Entry) {
 		delete(n.writes, p.Number)
 		answer["id"], answer["index"] = r.ID, e.Index
 		n.effect("reply", answer)
-	}
-}
-
-func (n *node) change(r request) object {
-	held, exists := n.state[r.Key]
-	switch r.Op {
-	case "put":
-		n.state[r.Key] = r.Value
-	case "append":
-		n.state[r.Key] = held + r.Value
-	case "delete":
-		delete(n.state, r.Key)
-	case "cas":
-		swaps := exists && r.Expect != nil && *r.Expect == held || !exists && r.Expect == nil
-		if swaps {
-			n.state[r.Key] = r.Value
-		}
-		return object{"swapped": swaps}
-	}
-	return object{"done": true}
-}
-
-func (n *node) answerReads() {
-	waits := n.reads[:0]
-	for _, r := range n.reads {
-		if r.index > n.applied {
-			waits = append(waits, r)
-			continue
-		}
-		var value interface{}
-		if held, exists := n.state[r.request.Key]; exists {
-			value = held
-		}
-		n.effect("reply", object{"id": r.request.ID, "value": value, "index": n.applied, "path": "read-index"})
-	}
-	n.reads = waits
-}
-
-// giveUp answers the proposals of a leader that is none any more: they may still be committed.
-func (n *node) giveUp() {
-	numbers := []uint64{}
-	for number := range n.writes {
-		numbers = append(numbers, number)
-	}
-	sort.Slice(numbers, func(i, j int) bool { return numbers[i] < numbers[j] })
-	for _, number := range numbers {
-		n.effect("reply", object{"id": n.writes[number].ID, "unknown": true})
-		delete(n.writes, number)
 	}
 }
 
@@ -380,7 +287,7 @@ func main() {
 		case hostLine.Describe != nil:
 			check(json.NewEncoder(out).Encode(object{
 				"name": "etcd-raft", "version": "3.4", "links": "datagrams", "restart": "durable",
-				"offers": []string{"delete", "cas", "append", "undisturbed"},
+				"offers": []string{"delete", "cas", "append", "undisturbed", "membership", "joint", "learners"},
 			}))
 			check(out.Flush())
 			continue

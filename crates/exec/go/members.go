@@ -1,0 +1,92 @@
+// Changes of members. They are in force when they are applied, and the library leaves a joint configuration itself.
+
+package main
+
+import (
+	"encoding/json"
+
+	"go.etcd.io/etcd/raft"
+	pb "go.etcd.io/etcd/raft/raftpb"
+)
+
+// After so many ticks a node that was removed ends. Until then it helps others to learn of it.
+const leavingTicks = 400
+
+type members struct {
+	pb.ConfState
+	// The entry that made them; 0 for the founders.
+	index uint64
+	// The request that made them, until it is answered.
+	asked   proposal
+	leaving int
+}
+
+func contains(ids []uint64, id uint64) bool {
+	return len(ids) > 0 && (ids[0] == id || contains(ids[1:], id))
+}
+
+func (m *members) votes(id uint64) bool {
+	return contains(m.Voters, id) || contains(m.VotersOutgoing, id)
+}
+
+func (m *members) has(id uint64) bool {
+	return m.votes(id) || contains(m.Learners, id)
+}
+
+// reconfigure proposes a change. While another one is under way, the library drops it silently.
+func (n *node) reconfigure(r request, context []byte) {
+	change, voters := pb.ConfChangeV2{Context: context}, len(n.members.Voters)+len(r.Voters)
+	if r.Joint {
+		change.Transition = pb.ConfChangeTransitionJointImplicit
+	}
+	kinds := []pb.ConfChangeType{pb.ConfChangeAddNode, pb.ConfChangeAddLearnerNode, pb.ConfChangeRemoveNode}
+	for kind, ids := range [][]uint64{r.Voters, r.Learners, r.Remove} {
+		for _, id := range ids {
+			change.Changes = append(change.Changes, pb.ConfChangeSingle{Type: kinds[kind], NodeID: id})
+			if contains(n.members.Voters, id) {
+				voters--
+			}
+		}
+	}
+	if voters == 0 {
+		n.effect("reply", object{"id": r.ID, "refused": "invalid-change"})
+	} else if len(n.members.VotersOutgoing) > 0 || n.raft.ProposeConfChange(change) != nil {
+		n.effect("reply", object{"id": r.ID, "refused": "change-pending"})
+	}
+}
+
+func (n *node) applyChange(e pb.Entry) {
+	var change pb.ConfChangeV2
+	check(change.Unmarshal(e.Data))
+	p := n.members.asked
+	if len(change.Context) > 0 {
+		check(json.Unmarshal(change.Context, &p))
+	}
+	n.enter(e.Index, *n.raft.ApplyConfChange(change))
+	if len(n.members.VotersOutgoing) > 0 {
+		n.members.asked = p
+	} else if p.Node == n.ID && p.Incarnation == n.Incarnation {
+		n.effect("reply", object{"id": p.Request.ID, "changed": true, "index": e.Index})
+	}
+}
+
+func (n *node) enter(index uint64, s pb.ConfState) {
+	n.members = members{ConfState: s, index: index}
+	n.effect("members", object{"index": index, "voters": s.Voters, "outgoing": s.VotersOutgoing, "learners": s.Learners})
+}
+
+// yieldIfNoVoter starts the library again on a leader that has lost its vote: it has no call to step down.
+func (n *node) yieldIfNoVoter() {
+	if n.raft.BasicStatus().RaftState == raft.StateLeader && !n.members.votes(n.ID) {
+		n.giveUp()
+		n.startRaft()
+	}
+}
+
+func (n *node) leaveIfRemoved() {
+	if n.applied > 0 && !n.members.has(n.ID) {
+		if n.members.leaving++; n.members.leaving > leavingTicks {
+			n.effect("halt", object{"reason": "removed"})
+		}
+	}
+}
