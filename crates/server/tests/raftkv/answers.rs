@@ -60,7 +60,8 @@ fn a_retry_in_a_session_takes_effect_once() {
 
 #[test]
 fn without_a_quorum_nothing_is_claimed() {
-    let mut cluster = Cluster::started(3, &["--request-millis", "1500"]);
+    let mut cluster =
+        Cluster::started(3, &["--request-millis", "1500", "--election-millis", "1000"]);
     let leader = cluster.node(1).wait_for_leader();
     assert_eq!(cluster.node(leader).put("/k", "v").status, 204);
     for id in (1..=3).filter(|&id| id != leader) {
@@ -81,7 +82,8 @@ fn without_a_quorum_nothing_is_claimed() {
 
 #[test]
 fn compat_answers_before_it_knows() {
-    let mut cluster = Cluster::started(3, &["--compat", "raftexample"]);
+    let mut cluster =
+        Cluster::started(3, &["--compat", "raftexample", "--election-millis", "1500"]);
     let leader = cluster.node(1).wait_for_leader();
     assert_eq!(cluster.node(leader).put("/k", "v").status, 204);
     eventually("it is applied", || cluster.node(leader).get("/k").text() == "v");

@@ -79,7 +79,10 @@ impl Node {
         let mut add = |words: &[&str]| all.extend(words.iter().map(|&word| word.to_owned()));
         add(&["--id", &id.to_string(), "--cluster", cluster, "--port", &port.to_string()]);
         add(&["--data-dir", directory.to_str().unwrap(), "--stop-with-stdin"]);
-        add(&["--heartbeat-millis", "40", "--election-millis", "400"]);
+        add(&["--heartbeat-millis", "40"]);
+        if !arguments.contains(&"--election-millis") {
+            add(&["--election-millis", "400"]);
+        }
         add(arguments);
         let log = place.path().join(format!("log-{id}"));
         Node { port, directory, program: PROGRAM.into(), log, arguments: all, process: None }
@@ -230,11 +233,13 @@ impl Cluster {
         Cluster { nodes, addresses, place }
     }
 
-    /// A cluster that runs and has a leader.
+    /// A cluster whose nodes run and know a leader.
     pub(crate) fn started(count: u64, arguments: &[&str]) -> Cluster {
         let mut cluster = Cluster::new(count, "http", arguments);
         cluster.nodes.iter_mut().for_each(Node::start);
-        cluster.node(1).wait_for_leader();
+        for node in &cluster.nodes {
+            node.wait_for_leader();
+        }
         cluster
     }
 

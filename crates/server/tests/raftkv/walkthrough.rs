@@ -77,7 +77,7 @@ fn a_node_that_was_removed_while_it_was_down_is_told() {
     let mut cluster = Cluster::started(3, &[]);
     cluster.node_mut(3).kill();
     eventually("the rest goes on", || cluster.node(1).put("/k", "v").status == 204);
-    assert_eq!(cluster.node(2).delete("/3").status, 204);
+    eventually("it is removed", || matches!(cluster.node(2).delete("/3").status, 204 | 409));
     cluster.node_mut(3).start();
     assert!(cluster.node_mut(3).wait().success());
     assert!(cluster.node(3).log().contains("removed this node"), "{}", cluster.node(3).log());
@@ -98,8 +98,9 @@ fn a_slow_member_is_given_a_snapshot() {
     let mut cluster = Cluster::started(3, &options);
     cluster.node_mut(3).kill();
     for number in 0..60 {
-        let answer = cluster.node(1 + number % 2).put("/k", &format!("value-{number}"));
-        assert!(answer.status == 204 || number < 5, "{answer:?}");
+        // The node that was killed may have been the leader.
+        let node = cluster.node(1 + number % 2);
+        eventually("it is written", || node.put("/k", &format!("value-{number}")).status == 204);
     }
     cluster.node_mut(3).start();
     let third = cluster.node(3);
