@@ -75,6 +75,7 @@ fn raftexample(squall: &Path) -> Result<String, String> {
 /// Runs storms until a history is not linearizable. Real time decides, so there are several tries.
 fn failing_history(squall: &Path, program: &Path, scenario: &Path) -> Result<PathBuf, String> {
     let kept = process::target().join("raftexample-storm");
+    let mut last = String::new();
     for seed in 1..=4 {
         let _ = std::fs::remove_dir_all(&kept);
         let mut torture = Command::new(squall);
@@ -83,12 +84,11 @@ fn failing_history(squall: &Path, program: &Path, scenario: &Path) -> Result<Pat
         let (code, output, complaint) =
             process::output(torture.args(["--seed", &seed.to_string()]))?;
         match code {
-            0 => {}
             100 if output.contains("linearizable/") => return Ok(kept.join("history.jsonl")),
-            _ => return Err(format!("go: raftexample ends with {code}\n{output}{complaint}")),
+            _ => last = format!("the last one ended with {code}\n{output}{complaint}"),
         }
     }
-    Err(format!("go: four storms of {} found nothing in raftexample", scenario.display()))
+    Err(format!("go: four storms of {} found nothing in raftexample; {last}", scenario.display()))
 }
 
 /// Builds a program from a package; nothing is downloaded.
