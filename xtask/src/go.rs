@@ -13,7 +13,7 @@ const SOURCES: &str = "/usr/share/gocode";
 const SEEDS: &str = "0..2";
 
 /// Scenarios that it is put through.
-const SCENARIOS: [&str; 3] = ["steady", "chaos", "crashes"];
+const SCENARIOS: [&str; 3] = ["membership", "chaos", "crashes"];
 
 /// A scenario in which raftexample must lose writes that it has acknowledged.
 const LOST_WRITES: &str = "crates/zoo/libraries/raftexample/lost-writes.toml";
@@ -45,6 +45,11 @@ pub(crate) fn go() -> Result<String, String> {
     if code != 100 {
         return Err(format!("go: nobody noticed that the log is never synced ({code})\n{output}"));
     }
+    process::run(tool("test").args(["-vet=off", "."]))?;
+    let mut verify = Command::new(&squall);
+    verify.args(["corpus", "verify", "--dir"]).arg(process::root().join("traces/known-bugs/etcd"));
+    // The case names the program in this directory.
+    process::run(verify.current_dir(process::target()))?;
     let found = raftexample(&squall)?;
     Ok(format!("go: {SEEDS} of {} pass, -no-sync is found; {found}", SCENARIOS.join(", ")))
 }
@@ -94,10 +99,15 @@ fn failing_history(squall: &Path, program: &Path, scenario: &Path) -> Result<Pat
 /// Builds a program from a package; nothing is downloaded.
 fn build(name: &str, package: &str) -> Result<PathBuf, String> {
     let program = process::target().join(name);
-    let mut build = Command::new("go");
-    // The linker cannot describe a variable that belongs to another package.
-    build.args(["build", "-ldflags=-w", "-o"]).arg(&program).arg(package);
-    build.env("GO111MODULE", "off").env("GOPATH", SOURCES).env("GOFLAGS", "");
-    process::run(build.current_dir(process::root().join("crates/exec/go")))?;
+    process::run(tool("build").arg("-o").arg(&program).arg(package))?;
     Ok(program)
+}
+
+/// A command of Go on Debian's sources.
+fn tool(verb: &str) -> Command {
+    let mut go = Command::new("go");
+    // The linker cannot describe a variable that belongs to another package.
+    go.args([verb, "-ldflags=-w"]).current_dir(process::root().join("crates/exec/go"));
+    go.env("GO111MODULE", "off").env("GOPATH", SOURCES).env("GOFLAGS", "");
+    go
 }

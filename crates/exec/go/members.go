@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/json"
+	"flag"
 
 	"go.etcd.io/etcd/raft"
 	pb "go.etcd.io/etcd/raft/raftpb"
@@ -11,6 +12,8 @@ import (
 
 // After so many ticks a node that was removed ends. Until then it helps others to learn of it.
 const leavingTicks = 400
+
+var plain = flag.Bool("plain", false, "apply every change, as documented: the library leaves a joint configuration twice")
 
 type members struct {
 	pb.ConfState
@@ -58,6 +61,9 @@ func (n *node) reconfigure(r request, context []byte) {
 func (n *node) applyChange(e pb.Entry) {
 	var change pb.ConfChangeV2
 	check(change.Unmarshal(e.Data))
+	if change.LeaveJoint() && len(n.members.VotersOutgoing) == 0 && !*plain {
+		return
+	}
 	p := n.members.asked
 	if len(change.Context) > 0 {
 		check(json.Unmarshal(change.Context, &p))
