@@ -133,7 +133,7 @@ func (n *node) take(in input) {
 	switch {
 	case in.Timer == "tick":
 		n.raft.Tick()
-		n.leaveIfRemoved()
+		n.leave()
 	case in.Delivery != nil && in.Delivery.Delivered:
 		n.raft.ReportSnapshot(in.Delivery.To, raft.SnapshotFinish)
 	case in.Delivery != nil:
@@ -204,7 +204,6 @@ func (n *node) ready() {
 		n.raft.Advance(rd)
 		n.compact()
 	}
-	n.yieldIfNoVoter()
 }
 
 // The names that the library's messages have in figure 2 of the Raft paper and in traces.

@@ -10,8 +10,9 @@ import (
 	pb "go.etcd.io/etcd/raft/raftpb"
 )
 
-// After so many ticks a node that was removed ends. Until then it helps others to learn of it.
-const leavingTicks = 400
+// After so many ticks a leader without a vote steps down, and a node that was removed ends. Until then they help
+// others to learn of the change.
+const yieldingTicks, leavingTicks = 30, 400
 
 var plain = flag.Bool("plain", false, "apply every change, as documented: the library leaves a joint configuration twice")
 
@@ -81,18 +82,19 @@ func (n *node) enter(index uint64, s pb.ConfState) {
 	n.effect("members", object{"index": index, "voters": s.Voters, "outgoing": s.VotersOutgoing, "learners": s.Learners})
 }
 
-// yieldIfNoVoter starts the library again on a leader that has lost its vote: it has no call to step down.
-func (n *node) yieldIfNoVoter() {
-	if n.raft.BasicStatus().RaftState == raft.StateLeader && !n.members.votes(n.ID) {
+// leave counts a tick of a node that has no vote.
+func (n *node) leave() {
+	if n.applied == 0 || n.members.votes(n.ID) {
+		return
+	}
+	n.members.leaving++
+	if n.members.leaving > yieldingTicks && n.raft.BasicStatus().RaftState == raft.StateLeader {
+		// The library has no call to step down, so it is started again.
+		n.ready()
 		n.giveUp()
 		n.startRaft()
 	}
-}
-
-func (n *node) leaveIfRemoved() {
-	if n.applied > 0 && !n.members.has(n.ID) {
-		if n.members.leaving++; n.members.leaving > leavingTicks {
-			n.effect("halt", object{"reason": "removed"})
-		}
+	if n.members.leaving > leavingTicks && !n.members.has(n.ID) {
+		n.effect("halt", object{"reason": "removed", "detail": "the cluster has removed this node"})
 	}
 }
