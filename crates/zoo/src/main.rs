@@ -47,7 +47,7 @@ fn systems() -> Vec<Program> {
     ]
 }
 
-/// `raft` as it is documented, with every care but one, and with options that break it.
+/// `raft` as it is documented and with every care but one; and libraries with options that break them.
 fn careless() -> Vec<Program> {
     let without = |(care, name)| raft(&format!("raft-0.7-no-{name}"), Habits::Without(care));
     let mut systems = vec![

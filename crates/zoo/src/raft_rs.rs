@@ -20,9 +20,9 @@ use raft::storage::{MemStorage, Storage as _};
 use raft::{RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 use system::{
-    Admin, Boot, Capabilities, ConfChange, Contract, Effects, EntryMark, Halt, HaltReason, Input,
-    MessageKind, Nanos, Op, Random, ReadMode, Refusal, Reply, Request, RequestId, Role, Summary,
-    System, Timer, View,
+    Admin, Boot, Capabilities, ConfChange, Contract, Effect, Effects, EntryMark, Halt, HaltReason,
+    Input, MessageKind, Nanos, Note, Op, Random, ReadMode, ReadPath, Refusal, Reply, Request,
+    RequestId, Role, Summary, System, Timer, View,
 };
 
 pub(crate) use habits::{Care, Habits};
@@ -110,6 +110,9 @@ impl System for Node {
 
     fn flush(&mut self, _: Nanos, effects: &Effects<Message>) {
         self.proceed(effects);
+        if self.habits == Habits::Leases {
+            effects.rewrite(0, |all| all.into_iter().map(by_lease).collect());
+        }
     }
 
     fn view(&self) -> View {
@@ -243,4 +246,15 @@ impl Node {
         };
         RaftState { role, term: raft.term, vote: raft.vote, leader: raft.leader_id }
     }
+}
+
+/// The replica believes that a quorum has confirmed each read.
+fn by_lease(mut effect: Effect<Message>) -> Effect<Message> {
+    if let Effect::Note(Note::Read { path, .. })
+    | Effect::Reply { reply: Reply::Ok { path, .. }, .. } = &mut effect
+        && *path == ReadPath::ReadIndex
+    {
+        *path = ReadPath::Lease;
+    }
+    effect
 }

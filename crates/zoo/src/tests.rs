@@ -3,7 +3,8 @@
 use squall::Program;
 
 use crate::openraft::{self, Workarounds};
-use crate::systems;
+use crate::raft_rs::Habits;
+use crate::{raft, systems};
 
 /// All but the last one: `raft-consensus` fails without any fault.
 #[test]
@@ -27,4 +28,10 @@ fn a_leader_that_starts_again_may_lead_on() {
 fn openraft_changes_its_members() {
     let careful = Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::All);
     squall::test(careful, "grow-and-shrink", 2);
+}
+
+/// Reads by a lease ask nobody, and are not blamed for it.
+#[test]
+fn leases_hold_in_a_calm_cluster() {
+    squall::test(raft("raft-0.7-leases", Habits::Leases), "steady", 2);
 }

@@ -49,3 +49,8 @@ fn a_library_that_needs_two_voters_gets_them() {
     zoo(0, &["check", "two-voters.jsonl"]);
     zoo(0, &["replay", "two-voters.jsonl"]);
 }
+
+#[test]
+fn a_leader_may_commit_alone_once_it_is_the_only_voter() {
+    zoo(0, &["run", "swarm", "--seed", "31", "--sut", "noraft-0.7"]);
+}

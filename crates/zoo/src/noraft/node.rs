@@ -206,7 +206,7 @@ impl Node {
         let commit = self.raft.commit_index().get();
         if self.raft.role().is_leader() {
             // What it proposes may follow from a commit.
-            self.replica.commit(commit.min(self.replica.last_index()), effects);
+            self.replica.commit(self.committed_before(commit), effects);
         }
         self.replica.save(self.raft_state(), kept, entries, effects);
         self.enter(effects);
@@ -222,6 +222,17 @@ impl Node {
         }
         self.replica.commit(commit, effects);
         self.compact(effects);
+    }
+
+    /// What a leader had committed before it appended in this call. If it has left a joint configuration as the only
+    /// voter, it has committed the rest alone.
+    fn committed_before(&self, commit: u64) -> u64 {
+        let View { term, last_index, outgoing, .. } = self.view();
+        if commit <= last_index || outgoing.is_empty() {
+            return commit.min(last_index);
+        }
+        let is_own = |index: &u64| self.entry(*index).is_some_and(|mark| mark.term == term);
+        (self.replica.change_before(last_index)..=last_index).find(is_own).unwrap_or(0)
     }
 
     /// Takes a snapshot if it is time, or if the library has dropped more of its log than the replica.
