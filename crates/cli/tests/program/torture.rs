@@ -17,9 +17,9 @@ fn raftkv() -> &'static str {
         let profile = if directory == "debug" { "dev".as_ref() } else { directory };
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let built = Command::new(cargo)
-            .args(["build", "--quiet", "-p", "squall-server", "--bin", "raftkv", "--profile"])
+            .args(["build", "--quiet", "--bin", "raftkv", "--profile"])
             .arg(profile)
-            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
             .status()
             .expect("cargo starts");
         assert!(built.success(), "raftkv does not build");
