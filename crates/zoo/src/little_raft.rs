@@ -23,8 +23,8 @@ use little_raft::state_machine::{
     Snapshot, StateMachine, StateMachineTransition, TransitionAbandonedReason, TransitionState,
 };
 use system::{
-    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, Nanos, Random, Refusal, Reply,
-    Role, Start, Summary, System, Timer, View,
+    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, Nanos, NodeSet, Random,
+    Refusal, Reply, Role, Start, Summary, System, Timer, View,
 };
 
 use crate::applied::Applied;
@@ -51,6 +51,7 @@ impl StateMachineTransition for Transition {
 /// A node of the library, and all around it.
 pub(crate) struct Node {
     id: u64,
+    voters: NodeSet,
     raft: Replica<Network, Store, Transition, Commands>,
     network: Arc<Mutex<Network>>,
     store: Arc<Mutex<Store>>,
@@ -92,6 +93,7 @@ impl System for Node {
         let applied = Applied::new(&mut boot);
         let mut node = Node {
             id: boot.id,
+            voters,
             raft,
             network,
             store,
@@ -134,7 +136,7 @@ impl System for Node {
     }
 
     fn view(&self) -> View {
-        self.applied.view()
+        View { voters: self.voters, ..self.applied.view() }
     }
 
     fn summary(message: &Packet) -> Summary {

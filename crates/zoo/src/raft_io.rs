@@ -5,7 +5,7 @@
 //! reordering of messages, restarts.
 //!
 //! The library holds a new node for the only member of its cluster. So the founders begin with a snapshot that
-//! names them, and a node that joins sees no time pass until a leader has sent it one.
+//! names them, and a node that joins has a peer that does not exist, until a leader has sent it one.
 
 use bytes::Bytes;
 use kit::{Entry, Members, RaftState, Recovered, Replica};
@@ -57,7 +57,7 @@ impl System for Node {
         let past = past.unwrap_or_default();
         let past = Recovered { snapshot: replica.snapshot().clone(), ..past };
         let log = log(past).map_err(|error| Halt::library(&error))?;
-        let config = RaftConfig::new(boot.id, [])
+        let config = RaftConfig::new(boot.id, [system::NodeSet::MAX])
             .with_seed(boot.random.next_u64())
             .with_snapshot_threshold(SNAPSHOT_EVERY);
         effects.set_timer(TICK, TICK_NANOS, true);
@@ -69,7 +69,6 @@ impl System for Node {
     fn handle(&mut self, _: Nanos, input: Input<Message>, effects: &Effects<Message>) {
         match input {
             Input::Timer(timer) if self.replica.takes_timer(timer, effects) => {}
-            Input::Timer(_) if self.raft.log().snapshot_index() == 0 => {}
             Input::Timer(_) => self.step(Event::Tick, effects),
             Input::Message { message, .. } => self.step(Event::Message(message), effects),
             Input::Request { id, .. } if !self.raft.is_leader() => {

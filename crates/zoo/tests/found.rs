@@ -54,3 +54,8 @@ fn a_library_that_needs_two_voters_gets_them() {
 fn a_leader_may_commit_alone_once_it_is_the_only_voter() {
     zoo(0, &["run", "swarm", "--seed", "31", "--sut", "noraft-0.7"]);
 }
+
+#[test]
+fn a_node_that_joins_can_vote_before_it_has_a_snapshot() {
+    zoo(0, &["run", "swarm", "--seed", "61", "--sut", "raft-io-1.0"]);
+}
