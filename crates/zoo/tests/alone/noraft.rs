@@ -72,3 +72,16 @@ fn the_newest_noraft_votes_twice_after_its_removal() {
     node.handle_message(&Message::RequestVoteCall { from: third, term, last_position }).unwrap();
     assert_eq!((node.current_term(), node.voted_for()), (term, Some(third)));
 }
+
+/// Only a leader's message and a vote that is granted restart the election timeout (*Raft figure 2*).
+#[test]
+fn noraft_restarts_its_timeout_when_it_refuses_a_vote() {
+    let term = Term::new(1);
+    let log = LogEntries::from_iter(LogPosition::ZERO, [LogEntry::Term(term)]);
+    let log = Log::new(ClusterConfig::new(), log);
+    let mut node = Node::restart(NodeId::new(1), NodeGeneration::new(1), term, None, log);
+    node.actions_mut().for_each(drop);
+    let (from, term, last_position) = (NodeId::new(2), Term::new(2), LogPosition::ZERO);
+    node.handle_message(&Message::RequestVoteCall { from, term, last_position });
+    assert!(node.voted_for().is_none() && node.actions().set_election_timeout);
+}
