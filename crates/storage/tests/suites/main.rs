@@ -116,15 +116,17 @@ fn redb_in_many_seeds() {
     let mut errors = Options::failing_disk();
     errors.disk.sync_drops = 0;
     let all = [
-        ("power cuts", Options::power_cuts()),
-        ("errors", errors),
-        ("dropped data", Options::failing_disk()),
+        ("power cuts", Options::power_cuts(), true),
+        ("errors", errors, true),
+        ("dropped data", Options::failing_disk(), false),
     ];
-    for (name, options) in all {
+    for (name, options, must_pass) in all {
         for suite in SUITES {
             let runs = (0..50).map(|seed| suite(Engine::redb, Flaw::None, options, seed));
             let found: Vec<Violation> = runs.filter_map(Result::err).collect();
             println!("{name}: {} of 50 seeds fail", found.len());
+            // `redb` assumes that a sync which fails keeps its data.
+            assert_eq!(found.is_empty(), must_pass, "{name}: {found:?}");
             for Violation { seed, message, steps } in found {
                 println!("  {seed}: {message} after {:?}", &steps[steps.len().saturating_sub(4)..]);
             }
