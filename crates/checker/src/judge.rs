@@ -5,22 +5,22 @@
 //!   the node's [`Replica`], the others after that.
 
 mod fold;
+mod notes;
 
 use history::linearizability::{Explained, Limits, explain};
-use history::{History, OpId, Outcome, Violation};
-use system::{DiskFault, EntryMark, NodeId, Note, View};
+use history::{History, Outcome, Violation};
+use system::{DiskFault, EntryMark, NodeId, View};
 use trace::{Event, Kind, Phase, Verdict};
 
 use crate::committed::Committed;
 use crate::configuration::{Configuration, Founding};
 use crate::findings::{Findings, NodeNote};
 use crate::invariants::{
-    admin_answers::AdminAnswers, apply_order, commit_monotonic::CommitMonotonic,
-    commit_quorum::CommitQuorum, config_safety::ConfigSafety, convergence, durability::Durability,
-    election_safety::ElectionSafety, exactly_once, leader_append_only,
-    leader_completeness::LeaderCompleteness, lease, log_kept::LogKept, log_matching::LogMatching,
-    lost_writes, note_order::NoteOrder, read_freshness, read_quorum::ReadQuorum, snapshot_prefix,
-    state_machine_safety, sut, sut::Sut, takes_durable_data, term_monotonic::TermMonotonic,
+    admin_answers::AdminAnswers, commit_monotonic::CommitMonotonic, commit_quorum::CommitQuorum,
+    config_safety::ConfigSafety, convergence, durability::Durability,
+    election_safety::ElectionSafety, exactly_once, leader_completeness::LeaderCompleteness,
+    log_kept::LogKept, log_matching::LogMatching, lost_writes, note_order::NoteOrder,
+    read_quorum::ReadQuorum, sut, sut::Sut, takes_durable_data, term_monotonic::TermMonotonic,
     vote_kept::VoteKept,
 };
 use crate::log_view::LogEntry;
@@ -213,110 +213,6 @@ impl Judge {
         self.vote_kept.start(node);
         self.admin_answers.start(node);
         self.proposed.start(node);
-    }
-
-    fn note(&mut self, event: NodeNote<'_>) {
-        let known = self.findings.found().len();
-        self.note_order.before(event, &self.replicas[event.node], &mut self.findings);
-        self.before(event);
-        self.replicas[event.node].observe(event);
-        self.after(event);
-        self.note_order.after(event, known, &mut self.findings);
-    }
-
-    /// Asks the invariants that need the node as it was.
-    fn before(&mut self, event: NodeNote<'_>) {
-        let findings = &mut self.findings;
-        let replica = &self.replicas[event.node];
-        if replica.has_recovered(event.note) {
-            self.log_kept.recovered(event, replica, findings);
-            self.commit_monotonic.recovered(event, replica, findings);
-        }
-        self.log_kept.observe(event, replica, findings);
-        match event.note {
-            Note::Append { .. } => self.log_matching.observe(event, replica, findings),
-            Note::Recovered { term, .. } => {
-                self.log_matching.recovered(event, *term, self.log_kept.until(event.node));
-            }
-            Note::Truncate { .. } => {
-                leader_append_only::observe(event, replica, findings);
-                self.commit_monotonic.observe(event, replica, findings);
-            }
-            Note::Apply { .. } => apply_order::observe(event, replica, findings),
-            Note::SnapshotTaken { .. } | Note::Compact { .. } => {
-                snapshot_prefix::observe(event, replica, findings);
-            }
-            Note::Read { request, .. } => {
-                if let Some(request) = self.requests.find(event.node, OpId::of(*request)) {
-                    lease::observe(event, request, replica, findings);
-                    read_freshness::observe(event, request, findings);
-                    self.read_quorum.observe(event, request, replica, findings);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Asks the invariants that need the node as it is now.
-    fn after(&mut self, event: NodeNote<'_>) {
-        let findings = &mut self.findings;
-        let replica = &self.replicas[event.node];
-        match event.note {
-            Note::Role { .. } => {
-                self.term_monotonic.observe(event, findings);
-                self.election_safety.observe(event, findings);
-                self.leader_completeness.observe(event, replica, &self.committed, findings);
-                self.admin_answers.observe(event, replica, findings);
-            }
-            Note::Vote { .. } | Note::Persisted { .. } => {
-                self.vote_kept.observe(event, findings);
-                self.term_monotonic.observe(event, findings);
-            }
-            Note::Commit { .. } => {
-                self.requests.observe(event);
-                self.commit_monotonic.observe(event, replica, findings);
-                self.commit_quorum.observe(event, &self.replicas, findings);
-                if let Some(entry) = self.committed.observe(event, replica) {
-                    let logs = &self.log_matching;
-                    self.leader_completeness.committed(replica.term, entry, logs, findings);
-                }
-            }
-            Note::Append { .. } if replica.recovers => {
-                self.commit_quorum.observe(event, &self.replicas, findings);
-            }
-            Note::Apply { .. } | Note::SnapshotTaken { .. } => self.state(event),
-            Note::Recovered { .. } | Note::SnapshotInstalled { .. } => {
-                self.vote_kept.observe(event, findings);
-                self.term_monotonic.observe(event, findings);
-                self.commit_monotonic.observe(event, replica, findings);
-                self.commit_quorum.observe(event, &self.replicas, findings);
-                self.state(event);
-            }
-            Note::Transfer { .. } | Note::TransferEnded { .. } => {
-                self.admin_answers.observe(event, replica, findings);
-            }
-            _ => {}
-        }
-        let replica = &self.replicas[event.node];
-        if !matches!(event.note, Note::Conf { .. }) {
-            self.config_safety.observe(event, replica, &mut self.findings);
-        }
-        for (seq, note) in self.proposed.observe(event, replica) {
-            let event = NodeNote { seq, note: &note, ..event };
-            self.configuration.observe(event);
-            self.admin_answers.observe(event, replica, &mut self.findings);
-            self.config_safety.observe(event, replica, &mut self.findings);
-        }
-    }
-
-    /// A node reports a state.
-    fn state(&mut self, event: NodeNote<'_>) {
-        let Some(mismatch) = self.states.observe(event) else { return };
-        if mismatch.old.is_snapshot || mismatch.new.is_snapshot {
-            snapshot_prefix::report(&mismatch, &mut self.findings);
-        } else {
-            state_machine_safety::report(&mismatch, &mut self.findings);
-        }
     }
 }
 
