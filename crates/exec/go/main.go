@@ -75,11 +75,6 @@ type proposal struct {
 	Request                   request
 }
 
-type read struct {
-	index   uint64
-	request request
-}
-
 type node struct {
 	boot
 	raft    *raft.RawNode

@@ -4,6 +4,11 @@ package main
 
 import "sort"
 
+type read struct {
+	index   uint64
+	request request
+}
+
 func (n *node) change(r request) object {
 	held, exists := n.state[r.Key]
 	switch r.Op {
