@@ -15,8 +15,9 @@
 //! | `t:1.2s..1.5s`, `t:>1s` | it happened then; both ends belong to the range |
 //! | `word`, `"some text"` | its line for people contains the text, whatever the case |
 
+mod sieve;
+
 use std::fmt;
-use std::sync::LazyLock;
 
 use history::OpId;
 use history::line::{parse_op_id, parse_tagged};
@@ -25,8 +26,9 @@ use system::{MessageKind, Nanos};
 use crate::about::About;
 use crate::event::{Event, Kind};
 use crate::id::MessageId;
-use crate::line::KindTable as _;
 use crate::text::event_line;
+pub use sieve::Sieve;
+use sieve::{KIND_NAMES, is_in_family};
 
 /// What is wrong with a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,19 +144,10 @@ fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
 
 /// A kind of event, or a family of kinds.
 fn kind(value: &str) -> Result<Test, String> {
-    // The names come from the schema, which takes as long to make as a short run.
-    static ALL: LazyLock<Vec<&str>> =
-        LazyLock::new(|| Kind::kinds().iter().map(|kind| kind.name).collect());
-    match ALL.iter().any(|name| is_in_family(name, value)) {
+    match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Test::Kind(value.into())),
-        false => Err(unknown("kind of event", value, &ALL)),
+        false => Err(unknown("kind of event", value, &KIND_NAMES)),
     }
-}
-
-/// Whether a kind is `family` or belongs to it: `raft.role` belongs to `raft`.
-fn is_in_family(kind: &str, family: &str) -> bool {
-    let rest = kind.strip_prefix(family);
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// The error for a word that is not among the known ones.

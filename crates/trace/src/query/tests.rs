@@ -4,7 +4,7 @@ use history::OpId;
 use proptest::prelude::*;
 use system::{MessageKind, Note, Role, Summary};
 
-use super::{Query, duration};
+use super::{Query, Sieve, duration};
 use crate::event::{Event, Kind};
 use crate::id::MessageId;
 use crate::line::arbitrary::event;
@@ -120,5 +120,27 @@ fn a_kind_that_does_not_exist_is_refused_with_the_nearest() {
     assert!(wrong.message.contains("perhaps `raft.role`"), "{wrong}");
     for wrong in ["k:", "k:raf", "k:raft.", "k:nothing"] {
         assert!(Query::parse(wrong).unwrap_err().message.contains("msg.send"), "{wrong}");
+    }
+}
+
+fn sieve_of(query: &Query) -> Sieve {
+    let mut sieve = Sieve::default();
+    sieve.add(query);
+    sieve
+}
+
+#[test]
+fn a_sieve_holds_back_other_kinds() {
+    let query = Query::parse("k:raft.role leader").expect("a filter");
+    assert!(!sieve_of(&query).passes(&append()));
+}
+
+proptest! {
+    #[test]
+    fn a_sieve_passes_all_that_its_query_matches(event in event()) {
+        for text in ["", "k:raft", "-k:raft", "k:raft -k:raft.role", &format!("k:{}", event.kind.name())] {
+            let query = Query::parse(text).expect("a filter");
+            prop_assert!(sieve_of(&query).passes(&event.kind) || !query.matches(&event), "{text}");
+        }
     }
 }
