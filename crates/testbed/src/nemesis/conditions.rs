@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use checker::Situations;
 use scenario::{Trigger, When};
 use system::Nanos;
-use trace::{Event, FaultId, Query};
+use trace::query::Sieve;
+use trace::{Event, FaultId};
 
 /// A fault that waits.
 #[derive(Debug)]
@@ -32,8 +33,8 @@ pub(crate) struct Met {
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     waiting: Vec<Waiting>,
-    /// Those that wait for a filter, each with a time before which nothing counts.
-    queries: Vec<(FaultId, Nanos, Query)>,
+    /// The kinds of events that their filters can match.
+    sieve: Sieve,
     /// [`Situations::total`] when all that wait were last looked at.
     hits: Option<u64>,
     met: VecDeque<Met>,
@@ -45,7 +46,7 @@ impl Conditions {
     /// From a time on, a fault waits.
     pub(crate) fn wait(&mut self, fault: FaultId, when: When, from: Nanos) {
         if let Trigger::Event(query) = &when.what {
-            self.queries.push((fault, from, query.clone()));
+            self.sieve.add(query);
         }
         self.hits = None;
         self.waiting.push(Waiting { fault, when, from, seen: 0, before: 0 });
@@ -60,13 +61,13 @@ impl Conditions {
     }
 
     /// Most events concern no fault.
+    #[inline]
     fn may_count(&self, event: &Event, situations: &Situations) -> bool {
-        self.hits != Some(situations.total())
-            || self.queries.iter().any(|(_, from, query)| event.at >= *from && query.matches(event))
+        self.hits != Some(situations.total()) || self.sieve.passes(&event.kind)
     }
 
     fn count(&mut self, event: &Event, situations: &Situations) {
-        let Conditions { waiting, met, causes, hits, queries } = self;
+        let Conditions { waiting, met, causes, hits, .. } = self;
         *hits = Some(situations.total());
         // What was met by this event, and keeps a distance to its next time.
         let mut spaced: Vec<When> = Vec::new();
@@ -87,7 +88,6 @@ impl Conditions {
                 return true;
             }
             met.push_back(Met { fault: waiting.fault, after: *after });
-            queries.retain(|(fault, ..)| *fault != waiting.fault);
             causes.push((waiting.fault, event.seq));
             if *every > 0 {
                 spaced.push(waiting.when.clone());
