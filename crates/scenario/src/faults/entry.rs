@@ -3,6 +3,9 @@
 //! Each entry has one kind of fault as the key of a table, `crash = { ... }`, so that a mistake
 //! within it has its exact place.
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use options::{MILLI, Ppm};
 use serde_json::{Value as Json, json};
 use system::Nanos;
@@ -117,10 +120,14 @@ fn own_table<'a>(
     what: &'static str,
     times: &[&'static str],
 ) -> Table<'a> {
-    let own = (kind.keys)(times.contains(&"every"));
-    let known = times.iter().copied().chain(own.iter().map(|(key, _)| *key));
+    // The keys come with their schemas, which take longer to make than a scenario to read.
+    static KEYS: LazyLock<BTreeMap<&str, [Vec<&str>; 2]>> = LazyLock::new(|| {
+        let names = |keys: Vec<(_, Json)>| keys.into_iter().map(|(key, _)| key).collect();
+        FAULTS.iter().map(|kind| (kind.name, [false, true].map(kind.keys).map(names))).collect()
+    });
+    let own = &KEYS[kind.name][usize::from(times.contains(&"every"))];
     let node = entry.get(kind.name).expect("the entry has this key");
-    reader.table(node, what, &known.collect::<Vec<_>>())
+    reader.table(node, what, &[times, own].concat())
 }
 
 /// A fault of a scenario or plan as a document that [`crate::parse_fault`] reads back.
