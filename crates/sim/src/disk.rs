@@ -266,10 +266,12 @@ impl Disk {
             assert!(self.inodes[id as usize].is_some(), "{path} leads to the free inode {id}");
         }
         self.names.assert_single();
-        for (id, inode) in (0..).zip(&self.inodes) {
+        let mut is_named = vec![false; all];
+        self.names.referred().for_each(|id| is_named[id as usize] = true);
+        for (id, inode) in self.inodes.iter().enumerate() {
             let Some(inode) = inode else { continue };
             inode.assert_counted();
-            assert!(self.names.refers_to(id), "inode {id} is in use, but no name leads to it");
+            assert!(is_named[id], "inode {id} is in use, but no name leads to it");
         }
         if let Some((path, id)) = &self.recent {
             assert!(self.names.find(path) == Some(*id), "{path} is no longer inode {id}");

@@ -134,14 +134,17 @@ impl Names {
 
     /// Whether a name leads to the file, or might after a loss of power.
     pub(super) fn refers_to(&self, id: InodeId) -> bool {
-        self.names.values().any(|&inode| inode == id)
-            || self.dirty.iter().any(|change| {
-                let replaced = match change.kind {
-                    Kind::Rename { replaced, .. } => replaced,
-                    Kind::Create { .. } | Kind::Remove { .. } => None,
-                };
-                change.inode == id || replaced == Some(id)
-            })
+        self.referred().any(|inode| inode == id)
+    }
+
+    /// All such files, some of them more than once.
+    pub(super) fn referred(&self) -> impl Iterator<Item = InodeId> {
+        let replaced = self.dirty.iter().filter_map(|change| match change.kind {
+            Kind::Rename { replaced, .. } => replaced,
+            Kind::Create { .. } | Kind::Remove { .. } => None,
+        });
+        let changed = self.dirty.iter().map(|change| change.inode);
+        self.names.values().copied().chain(changed).chain(replaced)
     }
 
     /// Undoes every change that is not durable and applies those again that survive.
