@@ -52,9 +52,11 @@ impl Digest {
         }
         let rest = chunks.remainder();
         if !rest.is_empty() {
-            let mut last = [0; 8];
-            last[..rest.len()].copy_from_slice(rest);
-            digest = digest.u64(u64::from_le_bytes(last));
+            // Filled up with zeros. A copy of unknown length would be a call.
+            digest = digest.u64(match bytes.last_chunk() {
+                Some(last) => u64::from_le_bytes(*last) >> (64 - 8 * rest.len()),
+                None => rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
+            });
         }
         digest
     }
@@ -78,6 +80,14 @@ fn fold(a: u64, b: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_bytes_are_filled_up_with_zeros() {
+        let start = Digest::new();
+        assert_eq!(start.bytes(&[1, 2, 3]), start.u64(3).u64(0x03_0201));
+        let words = start.u64(10).u64(0x0807_0605_0403_0201).u64(0x0a09);
+        assert_eq!(start.bytes(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]), words);
+    }
 
     #[test]
     fn a_hash_depends_on_every_byte_their_order_and_their_count() {
