@@ -88,8 +88,9 @@ impl Pages {
 
     /// The page where a key belongs, and its place there, or the one that it would get.
     fn find(&self, key: &[u8]) -> (usize, Result<usize, usize>) {
-        let later = self.pages.partition_point(|page| page[0].0 <= *key);
-        let page = later.saturating_sub(1);
+        // The first page also takes the keys before its own.
+        let later = self.pages.get(1..).unwrap_or_default();
+        let page = later.partition_point(|page| page[0].0 <= *key);
         let pairs = self.pages.get(page).map_or(&[][..], |page| page);
         (page, pairs.binary_search_by(|(other, _)| (**other).cmp(key)))
     }
