@@ -74,6 +74,9 @@ impl RaftNode {
 
     /// With each tick: ends what has ended, and asks again where nothing is heard.
     pub(crate) fn keep_sending(&mut self, effects: &Effects) {
+        if self.pieces.sending.is_empty() {
+            return;
+        }
         let (now, timeout) = (self.ticks, u64::from(self.config.election_ticks));
         let patience = timeout * u64::from(self.config.snapshot_patience.max(1));
         let raft = &self.raw.raft;

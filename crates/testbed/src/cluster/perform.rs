@@ -56,7 +56,7 @@ impl<S: System> Slot<S> {
         self.serve(world);
     }
 
-    /// The same for a message. Most of them find the node idle, and need not go through its mailbox.
+    /// The same for a message.
     #[inline]
     pub(super) fn take_message(
         &mut self,
@@ -65,21 +65,46 @@ impl<S: System> Slot<S> {
         message: S::Message,
         cause: u64,
     ) {
-        if !(self.may_work() && self.mailbox.is_empty() && self.effects.is_empty()) {
-            return self.take(world, Input::Message { from, message }, cause);
+        let input = Input::Message { from, message };
+        if !self.is_idle() {
+            return self.take(world, input, cause);
         }
+        self.take_at_once(world, input, cause);
+    }
+
+    fn is_idle(&self) -> bool {
+        self.may_work() && self.mailbox.is_empty() && self.effects.is_empty()
+    }
+
+    /// Most messages and timers find the node idle, and need not go through its mailbox.
+    #[inline(always)]
+    fn take_at_once(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        input: Input<S::Message>,
+        cause: u64,
+    ) {
         self.cause = cause;
+        let timer = if let Input::Timer(timer) = input { Some(timer) } else { None };
         let (now, effects) = (self.clock.read(world.now()), &self.effects);
         let program = self.program.as_mut().expect("a node that is up has a program");
         let result = guard(|| {
-            program.handle(now, Input::Message { from, message }, effects);
+            program.handle(now, input, effects);
             program.flush(now, effects);
         });
         self.look();
+        let has_effects = !self.effects.is_empty();
+        if let Some(timer) = timer
+            && has_effects
+        {
+            self.cause = world.record(cause, Kind::Timer { node: self.id, timer: timer.0.into() });
+        }
         if let Err(panic) = result {
             self.panicked(world, panic);
         }
-        self.serve(world);
+        if has_effects {
+            self.serve(world);
+        }
     }
 
     /// Lets a node work until it waits for something.
@@ -240,6 +265,13 @@ impl<S: System> Slot<S> {
     fn fire(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
         let Some((timer, period)) = self.timers.find(generation) else { return };
         let mut again = period.map(|period| self.clock.wait(period));
+        if let Some(after) = again
+            && self.stalled == 0
+            && self.is_idle()
+        {
+            self.schedule(world, after, NodeDue::Timer { generation });
+            return self.take_at_once(world, Input::Timer(timer), Event::NO_CAUSE);
+        }
         if self.stalled > 0 {
             // A ticker that is starved drops its ticks; a single timer is late.
             again = again.or(Some(STALLED_RETRY));
