@@ -64,6 +64,8 @@ struct Operation {
     to: Option<NodeId>,
     deadline: Nanos,
     attempt: u32,
+    /// How often it was sent to another node after the cluster had settled.
+    hints: u32,
     /// Whether an earlier attempt may have happened.
     ambiguous: bool,
     awaits: Awaits,

@@ -59,3 +59,8 @@ fn a_leader_may_commit_alone_once_it_is_the_only_voter() {
 fn a_node_that_joins_can_vote_before_it_has_a_snapshot() {
     zoo(0, &["run", "swarm", "--seed", "61", "--sut", "raft-io-1.0"]);
 }
+
+#[test]
+fn removed_nodes_cannot_send_a_client_round_in_a_circle() {
+    zoo(0, &["run", "membership-storm", "--seed", "61", "--sut", "noraft-0.7"]);
+}

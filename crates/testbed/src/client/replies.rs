@@ -5,7 +5,12 @@ use system::{NodeId, Refusal, Reply, RequestId, Response};
 use trace::Kind;
 
 use super::{Awaits, BACKOFF, Client, Operation};
+use crate::stage::Phase;
 use crate::world::{World, parts};
+
+/// In a cluster that has settled, an operation follows so many hints and then asks each node in turn. Nodes that were
+/// removed and do not know it may send a client round in a circle.
+const HINTS_MAX: u32 = 3;
 
 impl Client {
     /// A reply reaches its client.
@@ -64,7 +69,12 @@ impl Client {
         let is_read = operation.op.is_read();
         let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
         match refusal {
-            Refusal::NotLeader { hint } => self.ask_next(world, hint),
+            Refusal::NotLeader { hint } => {
+                let has_settled = !matches!(world.stage().phase(), Phase::Storm | Phase::Settle);
+                operation.hints += u32::from(has_settled && hint != 0);
+                let is_trusted = operation.hints <= HINTS_MAX;
+                self.ask_next(world, if is_trusted { hint } else { 0 });
+            }
             // A read may always be asked again.
             Refusal::SessionExpired if !operation.ambiguous || is_read => {
                 self.session = None;

@@ -123,6 +123,7 @@ impl Client {
             to,
             deadline,
             attempt: 0,
+            hints: 0,
             ambiguous: false,
             awaits: Awaits::Reply,
             session: None,
