@@ -12,9 +12,9 @@ use std::process::Command;
 use std::{env, fs};
 
 /// The crates of which `squall` is made.
-const CRATES: [&str; 15] = [
-    "checker", "cli", "flaw", "fleet", "history", "node", "options", "report", "scenario", "sim",
-    "sweep", "system", "testbed", "torture", "trace",
+const CRATES: [&str; 17] = [
+    "checker", "cli", "exec", "flaw", "fleet", "history", "kit", "node", "options", "report",
+    "scenario", "sim", "sweep", "system", "testbed", "torture", "trace",
 ];
 
 /// Where the scenarios are, from the directory of this package: a link, which becomes a directory in
