@@ -3,11 +3,15 @@
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use sweep::record::{Assembler, RecordLine};
 use sweep::{ChunkRecord, SweepPlan};
 
 use crate::WorkerProgram;
+
+/// How long a worker may take to end by itself.
+const GRACE: Duration = Duration::from_secs(1);
 
 /// A process that another thread may have to kill.
 pub type SharedChild = Arc<Mutex<Child>>;
@@ -16,7 +20,8 @@ pub type SharedChild = Arc<Mutex<Child>>;
 #[derive(Debug)]
 pub struct WorkerHandle {
     child: SharedChild,
-    stdin: ChildStdin,
+    /// Open until the worker is dropped.
+    stdin: Option<ChildStdin>,
     stdout: BufReader<ChildStdout>,
 }
 
@@ -50,7 +55,7 @@ impl WorkerHandle {
         let stdout = BufReader::new(child.stdout.take().expect("stdout is a pipe"));
         // If it is dead already, the first question finds out.
         let _ = stdin.write_all(plan.write().as_bytes());
-        Ok(WorkerHandle { child: Arc::new(Mutex::new(child)), stdin, stdout })
+        Ok(WorkerHandle { child: Arc::new(Mutex::new(child)), stdin: Some(stdin), stdout })
     }
 
     /// The number of the process.
@@ -80,10 +85,12 @@ impl WorkerHandle {
         (from, to): (u64, u64),
         begun: &mut dyn FnMut(u64),
     ) -> io::Result<WorkerReply> {
-        let asked = self.stdin.write_all(format!("{chunk} {from} {to}\n").as_bytes());
+        let question = format!("{chunk} {from} {to}\n");
+        let is_asked =
+            self.stdin.as_mut().is_some_and(|stdin| stdin.write_all(question.as_bytes()).is_ok());
         let mut assembler = Assembler::default();
         let mut line = String::new();
-        while asked.is_ok() {
+        while is_asked {
             line.clear();
             if self.stdout.read_line(&mut line).unwrap_or(0) == 0 || !line.ends_with('\n') {
                 break;
@@ -113,9 +120,15 @@ impl WorkerHandle {
     }
 }
 
+/// A worker ends with its input. One that is killed writes no data of coverage or of a profile.
 impl Drop for WorkerHandle {
     fn drop(&mut self) {
         let mut child = self.child.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        self.stdin = None;
+        let deadline = Instant::now() + GRACE;
+        while matches!(child.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
         let _ = child.kill();
         let _ = child.wait();
     }
