@@ -1,13 +1,14 @@
 //! The process behind a node: started, asked, killed.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, Write};
-use std::process::{ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::os::fd::AsFd;
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use system::NodeId;
 
 use crate::Config;
@@ -22,10 +23,27 @@ const WORDS_MAX: usize = 200;
 pub(crate) struct Child {
     process: std::process::Child,
     stdin: ChildStdin,
-    /// Each line that it writes; ends when it does.
-    lines: Receiver<String>,
+    stdout: BufReader<TimedPipe>,
     /// The last lines that it wrote to stderr; there when it has ended.
     words: Receiver<VecDeque<String>>,
+}
+
+/// A pipe that is read until a deadline. A thread that reads would cost one more switch of tasks for each line.
+struct TimedPipe {
+    pipe: ChildStdout,
+    deadline: Instant,
+}
+
+impl Read for TimedPipe {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let left =
+            self.deadline.checked_duration_since(Instant::now()).ok_or(ErrorKind::TimedOut)?;
+        let left = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
+        match poll(&mut [PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)], left)? {
+            0 => Err(ErrorKind::TimedOut.into()),
+            _ => self.pipe.read(buffer),
+        }
+    }
 }
 
 impl Child {
@@ -48,12 +66,7 @@ impl Child {
         let stdin = process.stdin.take().expect("it is a pipe");
         let stdout = process.stdout.take().expect("it is a pipe");
         let stderr = process.stderr.take().expect("it is a pipe");
-        let (sender, lines) = channel();
-        thread::spawn(move || {
-            let lines = BufReader::new(stdout).lines().map_while(Result::ok);
-            // Nobody listens any more once the node has crashed.
-            lines.map(|line| sender.send(line)).take_while(Result::is_ok).for_each(drop);
-        });
+        let stdout = BufReader::new(TimedPipe { pipe: stdout, deadline: Instant::now() });
         let (ended, words) = channel();
         thread::spawn(move || {
             let mut last = VecDeque::new();
@@ -65,23 +78,26 @@ impl Child {
             }
             ended.send(last)
         });
-        Ok(Child { process, stdin, lines, words })
+        Ok(Child { process, stdin, stdout, words })
     }
 
-    /// Hands over a line and waits for one.
+    /// Hands over a line, with its end, and waits for one.
     /// Fails with what the process did instead.
-    pub(crate) fn ask(&mut self, line: &Value) -> Result<String, String> {
-        // The pipe has no buffer: each piece that is written is a call of the system.
-        let line = format!("{line}\n");
+    pub(crate) fn ask(&mut self, line: &[u8]) -> Result<String, String> {
         // A process that has ended is noticed below.
-        let _ = self.stdin.write_all(line.as_bytes());
-        self.lines.recv_timeout(TIMEOUT).map_err(|error| match error {
-            RecvTimeoutError::Timeout => format!("did not answer for {}s", TIMEOUT.as_secs()),
-            RecvTimeoutError::Disconnected => match self.process.wait() {
+        let _ = self.stdin.write_all(line);
+        self.stdout.get_mut().deadline = Instant::now() + TIMEOUT;
+        match (&mut self.stdout).lines().next() {
+            Some(Ok(answer)) => Ok(answer),
+            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => {
+                Err(format!("did not answer for {}s", TIMEOUT.as_secs()))
+            }
+            Some(Err(error)) => Err(format!("wrote no line of text: {error}")),
+            None => Err(match self.process.wait() {
                 Ok(status) => format!("ended instead of answering: {status}"),
                 Err(error) => format!("is lost: {error}"),
-            },
-        })
+            }),
+        }
     }
 
     /// Ends the process. Returns what it wrote to stderr last, for the end of a sentence.
@@ -126,6 +142,22 @@ impl Drop for Child {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn half_a_line_is_awaited_until_the_deadline() {
+        let mut child =
+            Child::of(Command::new("sh").args(["-c", "printf half; read x"])).expect("a shell");
+        child.stdout.get_mut().deadline = Instant::now() + Duration::from_millis(50);
+        let read = child.stdout.read_line(&mut String::new());
+        assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::TimedOut));
+    }
+
+    #[test]
+    fn bytes_that_are_no_text_are_reported() {
+        let mut child = Child::of(&mut Command::new("cat")).expect("a program");
+        assert_eq!(child.ask(b"text\n").as_deref(), Ok("text"));
+        assert!(child.ask(b"\xff\n").is_err_and(|why| why.contains("no line of text")));
+    }
 
     #[test]
     fn the_reason_is_the_same_in_the_next_run() {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use system::{Calls, Capabilities, Contract, LinkContract, RestartContract};
 
 use crate::child::Child;
@@ -27,7 +27,7 @@ impl Declared {
     pub fn ask(program: &str, arguments: &[String]) -> Result<Declared, String> {
         let mut child = Child::of(Command::new(program).args(arguments))
             .map_err(|error| format!("cannot start `{program}`: {error}"))?;
-        let answer = child.ask(&json!({ "describe": {} })).and_then(|line| {
+        let answer = child.ask(b"{\"describe\":{}}\n").and_then(|line| {
             let answer = serde_json::from_str(&line);
             let answer = answer.map_err(|error| format!("answers no JSON ({error}): {line}"))?;
             read(&answer)
@@ -89,6 +89,8 @@ fn capability<'a>(offers: &'a mut Capabilities, name: &str) -> Option<&'a mut bo
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -1,168 +1,115 @@
-//! What a process answers: its effects, in order, and the state of the node.
+//! From the answer of a process to its effects, in order, and the state of the node.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use system::{
-    Effect, Effects, FilePath, Halt, HaltReason, MessageKind, NodeSet, Note, Output, ReadPath,
-    Refusal, Reply, Response, Role, Summary, Timer, View,
+    Effect, Effects, Halt, MessageKind, NodeSet, Note, Output, ReadPath, Refusal, Reply, Response,
+    Summary, Timer, View,
 };
 
 use crate::Message;
+use crate::answer::{Answer, Asked, Ids, Replied, Sent};
 
-/// Reads `{"effects":[...],"view":{...}}`.
 /// Fails with the place of what is wrong, and what was expected.
-pub(crate) fn read(
-    answer: &Value,
+pub(crate) fn take(
+    answer: Answer,
     view: &mut View,
     effects: &Effects<Message>,
 ) -> Result<(), String> {
-    for (number, effect) in (1..).zip(answer["effects"].as_array().into_iter().flatten()) {
-        let read = effect_of(effect);
-        let read = read.map_err(|problem| format!("wrote effect {number} wrongly: {problem}"))?;
-        if let Effect::Note(Note::Conf { voters, outgoing, learners, .. }) = read {
+    for (number, asked) in (1..).zip(answer.effects.unwrap_or_default()) {
+        let effect = effect_of(asked)
+            .map_err(|problem| format!("wrote effect {number} wrongly: {problem}"))?;
+        if let Effect::Note(Note::Conf { voters, outgoing, learners, .. }) = effect {
             *view = View { voters, outgoing, learners, ..*view };
         }
-        effects.push(read);
+        effects.push(effect);
     }
-    if let Some(value) = answer.get("view") {
-        let number = |key: &str, old: u64| value[key].as_u64().unwrap_or(old);
-        let role = value["role"]
-            .as_str()
-            .map(|name| named("role", name, Role::named, &names(Role::ALL.map(Role::name))));
+    if let Some(shown) = answer.view {
         *view = View {
-            role: role.transpose()?.unwrap_or(view.role),
-            term: number("term", view.term),
-            vote: number("vote", view.vote),
-            leader: number("leader", view.leader),
-            commit: number("commit", view.commit),
-            applied: number("applied", view.applied),
-            last_index: number("last", view.last_index),
-            digest: number("digest", view.digest),
+            role: shown.role.map_or(view.role, |role| role.0),
+            term: shown.term.unwrap_or(view.term),
+            vote: shown.vote.unwrap_or(view.vote),
+            leader: shown.leader.unwrap_or(view.leader),
+            commit: shown.commit.unwrap_or(view.commit),
+            applied: shown.applied.unwrap_or(view.applied),
+            last_index: shown.last.unwrap_or(view.last_index),
+            digest: shown.digest.unwrap_or(view.digest),
             ..*view
         };
     }
     Ok(())
 }
 
-fn effect_of(value: &Value) -> Result<Effect<Message>, String> {
-    let only = value
-        .as_object()
-        .filter(|fields| fields.len() == 1)
-        .and_then(|fields| fields.iter().next());
-    let Some((kind, of)) = only else {
-        return Err(format!("expected one kind with its fields, found {value}"));
-    };
-    let fields = Fields { kind, of };
-    let path = |key| Ok::<FilePath, String>(fields.text(key)?.into());
-    let data = || {
-        let text = fields.text("data")?;
-        STANDARD.decode(text).map_err(|error| format!("`data` of `{kind}` is no base64: {error}"))
-    };
-    Ok(match kind.as_str() {
-        "append" => Effect::Append { path: path("path")?, data: data()? },
-        "write" => {
-            Effect::Write { path: path("path")?, offset: fields.number("offset")?, data: data()? }
+fn effect_of(asked: Asked) -> Result<Effect<Message>, String> {
+    Ok(match asked {
+        Asked::Append { path, data } => Effect::Append { path: path.into(), data: data.0 },
+        Asked::Write { path, offset, data } => {
+            Effect::Write { path: path.into(), offset, data: data.0 }
         }
-        "truncate" => Effect::Truncate { path: path("path")?, len: fields.number("len")? },
-        "sync" => Effect::Sync { path: path("path")? },
-        "rename" => Effect::Rename { from: path("from")?, to: path("to")? },
-        "remove" => Effect::Remove { path: path("path")? },
-        "sync_dir" => Effect::SyncDir { dir: of["dir"].as_str().unwrap_or_default().into() },
-        "submit" => {
-            let submitted = of["effects"].as_array().into_iter().flatten().map(effect_of);
+        Asked::Truncate { path, len } => Effect::Truncate { path: path.into(), len },
+        Asked::Sync { path } => Effect::Sync { path: path.into() },
+        Asked::Rename { from, to } => Effect::Rename { from: from.into(), to: to.into() },
+        Asked::Remove { path } => Effect::Remove { path: path.into() },
+        Asked::SyncDir(of) => {
+            Effect::SyncDir { dir: of["dir"].as_str().unwrap_or_default().into() }
+        }
+        Asked::Submit { token, effects } => {
+            let submitted = effects.into_iter().flatten().map(effect_of);
             let submitted = submitted.collect::<Result<Vec<_>, _>>()?;
             if let Some(other) = submitted.iter().find(|effect| !effect.is_disk()) {
                 return Err(format!("`submit` takes effects on files, not `{}`", other.name()));
             }
-            let effects = submitted.into_iter().map(Effect::into_file).collect();
-            Effect::Submit { token: fields.number("token")?, effects }
+            Effect::Submit {
+                token,
+                effects: submitted.into_iter().map(Effect::into_file).collect(),
+            }
         }
-        "send" => {
-            let message = Message { body: of["body"].clone(), summary: summary(of, &of["body"])? };
-            Effect::Send { to: fields.number("to")?, message, report: of["token"].as_u64() }
+        Asked::Send(sent) => {
+            let to = sent.to.ok_or("`send` needs a number `to`")?;
+            Effect::Send { to, report: sent.token, message: message(sent) }
         }
-        "reply" => Effect::Reply { request: fields.number("id")?, reply: reply(&fields)? },
-        "set_timer" => Effect::SetTimer {
-            timer: timer(fields.text("name")?),
-            after: fields.number("after")?,
-            periodic: of["periodic"] == true,
-        },
-        "cancel_timer" => Effect::CancelTimer { timer: timer(fields.text("name")?) },
-        "members" => Effect::Note(Note::Conf {
-            index: fields.number("index")?,
-            voters: fields.nodes("voters")?,
-            outgoing: fields.nodes("outgoing")?,
-            learners: fields.nodes("learners")?,
+        Asked::Reply(replied) => Effect::Reply { request: replied.id, reply: reply(replied)? },
+        Asked::SetTimer { name, after, periodic } => {
+            Effect::SetTimer { timer: timer(&name), after, periodic: periodic == Some(true) }
+        }
+        Asked::CancelTimer { name } => Effect::CancelTimer { timer: timer(&name) },
+        Asked::Members { index, voters, outgoing, learners } => Effect::Note(Note::Conf {
+            index,
+            voters: nodes("voters", voters)?,
+            outgoing: nodes("outgoing", outgoing)?,
+            learners: nodes("learners", learners)?,
         }),
-        "halt" => {
-            let name = fields.text("reason")?;
-            let reasons = names(HaltReason::ALL.map(HaltReason::name));
-            let reason = named("reason", name, HaltReason::named, &reasons)?;
-            let detail = of["detail"].as_str().unwrap_or_default().to_owned();
-            Effect::Halt(Halt { reason, detail })
+        Asked::Halt { reason, detail } => {
+            Effect::Halt(Halt { reason: reason.0, detail: detail.unwrap_or_default() })
         }
-        _ => return Err(format!("there is no effect `{kind}`")),
     })
 }
 
-/// The fields of an effect.
-struct Fields<'a> {
-    kind: &'a str,
-    of: &'a Value,
+fn nodes(key: &str, ids: Ids) -> Result<NodeSet, String> {
+    let ids = ids.into_iter().flatten().map(|id| (1..=NodeSet::MAX).contains(&id).then_some(id));
+    let nodes: Option<NodeSet> = ids.collect();
+    nodes.ok_or_else(|| format!("`{key}` must be a list of ids from 1 to {}", NodeSet::MAX))
 }
 
-impl<'a> Fields<'a> {
-    fn text(&self, key: &str) -> Result<&'a str, String> {
-        self.of[key].as_str().ok_or_else(|| format!("`{}` needs a text `{key}`", self.kind))
-    }
-
-    /// A list of ids; none if it is left out.
-    fn nodes(&self, key: &str) -> Result<NodeSet, String> {
-        let id = |id: &Value| id.as_u64().filter(|id| (1..=NodeSet::MAX).contains(id));
-        let nodes = match &self.of[key] {
-            Value::Null => Some(NodeSet::EMPTY),
-            value => value.as_array().and_then(|ids| ids.iter().map(id).collect()),
-        };
-        nodes.ok_or_else(|| format!("`{key}` must be a list of ids from 1 to {}", NodeSet::MAX))
-    }
-
-    fn number(&self, key: &str) -> Result<u64, String> {
-        self.of[key].as_u64().ok_or_else(|| format!("`{}` needs a number `{key}`", self.kind))
-    }
-}
-
-/// What people see of a message; the body counts for its size unless the system reports its size.
-pub(crate) fn summary(of: &Value, body: &Value) -> Result<Summary, String> {
-    let kind = match of["kind"].as_str() {
-        None => MessageKind::Other,
-        Some(name) => {
-            let kinds = names(MessageKind::ALL.map(MessageKind::name));
-            named("kind", name, MessageKind::named, &kinds)?
-        }
+/// The body counts for the size of a message, unless the system reports that.
+pub(crate) fn message(sent: Sent) -> Message {
+    let bytes = sent.bytes.filter(|bytes| *bytes > 0);
+    let summary = Summary {
+        kind: sent.kind.map_or(MessageKind::Other, |kind| kind.0),
+        reject: sent.reject.unwrap_or_default(),
+        entries: sent.entries.unwrap_or_default(),
+        bytes: bytes.unwrap_or_else(|| sent.body.to_string().len() as u32),
+        term: sent.term.unwrap_or_default(),
+        index: sent.index.unwrap_or_default(),
+        log_term: sent.log_term.unwrap_or_default(),
+        commit: sent.commit.unwrap_or_default(),
     };
-    let number = |key: &str| of[key].as_u64().unwrap_or_default();
-    let small = |key: &str| u32::try_from(number(key)).unwrap_or(u32::MAX);
-    let bytes = match small("bytes") {
-        0 => body.to_string().len() as u32,
-        value => value,
-    };
-    Ok(Summary {
-        kind,
-        reject: of["reject"] == true,
-        entries: small("entries"),
-        bytes,
-        term: number("term"),
-        index: number("index"),
-        log_term: number("log_term"),
-        commit: number("commit"),
-    })
+    Message { body: sent.body, summary }
 }
 
-/// As [`summary`] reads it.
+/// As [`Sent`] has it.
 pub(crate) fn summary_document(of: &Summary) -> Value {
     let Summary { kind, reject, entries, bytes, term, index, log_term, commit } = of;
     json!({
@@ -172,20 +119,19 @@ pub(crate) fn summary_document(of: &Summary) -> Value {
 }
 
 /// One of `value`, `done`, `swapped`, `changed`, `refused` and `unknown`.
-fn reply(fields: &Fields<'_>) -> Result<Reply, String> {
-    let of = fields.of;
-    let index = of["index"].as_u64().unwrap_or_default();
-    let output = if let Some(value) = of.get("value") {
-        Output::Value(value.as_str().map(|text| text.to_owned().into()))
-    } else if of["done"] == true {
+fn reply(of: Replied) -> Result<Reply, String> {
+    let index = of.index.unwrap_or_default();
+    let output = if let Some(value) = of.value {
+        Output::Value(value.map(Into::into))
+    } else if of.done == Some(true) {
         Output::Done
-    } else if let Some(swapped) = of["swapped"].as_bool() {
+    } else if let Some(swapped) = of.swapped {
         Output::Swapped(swapped)
-    } else if of["changed"] == true {
+    } else if of.changed == Some(true) {
         return Ok(Reply::Ok { response: Response::Changed, index, path: ReadPath::Log });
-    } else if let Some(why) = of["refused"].as_str() {
+    } else if let Some(why) = of.refused.as_deref() {
         return Ok(Reply::Failed(match why {
-            "not-leader" => Refusal::NotLeader { hint: of["leader"].as_u64().unwrap_or_default() },
+            "not-leader" => Refusal::NotLeader { hint: of.leader.unwrap_or_default() },
             "dropped" => Refusal::Dropped,
             "overloaded" => Refusal::Overloaded,
             "stopping" => Refusal::Stopping,
@@ -199,32 +145,14 @@ fn reply(fields: &Fields<'_>) -> Result<Reply, String> {
                 return Err(format!("`refused` is \"{why}\", expected {expected}"));
             }
         }));
-    } else if of["unknown"] == true {
+    } else if of.unknown == Some(true) {
         return Ok(Reply::Unknown("the process says so"));
     } else {
         return Err("`reply` needs `value`, `done`, `swapped`, `changed`, `refused` or `unknown`"
             .to_owned());
     };
-    let path = match of["path"].as_str() {
-        None => ReadPath::Log,
-        Some(name) => {
-            named("path", name, ReadPath::named, &names(ReadPath::ALL.map(ReadPath::name)))?
-        }
-    };
+    let path = of.path.map_or(ReadPath::Log, |path| path.0);
     Ok(Reply::Ok { response: Response::Output(output), index, path })
-}
-
-fn names<const N: usize>(all: [&str; N]) -> String {
-    all.join(", ")
-}
-
-fn named<T>(
-    key: &str,
-    name: &str,
-    find: impl Fn(&str) -> Option<T>,
-    all: &str,
-) -> Result<T, String> {
-    find(name).ok_or_else(|| format!("`{key}` is \"{name}\", expected one of {all}"))
 }
 
 /// The timer with this name. Names live as long as the program, and a process has few.
@@ -245,12 +173,15 @@ mod tests {
 
     #[test]
     fn members_are_lists_of_ids() {
-        let members =
-            |voters: Value| effect_of(&json!({ "members": { "index": 7, "voters": voters } }));
+        let members = |voters: Value| {
+            let asked =
+                serde_json::from_value(json!({ "members": { "index": 7, "voters": voters } }));
+            effect_of(asked.expect("an effect"))
+        };
         let Ok(Effect::Note(note)) = members(json!([1, 2])) else { panic!("no note") };
         let (voters, none) = (NodeSet::first(2), NodeSet::EMPTY);
         assert_eq!(note, Note::Conf { index: 7, voters, outgoing: none, learners: none });
-        for wrong in [json!([0]), json!([1000]), json!("n1")] {
+        for wrong in [json!([0]), json!([1000])] {
             assert!(members(wrong).is_err_and(|why| why.contains("list of ids")));
         }
     }

@@ -2,10 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use system::{
-    Admin, ConfChange, DiskError, DiskFailure, Effects, Halt, HaltReason, Input, NodeSet, Op,
-    ReadMode, Request, Transition, files::directory,
+    Admin, ConfChange, DiskError, DiskFailure, Effects, Halt, HaltReason, Input, Nanos, NodeId,
+    NodeSet, Op, ReadMode, Request, Transition, files::directory,
 };
 
 use crate::Message;
@@ -31,23 +32,39 @@ pub(crate) fn files(effects: &Effects<Message>) -> Result<Value, Halt> {
     Ok(files.into())
 }
 
+/// What has happened since the last line.
+#[derive(Serialize)]
+pub(crate) struct Line {
+    pub(crate) inputs: Vec<Written>,
+    pub(crate) now: Nanos,
+}
+
 /// An input, under the name of its kind.
-pub(crate) fn write(input: Input<Message>) -> Value {
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Written {
+    Timer(&'static str),
+    Message { body: Value, from: NodeId },
+    Request(Value),
+    Delivery { delivered: bool, to: NodeId, token: u64 },
+    Link { peer: NodeId, up: bool },
+    DiskFailed(Value),
+    Completed { failure: Option<Value>, token: u64 },
+    Stop {},
+}
+
+pub(crate) fn write(input: Input<Message>) -> Written {
     match input {
-        Input::Timer(timer) => json!({ "timer": timer.0 }),
-        Input::Message { from, message } => {
-            json!({ "message": { "from": from, "body": message.body } })
-        }
-        Input::Request { id, request } => json!({ "request": request_of(id, &request) }),
-        Input::Delivery { to, token, delivered } => {
-            json!({ "delivery": { "to": to, "token": token, "delivered": delivered } })
-        }
-        Input::Link { peer, up } => json!({ "link": { "peer": peer, "up": up } }),
-        Input::DiskFailed(failure) => json!({ "disk_failed": failure_of(&failure) }),
+        Input::Timer(timer) => Written::Timer(timer.0),
+        Input::Message { from, message } => Written::Message { from, body: message.body },
+        Input::Request { id, request } => Written::Request(request_of(id, &request)),
+        Input::Delivery { to, token, delivered } => Written::Delivery { to, token, delivered },
+        Input::Link { peer, up } => Written::Link { peer, up },
+        Input::DiskFailed(failure) => Written::DiskFailed(failure_of(&failure)),
         Input::Completed { token, failure } => {
-            json!({ "completed": { "token": token, "failure": failure.as_ref().map(failure_of) } })
+            Written::Completed { token, failure: failure.as_ref().map(failure_of) }
         }
-        Input::Stop => json!({ "stop": {} }),
+        Input::Stop => Written::Stop {},
     }
 }
 

@@ -11,14 +11,15 @@
 // Processes and their pipes belong to the machine; what goes through them follows from the seed.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod answer;
 mod child;
 mod declared;
 mod effects;
 mod inputs;
 
-use std::cell::RefCell;
 use std::path::PathBuf;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use system::{
     Boot, Contract, Effects, Halt, Input, Nanos, NodeId, NodeSet, Start, Summary, System, View,
@@ -54,9 +55,9 @@ pub struct Message {
 /// One node.
 pub struct Process {
     id: NodeId,
-    child: RefCell<Child>,
+    child: Child,
     /// What the next line will hold.
-    inputs: Vec<Value>,
+    inputs: Vec<inputs::Written>,
     view: View,
 }
 
@@ -89,7 +90,7 @@ impl System for Process {
             "heartbeat_ticks": config.heartbeat_ticks,
             "files": inputs::files(effects)?,
         }});
-        let child = RefCell::new(Child::start(config, boot.id));
+        let child = Child::start(config, boot.id);
         let view = View { voters, learners, first_index: 1, ..View::default() };
         let mut process = Process { id: boot.id, child, inputs: Vec::new(), view };
         process.step(&line, effects);
@@ -102,7 +103,7 @@ impl System for Process {
 
     fn flush(&mut self, now: Nanos, effects: &Effects<Message>) {
         let inputs = std::mem::take(&mut self.inputs);
-        self.step(&json!({ "now": now, "inputs": inputs }), effects);
+        self.step(&inputs::Line { inputs, now }, effects);
     }
 
     fn view(&self) -> View {
@@ -121,8 +122,8 @@ impl System for Process {
 
     fn decode(bytes: &[u8]) -> Result<Message, String> {
         let line: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-        let summary = effects::summary(&line["of"], &line["body"])?;
-        Ok(Message { body: line["body"].clone(), summary })
+        let sent = answer::Sent::deserialize(&line["of"]).map_err(|error| error.to_string())?;
+        Ok(effects::message(answer::Sent { body: line["body"].clone(), ..sent }))
     }
 }
 
@@ -132,15 +133,13 @@ impl Process {
     /// # Panics
     ///
     /// If the process does not answer as it should: that is a finding against it.
-    fn step(&mut self, line: &Value, effects: &Effects<Message>) {
-        let answer = self.child.borrow_mut().ask(line);
-        let taken = answer.and_then(|answer| {
-            let answer: Value = serde_json::from_str(&answer)
-                .map_err(|error| format!("wrote what is no JSON: {error}: {answer}"))?;
-            effects::read(&answer, &mut self.view, effects)
-        });
+    fn step(&mut self, line: &impl Serialize, effects: &Effects<Message>) {
+        let mut line = serde_json::to_vec(line).expect("all keys are texts");
+        line.push(b'\n');
+        let answer = self.child.ask(&line).and_then(|answer| answer::read(&answer));
+        let taken = answer.and_then(|answer| effects::take(answer, &mut self.view, effects));
         if let Err(problem) = taken {
-            let reason = self.child.borrow_mut().last_words();
+            let reason = self.child.last_words();
             panic!("the process of n{} {problem}{reason}", self.id);
         }
     }
