@@ -3,7 +3,6 @@
 package main
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"hash/crc32"
@@ -90,9 +89,10 @@ func (n *node) save(rd raft.Ready) {
 	if !raft.IsEmptySnap(rd.Snapshot) {
 		n.rewrite()
 	} else if len(rd.Entries) > 0 || !raft.IsEmptyHardState(rd.HardState) {
-		n.effect("append", object{"path": logFile, "data": []byte(line(encode(record{nil, rd.HardState, rd.Entries})))})
+		data := []byte(line(encode(record{nil, rd.HardState, rd.Entries})))
+		n.effects = append(n.effects, frequent{Append: &file{logFile, data}})
 		if !*noSync {
-			n.effect("sync", object{"path": logFile})
+			n.effects = append(n.effects, frequent{Sync: &file{Path: logFile}})
 		}
 	}
 }

@@ -5,11 +5,9 @@ package main
 
 import (
 	"bufio"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand"
-	"os"
 	"runtime"
 	"strconv"
 	"sync"
@@ -31,44 +29,6 @@ type lockedRand struct {
 	rand *rand.Rand
 }
 
-type object = map[string]interface{}
-
-type boot struct {
-	ID             uint64
-	Incarnation    uint64
-	Learners       []uint64
-	Voters         []uint64
-	Seed           string
-	Tick           uint64
-	ElectionTicks  int  `json:"election_ticks"`
-	HeartbeatTicks int  `json:"heartbeat_ticks"`
-	HasLived       bool `json:"has_lived"`
-	Files          map[string][]byte
-}
-
-type input struct {
-	Timer    string
-	Message  *struct{ Body []byte }
-	Request  *request
-	Delivery *struct {
-		To        uint64
-		Delivered bool
-	}
-	Stop    *struct{}
-	Failure *struct{} `json:"disk_failed"`
-}
-
-type request struct {
-	ID     uint64
-	Op     string
-	Key    string
-	Value  string
-	Expect *string
-	// Of a change of members.
-	Voters, Learners, Remove []uint64 `json:",omitempty"`
-	Joint                    bool     `json:",omitempty"`
-}
-
 // A proposal names the request that it is for, so that only the node that was asked answers.
 type proposal struct {
 	Node, Incarnation, Number uint64
@@ -80,7 +40,8 @@ type node struct {
 	raft    *raft.RawNode
 	storage *raft.MemoryStorage
 	members members
-	effects []object
+	effects []interface{}
+	shown   view
 	state   map[string]string
 	applied uint64
 	number  uint64
@@ -94,10 +55,6 @@ func check(err error) {
 	if err != nil {
 		panic(err)
 	}
-}
-
-func (n *node) effect(kind string, fields object) {
-	n.effects = append(n.effects, object{kind: fields})
 }
 
 func start(b boot) *node {
@@ -142,7 +99,7 @@ func (n *node) take(in input) {
 		n.ask(*in.Request)
 	case in.Failure != nil:
 		// Before all else: the library believes that it has saved what the disk may have lost.
-		n.effects = []object{{"halt": object{"reason": "disk-failed"}}}
+		n.effects = []interface{}{object{"halt": object{"reason": "disk-failed"}}}
 	case in.Stop != nil:
 		n.effect("halt", object{"reason": "stopped"})
 	}
@@ -201,28 +158,6 @@ func (n *node) ready() {
 	}
 }
 
-// The names that the library's messages have in figure 2 of the Raft paper and in traces.
-var kinds = map[pb.MessageType]string{
-	pb.MsgApp: "Append", pb.MsgAppResp: "AppendResp", pb.MsgVote: "Vote", pb.MsgVoteResp: "VoteResp",
-	pb.MsgPreVote: "PreVote", pb.MsgPreVoteResp: "PreVoteResp", pb.MsgHeartbeat: "Heartbeat",
-	pb.MsgHeartbeatResp: "HeartbeatResp", pb.MsgSnap: "Snapshot", pb.MsgReadIndex: "ReadIndex",
-	pb.MsgReadIndexResp: "ReadIndexResp", pb.MsgTimeoutNow: "TimeoutNow",
-}
-
-func (n *node) send(m pb.Message) {
-	body, err := m.Marshal()
-	check(err)
-	// The library must hear whether a snapshot has arrived.
-	var token interface{}
-	if m.Type == pb.MsgSnap {
-		token = 0
-	}
-	n.effect("send", object{
-		"to": m.To, "body": body, "kind": kinds[m.Type], "term": m.Term, "index": m.Index, "log_term": m.LogTerm,
-		"commit": m.Commit, "reject": m.Reject, "entries": len(m.Entries), "bytes": len(body), "token": token,
-	})
-}
-
 func (n *node) apply(e pb.Entry) {
 	n.applied = e.Index
 	if e.Type == pb.EntryConfChangeV2 {
@@ -241,30 +176,11 @@ func (n *node) apply(e pb.Entry) {
 	}
 }
 
-var roles = map[raft.StateType]string{
-	raft.StateFollower: "follower", raft.StatePreCandidate: "pre-candidate", raft.StateCandidate: "candidate",
-	raft.StateLeader: "leader",
-}
-
-// answer writes the effects and how the node stands.
-func (n *node) answer(out *bufio.Writer) {
-	n.ready()
-	status := n.raft.BasicStatus()
-	last, err := n.storage.LastIndex()
-	check(err)
-	check(json.NewEncoder(out).Encode(object{"effects": n.effects, "view": object{
-		"role": roles[status.RaftState], "term": status.Term, "vote": status.Vote, "leader": status.Lead,
-		"commit": status.Commit, "applied": n.applied, "last": last,
-	}}))
-	n.effects = nil
-	check(out.Flush())
-}
-
 func main() {
 	flag.Parse()
 	// One line at a time: more threads would only spin.
 	runtime.GOMAXPROCS(1)
-	lines, out := bufio.NewReader(os.Stdin), bufio.NewWriter(os.Stdout)
+	lines, out := bufio.NewReader(stdin), json.NewEncoder(stdout)
 	var n *node
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -279,11 +195,10 @@ func main() {
 		check(json.Unmarshal(line, &hostLine))
 		switch {
 		case hostLine.Describe != nil:
-			check(json.NewEncoder(out).Encode(object{
+			check(out.Encode(object{
 				"name": "etcd-raft", "version": "3.4", "links": "datagrams", "restart": "durable",
 				"offers": []string{"delete", "cas", "append", "undisturbed", "membership", "joint", "learners"},
 			}))
-			check(out.Flush())
 			continue
 		case hostLine.Boot != nil:
 			n = start(*hostLine.Boot)
@@ -291,6 +206,7 @@ func main() {
 		for _, in := range hostLine.Inputs {
 			n.take(in)
 		}
-		n.answer(out)
+		n.ready()
+		check(out.Encode(n.answer()))
 	}
 }

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"encoding/json"
 	"flag"
 
 	"go.etcd.io/etcd/raft"
