@@ -15,7 +15,7 @@ use raft::{Config, RawNode};
 use scenario::{Mix, Pace, Scenario};
 use slog::{Discard, Logger, o};
 
-use crate::process;
+use crate::{fast, process, soak};
 
 /// CPU time that this process has used.
 fn cpu() -> Duration {
@@ -142,15 +142,21 @@ fn short(mut scenario: Scenario, nodes: u64) -> Scenario {
     scenario
 }
 
+/// Runs the stock scenarios as `squall` does for its profile. The bare loop runs too, or the compiler would take it
+/// for cold code, and the ratios would be too good.
+pub(crate) fn train() -> Result<(), String> {
+    for name in soak::must_pass()? {
+        measure(&soak::named(&name)?, fast::SEEDS);
+    }
+    bare_loop(3, 100_000);
+    bare_loop(5, 100_000);
+    Ok(())
+}
+
 /// Measures everything `rounds` times and prints medians.
-pub(crate) fn run(rounds: usize) -> String {
-    let load = |name: &str| {
-        let file = format!("scenarios/{name}.toml");
-        let text = std::fs::read_to_string(&file).expect("the scenario is there");
-        scenario::parse_scenario(&file, &text, &[])
-            .unwrap_or_else(|p| panic!("{}", p.render(false)))
-    };
-    let (steady, chaos, swarm) = (load("steady"), load("chaos"), load("swarm"));
+pub(crate) fn run(rounds: usize) -> Result<String, String> {
+    let (steady, chaos, swarm) =
+        (soak::named("steady")?, soak::named("chaos")?, soak::named("swarm")?);
     println!("medians of {rounds} rounds, CPU time, one process, one thread");
     println!(
         "{:<12} {:>5} {:>10} {:>10} {:>10} {:>9} {:>8} {:>9} {:>7}",
@@ -195,5 +201,5 @@ pub(crate) fn run(rounds: usize) -> String {
             );
         }
     }
-    "ratio: CPU per completed operation beside CPU per put of the bare loop".to_owned()
+    Ok("ratio: CPU per completed operation beside CPU per put of the bare loop".to_owned())
 }

@@ -64,6 +64,14 @@ pub(crate) fn check(rounds: usize) -> Result<String, String> {
     Ok(format!("bench check: {missed} rungs above their target{memory}"))
 }
 
+/// Judges the short rungs, with a seed that is not measured.
+pub(crate) fn train() -> Result<String, String> {
+    for rung in ladder().iter().filter(|rung| rung.shape.operations <= 10_000) {
+        timed(&history(&rung.shape), true, rung.name)?;
+    }
+    Ok(String::new())
+}
+
 /// A median, or why there is none: the verdict is unknown, or no lie is certain to be one, because
 /// among so few values and so many writers nearly any answer can be right.
 fn cell(median: Median) -> String {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::process;
+use crate::{fast, process};
 
 /// What is accepted.
 const ACCEPTED: &str = ".cargo/deny.toml";
@@ -44,7 +44,7 @@ pub(crate) fn host() -> Result<String, String> {
 /// Everything that is built on this machine, as cargo knows it.
 fn metadata() -> Result<Value, String> {
     let arguments = ["metadata", "--format-version=1", "--locked", "--filter-platform", &host()?];
-    let (code, text, complaint) = process::output(&mut process::cargo(&arguments))?;
+    let (code, text, complaint) = process::output(process::cargo(&arguments).arg(fast::FEATURES))?;
     if code != 0 {
         return Err(complaint);
     }

@@ -8,12 +8,12 @@ use std::process::Command;
 
 use clap::Args;
 
-use crate::{dependencies, process};
+use crate::{dependencies, fast, process};
 
 /// What goes into the archives.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// A program that is built already, instead of a new static release build.
+    /// A program that is built already, instead of that of `cargo xtask fast`.
     #[arg(long, value_name = "PATH")]
     pub(crate) program: Option<PathBuf>,
     /// A new directory for the files; `target/packages` if not given, which is emptied first.
@@ -40,7 +40,7 @@ pub(crate) fn dist(options: &Options) -> Result<String, String> {
         Some(path) => {
             path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?
         }
-        None => built(&host)?,
+        None => fast::build(fast::Program::Squall)?,
     };
     let dist = options.out.clone().unwrap_or_else(|| {
         let dist = process::target().join("packages");
@@ -65,16 +65,6 @@ pub(crate) fn dist(options: &Options) -> Result<String, String> {
     let sums = run(Command::new("sha256sum").args(&files).current_dir(&dist))?;
     write(&dist.join(format!("{name}.sha256")), &sums)?;
     Ok(format!("dist: {} in {}", files.join(", "), dist.display()))
-}
-
-/// A build that needs no library of the machine it runs on.
-fn built(host: &str) -> Result<PathBuf, String> {
-    let arguments = ["build", "--profile", "dist", "--locked", "--bin", "squall", "--target", host];
-    let mut build = process::cargo(&arguments);
-    // What only a debugger reads is four fifths of the file.
-    build.env("CARGO_PROFILE_DIST_STRIP", "debuginfo");
-    process::run(build.env("RUSTFLAGS", "-Ctarget-feature=+crt-static"))?;
-    Ok(process::target().join(host).join("dist/squall"))
 }
 
 /// The program and what belongs to it, as below `/usr`.

@@ -7,7 +7,7 @@ use std::process::Command;
 use sweep::gauntlet::table::seconds;
 use sweep::gauntlet::{FlawHunts, Strategy, Table};
 
-use crate::{kept_table, process};
+use crate::{fast, kept_table, process};
 
 /// The table that is kept: what later ones are compared with.
 const KEPT: &str = "crates/flaw/gauntlet.json";
@@ -61,7 +61,7 @@ pub(crate) fn gauntlet(options: &Options) -> Result<String, String> {
 }
 
 fn squall(options: &Options) -> Result<Command, String> {
-    let mut command = Command::new(process::program("squall", "dist")?);
+    let mut command = Command::new(fast::build(fast::Program::Squall)?);
     command.arg("gauntlet").args(&options.flaws).current_dir(process::root());
     Ok(command)
 }

@@ -10,9 +10,7 @@ const SEEDS: &str = "SQUALL_BENCH_SEEDS";
 /// Runs the load and returns how many steps it took.
 pub(crate) fn load() -> Result<u64, String> {
     let seeds = std::env::var(SEEDS).ok().and_then(|text| text.parse().ok()).unwrap_or(1_u64);
-    let file = "scenarios/chaos.toml";
-    let text = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
-    let scenario = scenario::parse_scenario(file, &text, &[]).map_err(|p| p.render(false))?;
+    let scenario = crate::soak::named("chaos")?;
     let run = |seed| testbed::run(&testbed::plan(&scenario, seed), &mut |_| {}).dues;
     Ok((0..seeds).map(run).sum())
 }

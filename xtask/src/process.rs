@@ -29,12 +29,6 @@ pub(crate) fn is_measurable() -> bool {
     program.parent().is_some_and(|directory| directory.ends_with("dist"))
 }
 
-/// Runs this task in a build of the profile `dist`: what is measured is what is handed out.
-pub(crate) fn measured() -> Result<(), String> {
-    let mut again = cargo(&["run", "--quiet", "--profile", "dist", "--bin", "xtask", "--"]);
-    run(again.args(std::env::args_os().skip(1)))
-}
-
 /// Where cargo puts what it builds.
 pub(crate) fn target() -> PathBuf {
     match std::env::var_os("CARGO_TARGET_DIR") {
@@ -81,6 +75,14 @@ pub(crate) fn output(command: &mut Command) -> Result<(i32, String, String), Str
         command.stdin(Stdio::null()).output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     Ok((output.status.code().unwrap_or(-1), text(&output.stdout), text(&output.stderr)))
+}
+
+/// Runs `squall` or the zoo, and returns what it wrote to stdout. Any verdict is right, and an error is not.
+pub(crate) fn judged(command: &mut Command) -> Result<String, String> {
+    match output(command)? {
+        (0 | 5 | 100, stdout, _) => Ok(stdout),
+        (code, _, stderr) => Err(format!("{command:?} ended with {code}\n{stderr}")),
+    }
 }
 
 /// User and system time of a process.

@@ -36,6 +36,11 @@ pub(crate) fn load(path: &Path) -> Result<Scenario, String> {
     scenario::parse_scenario_bytes(&name, &bytes, &[]).map_err(|problems| problems.render(false))
 }
 
+/// The stock scenario of this name.
+pub(crate) fn named(name: &str) -> Result<Scenario, String> {
+    load(&process::root().join(format!("scenarios/{name}.toml")))
+}
+
 /// The names of the scenarios that must pass.
 pub(crate) fn must_pass() -> Result<Vec<String>, String> {
     let scenarios = files().iter().map(|path| load(path)).collect::<Result<Vec<_>, _>>()?;
