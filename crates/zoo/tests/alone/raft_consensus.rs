@@ -73,6 +73,19 @@ fn a_candidate_that_follows_another_votes_again_in_its_term() {
     assert_eq!(answer, [RequestVoteResponse::Granted(Term(1)).into()]);
 }
 
+/// Of two logs, the one with the later term is the newer one, whatever their lengths (*Raft §5.4.1*).
+#[test]
+fn a_longer_log_and_a_newer_one_refuse_each_other() {
+    let (longer, newer) = (&[1, 1][..], &[2][..]);
+    for (voter, candidate) in [(longer, newer), (newer, longer)] {
+        let (last_log_index, last_log_term) =
+            (LogIndex(candidate.len() as u64), Term(candidate[0]));
+        let request = RequestVoteRequest { term: Term(3), last_log_index, last_log_term };
+        let answer = Node::with_log(voter).hear(2, request);
+        assert_eq!(answer, [RequestVoteResponse::InconsistentLog(Term(3)).into()]);
+    }
+}
+
 /// A cluster of one node has its own vote in its log, and must start again with it.
 #[test]
 #[should_panic(expected = "voted_for")]
