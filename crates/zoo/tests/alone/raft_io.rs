@@ -15,10 +15,12 @@ fn a_leader_of_raft_io_drops_the_learners() {
     assert_eq!((node.learners(), first.learners()), (&[2][..], Some(Vec::new())));
 }
 
-/// Gives a node an event, and delivers all messages that follow from it.
+/// Gives a node an event, and delivers all messages that follow from it to those of `nodes`.
 fn settle(nodes: &mut [RaftNode], id: u64, event: Event) {
     for action in nodes[id as usize - 1].step(event).unwrap() {
-        if let Action::Send { to, message } = action {
+        if let Action::Send { to, message } = action
+            && to as usize <= nodes.len()
+        {
             settle(nodes, to, Event::Message(message));
         }
     }
@@ -44,4 +46,21 @@ fn a_leader_that_removes_itself_reads_stale() {
     new.step(Event::Propose(b"write".to_vec())).unwrap();
     let is_stale = |action: &Action| matches!(action, Action::ReadReady { index, .. } if *index < new.commit_index());
     assert!(old.step(Event::Read { id: 7 }).unwrap().iter().any(is_stale));
+}
+
+/// A leader gives a transfer up after an election timeout, and takes writes again (*thesis §3.10*).
+#[test]
+fn a_transfer_to_a_lost_node_never_ends() {
+    let mut nodes =
+        [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer, 3])));
+    while !nodes[0].is_leader() {
+        settle(&mut nodes, 1, Event::Tick);
+    }
+    let write = || Event::Propose(b"write".to_vec());
+    settle(&mut nodes, 1, write());
+    settle(&mut nodes, 1, Event::TransferLeadership(3));
+    for id in [1, 2].repeat(1_000) {
+        settle(&mut nodes, id, Event::Tick);
+    }
+    assert!(nodes[0].is_leader() && nodes[0].step(write()).is_err());
 }
