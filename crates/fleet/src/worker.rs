@@ -88,9 +88,12 @@ impl WorkerHandle {
         let question = format!("{chunk} {from} {to}\n");
         let is_asked =
             self.stdin.as_mut().is_some_and(|stdin| stdin.write_all(question.as_bytes()).is_ok());
+        if !is_asked {
+            return self.reap();
+        }
         let mut assembler = Assembler::default();
         let mut line = String::new();
-        while is_asked {
+        loop {
             line.clear();
             if self.stdout.read_line(&mut line).unwrap_or(0) == 0 || !line.ends_with('\n') {
                 break;
