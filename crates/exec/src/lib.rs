@@ -140,6 +140,7 @@ impl Process {
         let taken = answer.and_then(|answer| effects::take(answer, &mut self.view, effects));
         if let Err(problem) = taken {
             let reason = self.child.last_words();
+            // The number of the next line is part of the signature, and so of cases that people keep.
             panic!("the process of n{} {problem}{reason}", self.id);
         }
     }
