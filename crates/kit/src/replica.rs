@@ -243,14 +243,19 @@ impl Replica {
         }
         if of_role(now) != of_role(before) {
             self.settle_changes(now, effects);
+            // A node may win, take requests and be deposed between two saves.
+            if before.role == Role::Leader || now.role != Role::Leader {
+                self.abandon_requests(effects);
+            }
         }
-        if before.role == Role::Leader && of_role(now) != of_role(before) {
-            for (_, request) in std::mem::take(&mut self.waiting).into_values() {
-                effects.reply(request, Reply::Unknown("the node no longer leads"));
-            }
-            for request in std::mem::take(&mut self.reads).into_keys() {
-                effects.reply(request, Reply::Failed(Refusal::Dropped));
-            }
+    }
+
+    fn abandon_requests<M>(&mut self, effects: &Effects<M>) {
+        for (_, request) in std::mem::take(&mut self.waiting).into_values() {
+            effects.reply(request, Reply::Unknown("the node no longer leads"));
+        }
+        for request in std::mem::take(&mut self.reads).into_keys() {
+            effects.reply(request, Reply::Failed(Refusal::Dropped));
         }
     }
 
