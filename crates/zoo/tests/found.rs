@@ -64,3 +64,14 @@ fn a_node_that_joins_can_vote_before_it_has_a_snapshot() {
 fn removed_nodes_cannot_send_a_client_round_in_a_circle() {
     zoo(0, &["run", "membership-storm", "--seed", "61", "--sut", "noraft-0.7"]);
 }
+
+#[test]
+fn a_node_that_leads_only_within_one_turn_answers_its_clients() {
+    zoo(0, &["run", "patient-clients", "--seed", "449", "--sut", "raft-0.7"]);
+}
+
+#[test]
+fn a_saved_commit_keeps_a_cluster_alive() {
+    zoo(100, &["run", "swarm", "--seed", "401", "--sut", "raft-0.7-no-saved-commit"]);
+    zoo(0, &["run", "swarm", "--seed", "401", "--sut", "raft-0.7"]);
+}

@@ -22,11 +22,13 @@ pub(crate) enum Care {
     OneChange,
     /// A read is refused until the leader has committed an entry of its term. The library drops it silently.
     ReadTerm,
+    /// The commit of a change of members is made durable. The documentation says that this is not required.
+    SavedCommit,
 }
 
 impl Care {
     /// Each with its name.
-    pub(crate) const ALL: [(Care, &str); 7] = [
+    pub(crate) const ALL: [(Care, &str); 8] = [
         (Care::Quorum, "quorum"),
         (Care::LateChanges, "late-changes"),
         (Care::Leave, "leave"),
@@ -34,6 +36,7 @@ impl Care {
         (Care::Reports, "reports"),
         (Care::OneChange, "one-change"),
         (Care::ReadTerm, "read-term"),
+        (Care::SavedCommit, "saved-commit"),
     ];
 }
 

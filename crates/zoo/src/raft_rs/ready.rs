@@ -69,8 +69,7 @@ impl Node {
         let mut light =
             if is_late { self.raft.advance_append(ready) } else { self.raft.advance(ready) };
         if let Some(commit) = light.commit_index() {
-            // It need not be durable.
-            self.raft.store().wl().mut_hard_state().commit = commit;
+            self.save_commit(commit, effects);
         }
         self.learn_commit(effects);
         self.send(light.take_messages(), effects);
@@ -119,6 +118,15 @@ impl Node {
             self.replica.keep_commit(state.commit);
         }
         self.replica.save(self.raft_state(), kept, entries, effects);
+    }
+
+    /// A node that forgets the commit of a change counts votes by members that are two changes old.
+    fn save_commit(&mut self, commit: u64, effects: &Effects<Message>) {
+        let before = std::mem::replace(&mut self.raft.store().wl().mut_hard_state().commit, commit);
+        if self.habits.has(Care::SavedCommit) && self.replica.change_before(commit) > before {
+            self.replica.keep_commit(commit);
+            self.replica.save(self.raft_state(), self.replica.last_index(), Vec::new(), effects);
+        }
     }
 
     fn apply(&mut self, committed: &[Entry], effects: &Effects<Message>) {
