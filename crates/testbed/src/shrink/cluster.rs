@@ -48,6 +48,10 @@ pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
     let mut smaller = best.scenario.clone();
     if gone <= cluster.nodes {
         smaller.cluster.nodes = cluster.nodes.checked_sub(1).filter(|nodes| *nodes > 0)?;
+        // A minority that may lose its data must not become a majority: no Raft survives that.
+        if smaller.budget.data_loss <= cluster.nodes / 2 {
+            smaller.budget.data_loss = smaller.budget.data_loss.min(smaller.cluster.nodes / 2);
+        }
     } else if gone <= cluster.nodes + cluster.learners {
         smaller.cluster.learners -= 1;
     } else {
@@ -95,6 +99,16 @@ fn rename(value: &mut Value, gone: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_majority_loses_its_data_only_if_it_did_before() {
+        for (nodes, before, after) in [(2, 1, 0), (4, 2, 1), (5, 1, 1), (3, 2, 2)] {
+            let text = format!("about = 'x'\ncluster.nodes = {nodes}\nbudget.data-loss = {before}");
+            let scenario = parse_scenario("s.toml", &text, &[]).expect("a scenario");
+            let smaller = without_node(&Candidate { scenario, seed: 1 }, 1).expect("a cluster");
+            assert_eq!(smaller.scenario.budget.data_loss, after);
+        }
+    }
 
     #[test]
     fn the_other_nodes_move_up() {

@@ -56,6 +56,8 @@ pub(super) struct Search<'a> {
     run: &'a mut Run<'a>,
     go_on: &'a mut dyn FnMut(&Progress<'_>) -> bool,
     signature: String,
+    /// Loss and damage of the first run's network, in parts per million.
+    first_losses: [u32; 2],
     best: Candidate,
     size: Size,
     steps: u64,
@@ -82,6 +84,7 @@ impl<'a> Search<'a> {
             run,
             go_on,
             signature: signature.to_owned(),
+            first_losses: [first.scenario.net.loss, first.scenario.net.corrupt],
             best: first.clone(),
             size: Size::default(),
             steps: u64::MAX,
@@ -229,6 +232,13 @@ impl<'a> Search<'a> {
         signature == self.signature || (self.signature == UNNAMED && has_name)
     }
 
+    /// Whether the system is to blame. The losses of `[net]` are never healed, and with enough of them no Raft is
+    /// live.
+    fn is_fair(&self, candidate: &Candidate, signature: &str) -> bool {
+        let (net, [loss, corrupt]) = (&candidate.scenario.net, self.first_losses);
+        !signature.starts_with("liveness/") || (net.loss <= loss && net.corrupt <= corrupt)
+    }
+
     /// Runs a candidate. `None` if it does not fail with the same signature.
     fn judged(&mut self, candidate: &Candidate) -> Option<Failing> {
         if self.is_stopped {
@@ -249,7 +259,7 @@ impl<'a> Search<'a> {
         self.runs += 1;
         let report = (self.run)(&plan, &mut |_| {});
         self.steps_of_all += report.dues;
-        let signature = report.verdict.signature();
+        let signature = report.verdict.signature().filter(|found| self.is_fair(candidate, found));
         if let Some(signature) = signature.clone().filter(|found| self.is_same(found)) {
             self.failing += 1;
             let size = Size::of(&plan.scenario, plan.faults.len(), &report);

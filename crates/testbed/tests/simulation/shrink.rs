@@ -54,6 +54,18 @@ fn a_storm_becomes_a_few_lines() {
     }
 }
 
+/// Runs with less of a cluster or of a network than any Raft needs are neither results nor side findings.
+#[test]
+fn what_is_found_does_not_fail_without_the_flaw() {
+    let (plan, signature) = failing(&swarm("read-never-retried"));
+    assert!(signature.starts_with("liveness/"), "{signature}");
+    let small = shrunk(&plan, &signature, &mut |_| true);
+    for (signature, found) in small.slipped.into_iter().chain([(signature, small.best)]) {
+        let sound = testbed::plan(&Scenario { flaw: None, ..found.scenario }, found.seed);
+        assert_eq!(testbed::run(&sound, &mut |_| {}).verdict.signature(), None, "{signature}");
+    }
+}
+
 #[test]
 fn a_failure_without_a_name_gets_one() {
     let text = include_str!("../../../../scenarios/single-node.toml");
