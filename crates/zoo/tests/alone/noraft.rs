@@ -85,3 +85,36 @@ fn noraft_restarts_its_timeout_when_it_refuses_a_vote() {
     node.handle_message(&Message::RequestVoteCall { from, term, last_position });
     assert!(node.voted_for().is_none() && node.actions().set_election_timeout);
 }
+
+/// A leader that is the only voter is a majority. Version 0.4.0 looks for that only when it is elected.
+#[test]
+fn a_leader_that_is_left_alone_commits_nothing() {
+    let [id, from] = [1, 2].map(NodeId::new);
+    let mut node = Node::start(id);
+    node.create_cluster(&[id, from]);
+    let (term, generation) = (node.current_term(), NodeGeneration::ZERO);
+    node.handle_message(&Message::RequestVoteReply { from, term, vote_granted: true });
+    let last_position = node.propose_config(node.config().to_joint_consensus(&[], &[from]));
+    node.handle_message(&Message::AppendEntriesReply { from, term, generation, last_position });
+    assert!(node.role().is_leader() && node.config().unique_nodes().eq([id]));
+    node.propose_command();
+    node.handle_election_timeout();
+    assert_eq!(node.commit_index(), last_position.index);
+}
+
+/// A node whose removal is not committed must still stand for election (*thesis §4.2.2*).
+#[test]
+fn a_leader_that_is_half_removed_neither_stands_nor_votes() {
+    use noraft::{Message, Node, NodeId};
+    let [id, from] = [1, 2].map(NodeId::new);
+    let mut node = Node::start(id);
+    node.create_cluster(&[id]);
+    let term = node.current_term();
+    // Node 2 gets the joint configuration, so it needs the vote of node 1. The next entry is lost.
+    let last_position = node.propose_config(node.config().to_joint_consensus(&[from], &[id]));
+    node.handle_message(&Message::AppendEntriesReply { from, term, last_position }).unwrap();
+    let term = (term.get() + 1).into();
+    node.handle_message(&Message::RequestVoteCall { from, term, last_position }).unwrap();
+    node.handle_election_timeout();
+    assert!(node.role().is_follower() && node.voted_for().is_none());
+}
