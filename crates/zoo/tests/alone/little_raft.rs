@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use little_raft::cluster::Cluster;
 use little_raft::message::{LogEntry, Message};
@@ -17,8 +17,8 @@ type Packet = Message<Term, ()>;
 #[test]
 fn a_vote_of_an_earlier_term_elects() {
     let vote = Message::VoteResponse { from_id: 2, term: 1, vote_granted: true };
-    let (leader, _) = run(0, vec![None, None, Some(vote)]);
-    assert_eq!(leader, Some(1));
+    let (network, _) = run(0, vec![None, None, Some(vote)]);
+    assert_eq!(network.leader, Some(1));
 }
 
 /// A leader that has no answer yet sends its entries again.
@@ -36,6 +36,46 @@ fn a_replaced_entry_is_applied() {
     assert_eq!(run(3, turns()).1, [1, 1, 1, 1]);
 }
 
+/// The log whose last entry has the later term is newer, whatever its length (*Raft §5.4.1*).
+#[test]
+fn a_longer_log_and_a_newer_one_get_no_vote() {
+    let is_granted = |log, request| {
+        let (network, _) = run(0, vec![log, Some(request)]);
+        matches!(network.sent.last(), Some(Message::VoteResponse { vote_granted: true, .. }))
+    };
+    assert!(is_granted(append(1, 0, 2, 0), vote_request(2, 2)));
+    assert!(!is_granted(append(1, 0, 2, 0), vote_request(1, 2)));
+    assert!(!is_granted(append(2, 0, 1, 0), vote_request(2, 1)));
+}
+
+/// Only a leader's message and a vote that is granted restart the election timeout (*Raft figure 2*).
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the library reads the clock itself")]
+fn a_refused_vote_restarts_the_timeout() {
+    let timeout = Duration::from_millis(50);
+    let mut refused = Instant::now();
+    let turns = [append(1, 0, 1, 0), Some(vote_request(0, 0)), None].into_iter().inspect(|turn| {
+        if let Some(Message::VoteRequest { .. }) = turn {
+            std::thread::sleep(timeout);
+            refused = Instant::now();
+        }
+    });
+    run_with(timeout, 0, turns);
+    assert!(refused.elapsed() >= timeout, "its time was over, and it waits again");
+}
+
+/// A node that sees a later term follows (*Raft §5.1*).
+#[test]
+fn a_leader_ignores_the_leader_of_a_later_term() {
+    let vote = Message::VoteResponse { from_id: 2, term: 1, vote_granted: true };
+    let (network, _) = run(0, vec![None, Some(vote), append(2, 0, 1, 1)]);
+    assert_eq!(network.leader, Some(1));
+}
+
+fn vote_request(last_log_index: usize, last_log_term: usize) -> Packet {
+    Message::VoteRequest { from_id: 3, term: 3, last_log_index, last_log_term }
+}
+
 /// The leader of `term` sends so many entries of its own, after one of term 1.
 fn append(term: usize, prev_log_index: usize, count: usize, commit_index: usize) -> Option<Packet> {
     let entry = |index| LogEntry { index, term, transition: Term(term) };
@@ -51,10 +91,17 @@ fn append(term: usize, prev_log_index: usize, count: usize, commit_index: usize)
     })
 }
 
-/// Each turn is a message, or an election timeout. Returns the leader, and the terms of what was applied.
-fn run(snapshot_delta: usize, turns: Vec<Option<Packet>>) -> (Option<usize>, Vec<usize>) {
+/// Each turn is a message, or an election timeout. Returns the network, and the terms of what was applied.
+fn run(snapshot_delta: usize, turns: Vec<Option<Packet>>) -> (Network, Vec<usize>) {
+    run_with(Duration::ZERO, snapshot_delta, turns.into_iter())
+}
+
+fn run_with(
+    timeout: Duration,
+    snapshot_delta: usize,
+    turns: impl Iterator<Item = Option<Packet>>,
+) -> (Network, Vec<usize>) {
     let (network, store) = (Arc::<Mutex<Network>>::default(), Arc::<Mutex<Store>>::default());
-    let (never, now) = (Duration::MAX, (Duration::ZERO, Duration::ZERO));
     let mut node = Replica::new(
         1,
         vec![2, 3],
@@ -62,15 +109,15 @@ fn run(snapshot_delta: usize, turns: Vec<Option<Packet>>) -> (Option<usize>, Vec
         store.clone(),
         snapshot_delta,
         Term(0),
-        never,
-        now,
+        Duration::MAX,
+        (timeout, timeout),
     );
     let (signal, heard) = crossbeam_channel::unbounded();
     for turn in turns {
         network.lock().unwrap().inbox.extend(turn.inspect(|_| signal.send(()).unwrap()));
         node.start(heard.clone(), crossbeam_channel::never());
     }
-    (network.lock().unwrap().leader, store.lock().unwrap().0.clone())
+    (std::mem::take(&mut network.lock().unwrap()), store.lock().unwrap().0.clone())
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -86,12 +133,15 @@ impl StateMachineTransition for Term {
 #[derive(Default)]
 struct Network {
     inbox: Vec<Packet>,
+    sent: Vec<Packet>,
     leader: Option<usize>,
     has_run: Cell<bool>,
 }
 
 impl Cluster<Term, ()> for Network {
-    fn send_message(&mut self, _: usize, _: Packet) {}
+    fn send_message(&mut self, _: usize, packet: Packet) {
+        self.sent.push(packet);
+    }
     fn receive_messages(&mut self) -> Vec<Packet> {
         std::mem::take(&mut self.inbox)
     }
