@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Instant;
 
 use crate::{
-    book, conformance, dependencies, determinism, dist, engines, go, mutate, process, slurm, soak,
-    tidy,
+    book, conformance, dependencies, determinism, dist, engines, fast, go, mutate, process, slurm,
+    soak, tidy,
 };
 
 /// Seeds of each scenario that a change must pass.
@@ -84,7 +84,7 @@ impl Tally {
 /// printed by then, and the sum after them.
 pub(crate) fn ci() -> Result<String, String> {
     let mut tally = Tally::default();
-    let steps: [(&str, Step); 17] = [
+    let steps: [(&str, Step); 18] = [
         ("format", || command(&["fmt", "--all", "--check"])),
         ("tidy", || say(tidy::tidy())),
         ("book", || say(book::book())),
@@ -99,6 +99,7 @@ pub(crate) fn ci() -> Result<String, String> {
         ("dist", || {
             say(dist::dist(&dist::Options { program: Some(process::squall()?), out: None }))
         }),
+        ("training", || say(fast::rehearse())),
         ("engines", || unless_skipped(engines::engines())),
         ("go", || unless_skipped(go::go())),
         ("slurm", || unless_skipped(slurm::slurm(&slurm::Options::default()))),

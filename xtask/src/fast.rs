@@ -86,6 +86,11 @@ pub(crate) fn build(program: Program) -> Result<PathBuf, String> {
     compile(program, "guided", Some(&format!("-Cprofile-use={}", profile.display())))
 }
 
+/// Runs the training of `squall` with an ordinary build, which shows that its commands still work.
+pub(crate) fn rehearse() -> Result<String, String> {
+    train(Program::Squall, &process::squall()?).map(|_| "the training runs".to_owned())
+}
+
 fn directory() -> PathBuf {
     process::target().join("fast")
 }
