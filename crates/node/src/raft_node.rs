@@ -3,9 +3,9 @@
 use raft::eraftpb::{Entry, Message};
 use raft::{RawNode, SnapshotStatus, StateRole};
 use system::{
-    Boot, Calls, Capabilities, Contract, EntryMark, FileNames, Halt, HaltReason, Input, Key,
-    LinkContract, Nanos, NodeId, NodeSet, Refusal, Reply, RequestId, RestartContract, Role, Setup,
-    Summary, System, Table, Timer, Value, View,
+    Boot, Calls, Capabilities, Contract, DiskFailure, EntryMark, FileNames, Halt, HaltReason,
+    Input, Key, LinkContract, Nanos, NodeId, NodeSet, Refusal, Reply, RequestId, RestartContract,
+    Role, Setup, Summary, System, Table, Timer, Value, View,
 };
 
 use crate::asked_reads::AskedReads;
@@ -131,56 +131,40 @@ impl System for RaftNode {
 
     #[inline]
     fn handle(&mut self, now: Nanos, input: Input<Box<Message>>, effects: &Effects) {
-        match (self.lifecycle, input) {
-            // Its end was among the effects that were dropped after the one that failed.
-            (Lifecycle::Halted, Input::DiskFailed(failure)) => {
-                effects.halt(Halt::disk_failed(&failure))
-            }
-            (Lifecycle::Halted, _) => {}
-            (_, Input::DiskFailed(failure) | Input::Completed { failure: Some(failure), .. }) => {
-                self.lifecycle = Lifecycle::Halted;
-                effects.halt(Halt::disk_failed(&failure));
-            }
-            (_, Input::Completed { token, failure: None }) if token & BACKGROUND != 0 => {
+        let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
+        match input {
+            // Also if it has ended: its end was among the effects that were dropped after the one that failed.
+            Input::DiskFailed(failure) => self.lose_disk(&failure, effects),
+            _ if self.lifecycle == Lifecycle::Halted => {}
+            Input::Completed { failure: Some(failure), .. } => self.lose_disk(&failure, effects),
+            Input::Completed { token, .. } if token & BACKGROUND != 0 => {
                 self.snapshot_saved(token, effects);
             }
-            (_, Input::Completed { token, failure: None }) => self.persisted(token, effects),
-            (_, Input::Stop) => {
+            Input::Completed { token, .. } => self.persisted(token, effects),
+            Input::Stop => {
                 self.refuse_all(effects);
                 self.halt(HaltReason::Stopped, "asked to stop".into(), effects);
             }
-            (_, Input::Timer(timer)) => {
-                if timer == TICK {
-                    self.tick(now, effects);
-                }
-            }
-            (Lifecycle::Leaving { .. }, Input::Request { id, .. }) => {
+            Input::Timer(TICK) => self.tick(now, effects),
+            Input::Timer(_) => {}
+            Input::Message { .. } if is_leaving && self.leads() => {}
+            Input::Message { message, .. } => self.step(message, effects),
+            Input::Request { id, .. } if is_leaving => {
                 effects.reply(id, Reply::Failed(Refusal::Stopping));
             }
-            (Lifecycle::Leaving { .. }, Input::Message { message, .. }) => {
-                if !self.leads() {
-                    self.step(message, effects);
-                }
-            }
-            (Lifecycle::Leaving { .. }, _) => {}
-            (Lifecycle::Member, Input::Message { message, .. }) => self.step(message, effects),
-            (Lifecycle::Member, Input::Request { id, request }) => {
-                self.request(now, id, request, effects);
-            }
-            (Lifecycle::Member, Input::Delivery { to, token, delivered }) => {
+            Input::Request { id, request } => self.request(now, id, request, effects),
+            Input::Delivery { .. } | Input::Link { .. } if is_leaving => {}
+            Input::Delivery { to, token, delivered } => {
                 if self.deliveries.end(to, token) {
                     let status =
                         if delivered { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
                     self.raw.report_snapshot(to, status);
                 }
             }
-            (Lifecycle::Member, Input::Link { peer, up }) => {
-                if up {
-                    self.unreachable.remove(peer);
-                } else {
-                    self.unreachable.insert(peer);
-                    self.raw.report_unreachable(peer);
-                }
+            Input::Link { peer, up: true } => self.unreachable.remove(peer),
+            Input::Link { peer, up: false } => {
+                self.unreachable.insert(peer);
+                self.raw.report_unreachable(peer);
             }
         }
     }
@@ -266,6 +250,11 @@ impl RaftNode {
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.raw.store().log_bytes()
+    }
+
+    fn lose_disk(&mut self, failure: &DiskFailure, effects: &Effects) {
+        self.lifecycle = Lifecycle::Halted;
+        effects.halt(Halt::disk_failed(failure));
     }
 
     /// Hands a message to the library, unless it must not be.
