@@ -41,7 +41,9 @@ impl RaftNode {
         if self.lifecycle == Lifecycle::Halted {
             return;
         }
-        self.assert_settled();
+        if !effects.is_empty() {
+            self.assert_settled();
+        }
         self.settle_transfer(effects);
         self.take_snapshot(effects);
         self.compact_further(effects);
@@ -56,13 +58,12 @@ impl RaftNode {
         !has_more && self.unsaved.is_empty()
     }
 
-    /// Sends the library's messages, and leaves it their buffer.
+    /// Sends the library's messages.
     fn send_without_ready(&mut self, effects: &Effects) {
         self.assert_saved();
-        let mut messages = std::mem::take(&mut self.raw.raft.msgs);
-        self.send_each(&mut messages, effects);
+        let messages = std::mem::take(&mut self.raw.raft.msgs);
+        self.send(messages, effects);
         assert!(self.raw.raft.msgs.is_empty(), "sending made new messages");
-        self.raw.raft.msgs = messages;
         // A new leader may leave a joint configuration in this call.
         self.raw.advance_apply_to(self.applied);
     }
@@ -200,17 +201,24 @@ impl RaftNode {
         Note::Persisted { term: raft.term, vote: raft.vote, commit, last_index }
     }
 
-    /// Sends messages in the order of their receivers; the library's own order is that of a map.
+    /// Sends messages in the order of their receivers; the library's own order is that of a map. The library
+    /// gets its buffer back.
     #[inline]
     pub(crate) fn send(&mut self, mut messages: Vec<Message>, effects: &Effects) {
         if !messages.is_empty() {
             self.send_each(&mut messages, effects);
+            if self.raw.raft.msgs.capacity() == 0 {
+                self.raw.raft.msgs = messages;
+            }
         }
     }
 
     fn send_each(&mut self, messages: &mut Vec<Message>, effects: &Effects) {
         messages.sort_by_key(|message| message.to);
-        for message in messages.drain(..).map(Box::new) {
+        // A message is large. If its box is there first, it is copied only once.
+        let boxes = (0..messages.len()).map(|_| Box::new_uninit());
+        for (empty, message) in boxes.zip(messages.drain(..)) {
+            let message = Box::write(empty, message);
             let to = message.to;
             assert!(to != self.id && to != 0, "n{} sends a message to n{to}", self.id);
             if message.get_msg_type() == MessageType::MsgSnapshot
