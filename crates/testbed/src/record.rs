@@ -3,7 +3,7 @@
 use checker::{Exercised, Founding, Judge, Situations};
 use history::linearizability::is_broken;
 use history::{HistoryBuilder, OpId};
-use system::{FileNames, MessageKind, Nanos, Summary};
+use system::{FileNames, MessageKind, Nanos, NodeId, Note, Summary};
 use trace::{Event, Kind, MessageId, RunHash, Verdict};
 
 use crate::counters::Counters;
@@ -54,12 +54,16 @@ pub(crate) struct Prefix {
 }
 
 impl Events<'_> {
+    /// The kind is made in its place, which saves a copy.
     #[inline(always)]
-    fn make(&mut self, cause: u64, kind: Kind) -> Event {
-        let event = Event { seq: self.seq, at: self.now, cause, kind };
+    fn next(&self, cause: u64, kind: impl FnOnce() -> Kind) -> Event {
+        Event { seq: self.seq, at: self.now, cause, kind: kind() }
+    }
+
+    #[inline(always)]
+    fn add(&mut self, event: &Event) {
         self.seq += 1;
-        self.hash.event(&event);
-        event
+        self.hash.event(event);
     }
 
     /// Records what the judge found. These events are not judged.
@@ -67,7 +71,8 @@ impl Events<'_> {
         let Verdict::Fail(found) = verdict else { return };
         for violation in found {
             let found = Box::new(violation.clone());
-            let event = self.make(Event::NO_CAUSE, Kind::Violation { found });
+            let event = self.next(Event::NO_CAUSE, || Kind::Violation { found });
+            self.add(&event);
             (self.observer)(&event);
         }
     }
@@ -123,12 +128,17 @@ impl<'a> Recorder<'a> {
 
     /// Records what happened and returns its number, to be given as the cause of what follows.
     pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
-        self.pass_on(cause, kind)
+        self.pass_on(cause, || kind)
+    }
+
+    /// The same for [`Kind::Note`].
+    pub(crate) fn record_note(&mut self, cause: u64, node: NodeId, note: Note) -> u64 {
+        self.pass_on(cause, || Kind::Note { node, note })
     }
 
     /// The same for [`Kind::Send`].
     pub(crate) fn record_send(&mut self, cause: u64, message: MessageId, summary: Summary) -> u64 {
-        self.pass_on(cause, Kind::Send { message, summary })
+        self.pass_on(cause, || Kind::Send { message, summary })
     }
 
     /// The same for [`Kind::Receive`].
@@ -138,14 +148,15 @@ impl<'a> Recorder<'a> {
         message: MessageId,
         kind: MessageKind,
     ) -> u64 {
-        self.pass_on(cause, Kind::Receive { message, kind })
+        self.pass_on(cause, || Kind::Receive { message, kind })
     }
 
-    /// More than half of all events are sends and receives. This function and the observers are inlined,
-    /// so that each of these two kinds gets a copy in which no observer has to look at the kind.
+    /// Most events are notes, sends and receives. This function and the observers are inlined,
+    /// so that each of these kinds gets a copy in which no observer has to look at the kind.
     #[inline(always)]
-    fn pass_on(&mut self, cause: u64, kind: Kind) -> u64 {
-        let event = self.events.make(cause, kind);
+    fn pass_on(&mut self, cause: u64, kind: impl FnOnce() -> Kind) -> u64 {
+        let event = self.events.next(cause, kind);
+        self.events.add(&event);
         self.counters.observe(&event);
         self.watch.observe(&event);
         self.misses.observe(&event);

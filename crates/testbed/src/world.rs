@@ -14,7 +14,7 @@ use checker::Founding;
 use history::Violation;
 use scenario::{Plan, RandomSource, Scenario};
 use sim::{Chance, Network, Queue};
-use system::{Nanos, NodeId, NodeSet, View};
+use system::{Nanos, NodeId, NodeSet, Note, View};
 use trace::{Event, FaultId, Kind};
 
 use crate::chances::Chances;
@@ -97,6 +97,11 @@ impl<'a, M> World<'a, M> {
     /// Records what happened and returns its number, to be given as the cause of what follows.
     pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
         self.record_by(|recorder| recorder.record(cause, kind))
+    }
+
+    /// The same for what a node reports.
+    pub(crate) fn note(&mut self, cause: u64, node: NodeId, note: Note) -> u64 {
+        self.record_by(|recorder| recorder.record_note(cause, node, note))
     }
 
     /// Records an event, and schedules the faults that waited for it.
