@@ -213,6 +213,14 @@ impl<M> Effects<M> {
         self.shared.pending.borrow_mut().pop_front()
     }
 
+    /// Takes the next effect if it is of the wanted kind. That copies less than [`Effects::pop`].
+    #[must_use]
+    #[inline(always)]
+    pub fn pop_if(&self, is_wanted: impl FnOnce(&Effect<M>) -> bool) -> Option<Effect<M>> {
+        let mut pending = self.shared.pending.borrow_mut();
+        if is_wanted(pending.front()?) { pending.pop_front() } else { None }
+    }
+
     /// Puts an effect back in front of all others, or a new one, as a filter does.
     pub fn push_front(&self, effect: Effect<M>) {
         self.shared.pending.borrow_mut().push_front(effect);

@@ -65,31 +65,32 @@ impl<S: System> Slot<S> {
         message: S::Message,
         cause: u64,
     ) {
-        let input = Input::Message { from, message };
+        let input = move || Input::Message { from, message };
         if !self.is_idle() {
-            return self.take(world, input, cause);
+            return self.take(world, input(), cause);
         }
-        self.take_at_once(world, input, cause);
+        self.take_at_once(world, input, None, cause);
     }
 
     fn is_idle(&self) -> bool {
         self.may_work() && self.mailbox.is_empty() && self.effects.is_empty()
     }
 
-    /// Most messages and timers find the node idle, and need not go through its mailbox.
+    /// Most messages and timers find the node idle, and need not go through its mailbox. An input is large,
+    /// so it is made where the program takes it.
     #[inline(always)]
     fn take_at_once(
         &mut self,
         world: &mut World<'_, S::Message>,
-        input: Input<S::Message>,
+        input: impl FnOnce() -> Input<S::Message>,
+        timer: Option<Timer>,
         cause: u64,
     ) {
         self.cause = cause;
-        let timer = if let Input::Timer(timer) = input { Some(timer) } else { None };
         let (now, effects) = (self.clock.read(world.now()), &self.effects);
         let program = self.program.as_mut().expect("a node that is up has a program");
         let result = guard(|| {
-            program.handle(now, input, effects);
+            program.handle(now, input(), effects);
             program.flush(now, effects);
         });
         self.look();
@@ -164,6 +165,7 @@ impl<S: System> Slot<S> {
             if !self.is_up() || self.busy {
                 return false;
             }
+            while self.crash.is_none() && self.perform_frequent(world) {}
             let Some(effect) = self.effects.pop() else { return true };
             if self.submissions.is_busy() && effect.is_disk() {
                 self.effects.push_front(effect);
@@ -177,6 +179,23 @@ impl<S: System> Slot<S> {
                 return false;
             }
         }
+    }
+
+    /// Performs the next effect if it is a note, or a message that can leave at once. Most effects are.
+    #[inline(always)]
+    fn perform_frequent(&mut self, world: &mut World<'_, S::Message>) -> bool {
+        let is_note = |effect: &Effect<_>| matches!(effect, Effect::Note(_));
+        if let Some(Effect::Note(note)) = self.effects.pop_if(is_note) {
+            self.note(world, note);
+            return true;
+        }
+        let can_leave =
+            |effect: &Effect<_>| matches!(effect, Effect::Send { .. }) && self.debt == 0;
+        let Some(Effect::Send { to, message, report }) = self.effects.pop_if(can_leave) else {
+            return false;
+        };
+        self.send(world, to, message, report);
+        true
     }
 
     fn perform_one(
@@ -243,8 +262,7 @@ impl<S: System> Slot<S> {
             Note::Recovered { .. } => self.reports.recovery = true,
             _ => {}
         }
-        let cause = self.cause;
-        let seq = world.record(cause, Kind::Note { node: self.id, note });
+        let seq = world.note(self.cause, self.id, note);
         if let Note::Role { role: Role::Leader, .. } = note {
             self.cause = seq;
         }
@@ -270,7 +288,7 @@ impl<S: System> Slot<S> {
             && self.is_idle()
         {
             self.schedule(world, after, NodeDue::Timer { generation });
-            return self.take_at_once(world, Input::Timer(timer), Event::NO_CAUSE);
+            return self.take_at_once(world, || Input::Timer(timer), Some(timer), Event::NO_CAUSE);
         }
         if self.stalled > 0 {
             // A ticker that is starved drops its ticks; a single timer is late.
