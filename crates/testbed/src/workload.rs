@@ -1,5 +1,7 @@
 //! What the clients do: the n-th operation of a client as a function of the seed.
 
+use std::io::Write as _;
+
 use bytes::Bytes;
 use scenario::{KeyDistribution, Pace, Workload};
 use sim::{Chance, Stream, StreamName};
@@ -167,7 +169,8 @@ impl Generator {
             let byte = char::from(b'a' + (number / 2 % 26) as u8).to_string();
             return if number.is_multiple_of(2) { Value::new() } else { Bytes::from(byte) };
         }
-        let mut text = format!("{}.{number}", self.client).into_bytes();
+        let mut text = Vec::with_capacity(self.value_bytes);
+        write!(text, "{}.{number}", self.client).expect("memory can be written");
         text.resize(text.len().max(self.value_bytes), b'_');
         Bytes::from(text)
     }

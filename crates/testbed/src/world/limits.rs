@@ -48,18 +48,18 @@ impl<M> World<'_, M> {
             self.not_live(Finding::new(Liveness::Livelock, message).since(Some(newest)));
             return false;
         }
-        let spent = [
-            (self.recorder.events(), "events", limits.events_max, "limits.events-max"),
-            (self.steps.total, "steps", limits.steps_max, "limits.steps-max"),
-        ];
-        match spent.into_iter().find(|(spent, _, max, _)| spent > max) {
-            None => true,
-            Some((_, what, max, key)) => {
-                let why =
-                    format!("{max} {what} were spent by {}, before the end; raise {key}", now());
-                self.cut_off(Some(why))
-            }
-        }
+        let (what, max) = if self.recorder.events() > limits.events_max {
+            ("events", limits.events_max)
+        } else if self.steps.total > limits.steps_max {
+            ("steps", limits.steps_max)
+        } else {
+            return true;
+        };
+        let why = format!(
+            "{max} {what} were spent by {}, before the end; raise limits.{what}-max",
+            now()
+        );
+        self.cut_off(Some(why))
     }
 
     /// Ends the run here. Always false.
