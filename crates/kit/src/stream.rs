@@ -48,10 +48,12 @@ impl StateWriter {
                     self.open.pop_front();
                 }
             } else if let Some((key, value)) = self.pairs.next() {
-                let mut head = Vec::with_capacity(key.len() + 12);
-                put_bytes(&mut head, &key);
-                put_u64(&mut head, value.len() as u64);
-                self.open.extend([head.into(), value]);
+                put_bytes(&mut out, &key);
+                put_u64(&mut out, value.len() as u64);
+                if out.len() > bytes {
+                    self.open.push_back(out.split_off(bytes).into());
+                }
+                self.open.push_back(value);
             } else if let Some(sessions) = self.sessions.take() {
                 self.open.push_back(sessions);
             } else {
