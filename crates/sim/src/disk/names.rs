@@ -56,7 +56,11 @@ enum Kind {
 impl Names {
     #[inline]
     pub(super) fn find(&self, path: &str) -> Option<InodeId> {
-        self.names.get(path).copied()
+        // Most calls are for the newest segment of a log.
+        match self.names.last_key_value() {
+            Some((last, inode)) if **last == *path => Some(*inode),
+            _ => self.names.get(path).copied(),
+        }
     }
 
     /// The paths directly in a directory, ascending.
