@@ -40,7 +40,7 @@ pub(crate) fn dist(options: &Options) -> Result<String, String> {
         Some(path) => {
             path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?
         }
-        None => fast::build(fast::Program::Squall)?,
+        None => fast::build_portable(fast::Program::Squall)?,
     };
     let dist = options.out.clone().unwrap_or_else(|| {
         let dist = process::target().join("packages");

@@ -1,4 +1,4 @@
-//! `cargo xtask fast`: the build that is handed out and measured. It is static, has mimalloc, and is made by
+//! `cargo xtask fast`: the build for long sweeps, packages and benches. It is static, has mimalloc, and is made by
 //! profile-guided optimisation (*the rustc book*):
 //!
 //! ```text
@@ -68,22 +68,41 @@ pub(crate) fn measure() -> Result<(), String> {
     process::run(again.args(std::env::args_os().skip(1)).current_dir(process::root()))
 }
 
-/// Builds a program, and returns its path. Steps whose input has not changed are skipped.
+/// Builds a program for processors like that of this machine, and returns its path.
 pub(crate) fn build(program: Program) -> Result<PathBuf, String> {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("avx2")
+        && is_x86_feature_detected!("bmi2")
+        && is_x86_feature_detected!("fma")
+    {
+        // Not `native`: the nodes of a cluster differ, and callgrind lacks the newest instructions.
+        return build_with(program, "guided-v3", &["-Ctarget-cpu=x86-64-v3"]);
+    }
+    build_portable(program)
+}
+
+/// The same for every processor of this architecture.
+pub(crate) fn build_portable(program: Program) -> Result<PathBuf, String> {
+    build_with(program, "guided", &[])
+}
+
+/// The last stage has this name and these flags. Steps whose input has not changed are skipped.
+fn build_with(program: Program, stage: &str, flags: &[&str]) -> Result<PathBuf, String> {
     let Some(profdata) = profdata()? else {
         eprintln!(
             "note: no profile guides this build; `rustup component add llvm-tools` makes it faster"
         );
-        return compile(program, "plain", None);
+        return compile(program, "plain", flags);
     };
-    let counting = compile(program, "counting", Some("-Cprofile-generate"))?;
+    let counting = compile(program, "counting", &["-Cprofile-generate"])?;
     let profile = directory().join(program.name()).with_extension("profdata");
     let changed = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
     if changed(&profile) < changed(&counting) {
         let counts = train(program, &counting)?;
         process::run(Command::new(profdata).arg("merge").arg(counts).arg("-o").arg(&profile))?;
     }
-    compile(program, "guided", Some(&format!("-Cprofile-use={}", profile.display())))
+    let guide = format!("-Cprofile-use={}", profile.display());
+    compile(program, stage, &[&[guide.as_str()], flags].concat())
 }
 
 /// Runs the training of `squall` with an ordinary build, which shows that its commands still work.
@@ -96,14 +115,14 @@ fn directory() -> PathBuf {
 }
 
 /// Builds a program in the directory of a stage.
-fn compile(program: Program, stage: &str, flag: Option<&str>) -> Result<PathBuf, String> {
+fn compile(program: Program, stage: &str, flags: &[&str]) -> Result<PathBuf, String> {
     eprintln!("building {} ({stage})", program.name());
     let (host, target) = (dependencies::host()?, directory().join(stage));
     let mut build = process::cargo(&["build", "--quiet", "--profile=dist", "--locked", FEATURES]);
     build.args(["--bin", program.name(), "--target", &host, "--target-dir"]).arg(&target);
     // What only a debugger reads would be four fifths of the file.
     build.env("CARGO_PROFILE_DIST_DEBUG", "false");
-    let flags: Vec<&str> = flag.into_iter().chain(["-Ctarget-feature=+crt-static"]).collect();
+    let flags = [flags, &["-Ctarget-feature=+crt-static"]].concat();
     // In this form a path may have spaces.
     process::run(build.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")))?;
     Ok(target.join(host).join("dist").join(program.name()))
