@@ -86,10 +86,12 @@ impl Violation {
         }
     }
 
-    /// Adds the place of the violation to its kind.
+    /// Adds the place of the violation to its kind, unless it is empty.
     #[must_use]
     pub fn with_place(mut self, place: &str) -> Violation {
-        self.kind = format!("{}#{place}", self.kind);
+        if !place.is_empty() {
+            self.kind = format!("{}#{place}", self.kind);
+        }
         self
     }
 

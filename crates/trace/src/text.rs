@@ -56,7 +56,7 @@ pub fn what(kind: &Kind) -> String {
             crash(*how, *fault, *during, *lost_bytes, *torn_writes)
         }
         Kind::Halt { reason, detail, .. } => format!("halts: {}: {detail}", reason.name()),
-        Kind::Panic { panic, .. } => format!("panics at {}: {}", panic.place, panic.message),
+        Kind::Panic { panic, .. } => format!("panics{}: {}", panic.at_place(), panic.message),
         Kind::Note { note: fact, .. } => note(fact),
         Kind::Timer { timer, .. } => format!("timer {timer}"),
         Kind::Send { summary: s, .. } => summary(s),

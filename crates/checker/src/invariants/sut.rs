@@ -18,7 +18,7 @@ invariant! {
 
 /// A node's code panicked.
 pub(crate) fn panicked(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut Findings) {
-    let message = format!("n{node} panicked at {}: {}", panic.place, panic.message);
+    let message = format!("n{node} panicked{}: {}", panic.at_place(), panic.message);
     let found = Violation::new(Kind::Panic, message).with_place(&panic.place);
     findings.add(found.with_events(&[(node, seq)]));
 }

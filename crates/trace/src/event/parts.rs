@@ -13,6 +13,14 @@ fields! {
     }
 }
 
+impl PanicInfo {
+    /// " at " and the place. Empty if there is none, as for a process behind pipes.
+    #[must_use]
+    pub fn at_place(&self) -> String {
+        if self.place.is_empty() { String::new() } else { format!(" at {}", self.place) }
+    }
+}
+
 fields! {
     /// What recovery reads from a disk when the power has been cut for good.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
