@@ -9,18 +9,16 @@
 mod crash;
 mod disk;
 mod submitted;
+mod timer;
 
 use history::OpId;
 use options::SECOND;
 use system::{Effect, Input, Nanos, NodeId, Note, Role, System, Timer};
-use trace::{Event, Kind};
+use trace::Kind;
 
 use super::slot::{Slot, Waiting};
 use crate::panics::guard;
 use crate::world::{NodeDue, World};
-
-/// How often a timer that fires once is tried again while timers are stalled.
-const STALLED_RETRY: Nanos = 1_000_000;
 
 /// Whether an effect has ended.
 enum Done {
@@ -266,39 +264,5 @@ impl<S: System> Slot<S> {
         if let Note::Role { role: Role::Leader, .. } = note {
             self.cause = seq;
         }
-    }
-
-    fn set_timer(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        timer: Timer,
-        after: Nanos,
-        is_periodic: bool,
-    ) {
-        let generation = self.timers.set(timer, is_periodic.then_some(after.max(1)));
-        self.schedule(world, self.clock.wait(after), NodeDue::Timer { generation });
-    }
-
-    /// A timer of a node is due.
-    fn fire(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
-        let Some((timer, period)) = self.timers.find(generation) else { return };
-        let mut again = period.map(|period| self.clock.wait(period));
-        if let Some(after) = again
-            && self.stalled == 0
-            && self.is_idle()
-        {
-            self.schedule(world, after, NodeDue::Timer { generation });
-            return self.take_at_once(world, || Input::Timer(timer), Some(timer), Event::NO_CAUSE);
-        }
-        if self.stalled > 0 {
-            // A ticker that is starved drops its ticks; a single timer is late.
-            again = again.or(Some(STALLED_RETRY));
-        } else if self.timers.fire(generation) {
-            self.post(Input::Timer(timer), Event::NO_CAUSE);
-        }
-        if let Some(after) = again {
-            self.schedule(world, after, NodeDue::Timer { generation });
-        }
-        self.serve(world);
     }
 }
