@@ -17,6 +17,7 @@ mod declared;
 mod effects;
 mod inputs;
 
+use std::panic::resume_unwind;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -140,8 +141,8 @@ impl Process {
         let taken = answer.and_then(|answer| effects::take(answer, &mut self.view, effects));
         if let Err(problem) = taken {
             let reason = self.child.last_words();
-            // The number of the next line is part of the signature, and so of cases that people keep.
-            panic!("the process of n{} {problem}{reason}", self.id);
+            // Unlike `panic!` this names no place: a line of this file would be part of the signature.
+            resume_unwind(Box::new(format!("the process of n{} {problem}{reason}", self.id)));
         }
     }
 }

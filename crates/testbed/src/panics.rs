@@ -1,5 +1,6 @@
 //! A panic inside a node is a finding, not an end of the testbed.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
@@ -19,7 +20,7 @@ pub(crate) fn guard<T>(call: impl FnOnce() -> T) -> Result<T, PanicInfo> {
     GUARDED.set(true);
     let result = catch_unwind(AssertUnwindSafe(call));
     GUARDED.set(false);
-    result.map_err(|_| LAST.take().unwrap_or_else(unexplained))
+    result.map_err(|payload| LAST.take().unwrap_or_else(|| without_place(payload)))
 }
 
 /// Panics of guarded code are noted, all others go where they went before.
@@ -43,8 +44,10 @@ fn install_hook() {
     }));
 }
 
-fn unexplained() -> PanicInfo {
-    PanicInfo { place: String::new(), message: "a panic without a message".to_owned() }
+/// `resume_unwind` calls no hook.
+fn without_place(payload: Box<dyn Any + Send>) -> PanicInfo {
+    let message = payload.downcast().map_or("a panic without a message".to_owned(), |text| *text);
+    PanicInfo { place: String::new(), message }
 }
 
 /// The last three segments of a path: the same on every machine that builds the same sources.
