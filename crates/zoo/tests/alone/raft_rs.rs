@@ -195,3 +195,28 @@ fn the_documented_steps_never_leave_a_joint_configuration() {
     assert!(node.raft.raft_log.committed > 20, "it writes the entry again and again");
     assert!(!node.raft.prs().conf().to_conf_state().voters_outgoing.is_empty());
 }
+
+/// The commit index of a `LightReady` "is not required" to be saved. A node that replays its log without it has the
+/// members of two changes ago, and commits without those who may elect a leader by now.
+#[test]
+fn a_node_that_forgets_a_commit_decides_alone() {
+    let mut node = start(&Config::new(1), &[1], &[]);
+    node.campaign().unwrap();
+    proceed(&mut node);
+    for node_id in [2, 3] {
+        let changes = vec![ConfChangeSingle { node_id, ..Default::default() }].into();
+        let addition = ConfChangeV2 { changes, ..Default::default() };
+        node.propose_conf_change(Vec::new(), addition).unwrap();
+        proceed(&mut node);
+    }
+    let needs_node_2 = node.raft.raft_log.last_index();
+    assert!(node.raft.raft_log.committed < needs_node_2);
+    // It starts from its log and its hard state, with the members that it was founded with.
+    let storage = node.store().clone();
+    storage.wl().set_conf_state(ConfState::from((vec![1], vec![])));
+    node = RawNode::new(&Config::new(1), storage, &Logger::root(Discard, o!())).unwrap();
+    proceed(&mut node);
+    node.campaign().unwrap();
+    proceed(&mut node);
+    assert!(node.raft.raft_log.committed > needs_node_2);
+}
