@@ -64,3 +64,53 @@ fn a_transfer_to_a_lost_node_never_ends() {
     }
     assert!(nodes[0].is_leader() && nodes[0].step(write()).is_err());
 }
+
+/// A follower answers a probe of an old term with its own term and the probe's number. A leader that has restarted
+/// counts from 0 again, and takes that answer for all reads up to that number.
+#[test]
+fn a_probe_of_an_earlier_term_confirms_reads() {
+    let mut nodes = elected_pair();
+    let probes = (0..2).flat_map(|id| nodes[0].step(Event::Read { id }).unwrap());
+    let Some(Action::Send { message: late, .. }) = probes.last() else { panic!("no probe") };
+    nodes[0] = restarted(&nodes[0]);
+    while !nodes[0].is_leader() {
+        nodes[1].step(Event::Tick).unwrap();
+        settle(&mut nodes, 1, Event::Tick);
+    }
+    settle(&mut nodes, 1, Event::Propose(b"write".to_vec()));
+    let reads_unasked = |node: &mut RaftNode, id| {
+        let is_answer =
+            |action: &Action| matches!(action, Action::ReadReady { id: of, .. } if *of == id);
+        node.step(Event::Read { id }).unwrap().iter().any(is_answer)
+    };
+    assert!(!reads_unasked(&mut nodes[0], 7));
+    settle(&mut nodes, 2, Event::Message(late));
+    assert!(reads_unasked(&mut nodes[0], 8));
+}
+
+/// A node whose removal is not committed must still stand for election (*thesis §4.2.2*).
+#[test]
+fn a_leader_that_restarts_during_its_removal_blocks_elections() {
+    let mut nodes = elected_pair();
+    nodes[0].step(Event::RemoveServer(1)).unwrap();
+    nodes[0] = restarted(&nodes[0]);
+    for id in [1, 2].repeat(1_000) {
+        settle(&mut nodes, id, Event::Tick);
+    }
+    assert!(!nodes.iter().any(RaftNode::is_leader));
+}
+
+/// Two nodes. The first one leads, and has committed a write.
+fn elected_pair() -> [RaftNode; 2] {
+    let mut nodes = [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer])));
+    while !nodes[0].is_leader() {
+        settle(&mut nodes, 1, Event::Tick);
+    }
+    settle(&mut nodes, 1, Event::Propose(b"write".to_vec()));
+    nodes
+}
+
+/// The first of them, with all that it had saved.
+fn restarted(node: &RaftNode) -> RaftNode {
+    RaftNode::with_log(RaftConfig::new(1, [2]), node.log().clone())
+}
