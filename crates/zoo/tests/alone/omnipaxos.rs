@@ -47,6 +47,19 @@ fn the_last_decide_is_never_sent_again() {
     assert_eq!((cluster.decided(2), cluster.decided(1)), (vec![1], vec![]));
 }
 
+/// The leader repeats a stop sign that is not answered, and a follower that has it stays silent.
+#[test]
+fn a_stop_sign_is_answered_once() {
+    let mut cluster = Cluster::new();
+    cluster.0[1].reconfigure(members(2), None).unwrap();
+    cluster.settle(|message| message.get_sender() == 2);
+    cluster.tick(1_000);
+    assert!(
+        cluster.0.iter().all(|node| (node.get_accepted_idx(), node.get_decided_idx()) == (1, 0))
+    );
+    assert!(cluster.0[1].append(Write(1)).is_err());
+}
+
 struct Cluster([OmniPaxos<Write, MemoryStorage<Write>>; 3]);
 
 impl Cluster {
