@@ -102,7 +102,9 @@ fn build_with(program: Program, stage: &str, flags: &[&str]) -> Result<PathBuf, 
         process::run(Command::new(profdata).arg("merge").arg(counts).arg("-o").arg(&profile))?;
     }
     let guide = format!("-Cprofile-use={}", profile.display());
-    compile(program, stage, &[&[guide.as_str()], flags].concat())
+    // One portable build counts for all. A dozen functions differ for newer processors, and get no guidance.
+    let quiet = "-Cllvm-args=-no-pgo-warn-mismatch";
+    compile(program, stage, &[&[guide.as_str(), quiet], flags].concat())
 }
 
 /// Runs the training of `squall` with an ordinary build, which shows that its commands still work.
