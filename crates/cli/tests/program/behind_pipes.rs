@@ -47,7 +47,8 @@ fn a_process_that_dies_or_babbles_is_a_finding_with_its_last_words() {
     for (mistake, said) in [("die", "it dies of"), ("babble", "`shout`, expected one of")] {
         let ran = place.run(&["run", "s.toml", "--seed", "1", "--sut", &primary(mistake)]);
         assert_eq!(ran.code, 100, "{ran:?}");
-        assert!(ran.stdout.contains("sut/panic ") && ran.stdout.contains(said), "{ran:?}");
+        let unwrapped = ran.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(unwrapped.contains("sut/panic ") && unwrapped.contains(said), "{ran:?}");
     }
 }
 
