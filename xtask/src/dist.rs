@@ -13,7 +13,7 @@ use crate::{dependencies, fast, process};
 /// What goes into the archives.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// A program that is built already, instead of that of `cargo xtask fast`.
+    /// A program that is built already, instead of a portable fast build.
     #[arg(long, value_name = "PATH")]
     pub(crate) program: Option<PathBuf>,
     /// A new directory for the files; `target/packages` if not given, which is emptied first.

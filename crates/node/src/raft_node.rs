@@ -133,7 +133,7 @@ impl System for RaftNode {
     fn handle(&mut self, now: Nanos, input: Input<Box<Message>>, effects: &Effects) {
         let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
         match input {
-            // Also if it has ended: its end was among the effects that were dropped after the one that failed.
+            // A halted node halts again: the failure has dropped its waiting effects, the halt among them.
             Input::DiskFailed(failure) => self.lose_disk(&failure, effects),
             _ if self.lifecycle == Lifecycle::Halted => {}
             Input::Completed { failure: Some(failure), .. } => self.lose_disk(&failure, effects),

@@ -56,6 +56,7 @@ fn a_refused_vote_restarts_the_timeout() {
     let mut refused = Instant::now();
     let turns = [append(1, 0, 1, 0), Some(vote_request(0, 0)), None].into_iter().inspect(|turn| {
         if let Some(Message::VoteRequest { .. }) = turn {
+            // Lets the first timeout run out. A slow machine only waits longer, and still passes.
             std::thread::sleep(timeout);
             refused = Instant::now();
         }
