@@ -12,8 +12,8 @@ use std::time::Duration;
 use raft::eraftpb::{ConfState, Message};
 use raft::storage::MemStorage;
 use raft::{Config, RawNode};
-use scenario::{Mix, Pace, Scenario};
 use slog::{Discard, Logger, o};
+use squall_scenario::{Mix, Pace, Scenario};
 
 use crate::{fast, process, soak};
 
@@ -41,8 +41,8 @@ fn measure(scenario: &Scenario, seeds: std::ops::Range<u64>) -> Figures {
     let (mut dues, mut events, mut nanos, mut ops) = (0, 0, 0, 0);
     let count = seeds.end - seeds.start;
     for seed in seeds {
-        let plan = testbed::plan(scenario, seed);
-        let report = testbed::run(&plan, &mut |_| {});
+        let plan = squall_testbed::plan(scenario, seed);
+        let report = squall_testbed::run(&plan, &mut |_| {});
         dues += report.dues;
         events += report.events;
         nanos += report.at;

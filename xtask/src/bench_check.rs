@@ -5,10 +5,10 @@
 
 mod register;
 
-use history::History;
-use history::linearizability::{Decision, Limits, decide};
+use squall_history::History;
+use squall_history::linearizability::{Decision, Limits, decide};
 
-use history::synthetic::{Lie, Mix, Shape, history, inject};
+use squall_history::synthetic::{Lie, Mix, Shape, history, inject};
 
 /// Configurations that are tried: some 5 seconds.
 const CONFIGURATIONS_MAX: u64 = 100_000_000;

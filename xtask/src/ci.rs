@@ -1,6 +1,6 @@
 //! Everything that a change must pass, in the order of what fails soonest. Each step prints a line;
 //! the last line is the sum, with what was skipped and why. The gauntlet in its short form is among the tests: every planted flaw is
-//! found (`crates/flaw/tests/flaws.rs`).
+//! found (`crates/systems/bugs/tests/flaws.rs`).
 
 use std::process::Command;
 use std::time::Instant;

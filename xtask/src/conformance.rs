@@ -5,9 +5,9 @@
 
 use std::path::Path;
 
-use history::foreign::{self, Format, FormatHints, Model};
-use history::linearizability::{Decision, Limits, Method, decide};
 use serde_json::Value;
+use squall_history::foreign::{self, Format, FormatHints, Model};
+use squall_history::linearizability::{Decision, Limits, Method, decide};
 
 use crate::process;
 
@@ -62,7 +62,7 @@ pub(crate) fn conformance(folder: &Path) -> Result<String, String> {
 
 fn judge(folder: &Path, history: &Listed) -> Result<usize, String> {
     let bytes = std::fs::read(folder.join(&history.file)).map_err(|error| error.to_string())?;
-    let found = trace::recorded::read_history(&bytes, &history.known)
+    let found = squall_trace::recorded::read_history(&bytes, &history.known)
         .map_err(|problem| problem.to_string())?;
     let detected = foreign::detect(&bytes).map_err(|problem| problem.to_string())?;
     if Some(detected) != history.known.format {

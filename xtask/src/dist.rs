@@ -74,7 +74,7 @@ fn fill(program: &Path, usr: &Path) -> Result<(), String> {
         (program, "bin/squall"),
         (&root.join("LICENSE"), "share/doc/squall/copyright"),
         (&root.join("README.md"), "share/doc/squall/README.md"),
-        (&root.join("crates/cli/CHANGELOG.md"), "share/doc/squall/CHANGELOG.md"),
+        (&root.join("crates/tools/squall/CHANGELOG.md"), "share/doc/squall/CHANGELOG.md"),
     ] {
         let to = usr.join(to);
         fs::create_dir_all(to.parent().expect("it has a directory")).map_err(|e| e.to_string())?;

@@ -136,7 +136,7 @@ fn train(program: Program, counting: &Path) -> Result<PathBuf, String> {
     let place = directory().join("training").join(program.name());
     // A sweep would resume the last training.
     let _ = fs::remove_dir_all(&place);
-    let history = process::root().join("crates/cli/tests/histories").join(HISTORY);
+    let history = process::root().join("crates/tools/squall/tests/histories").join(HISTORY);
     fs::create_dir_all(&place)
         .and_then(|()| fs::copy(history, place.join(HISTORY)))
         .map_err(|error| format!("{}: {error}", place.display()))?;

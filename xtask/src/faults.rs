@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use scenario::{Fault, Plan, Scenario, ShownBy};
-use trace::Kind;
+use squall_scenario::{Fault, Plan, Scenario, ShownBy};
+use squall_trace::Kind;
 
 use crate::soak;
 
@@ -17,14 +17,14 @@ type Counts = BTreeMap<String, u64>;
 /// Every fault with the tests that show it: kinds of faults and their variants, and what strikes a
 /// message or an operation of a disk.
 fn faults() -> Vec<(String, &'static [ShownBy])> {
-    let kinds = scenario::FAULTS.iter().flat_map(|kind| {
+    let kinds = squall_scenario::FAULTS.iter().flat_map(|kind| {
         let variants = (kind.variants)().into_iter();
         let names: Vec<String> =
             variants.map(|variant| format!("{} {variant}", kind.name)).collect();
         let names = if names.is_empty() { vec![kind.name.to_owned()] } else { names };
         names.into_iter().map(|name| (name, kind.shown_by))
     });
-    let counted = testbed::Counters::FAULTS.iter();
+    let counted = squall_testbed::Counters::FAULTS.iter();
     kinds
         .chain(counted.map(|(name, shown_by)| ((*name).to_owned(), std::slice::from_ref(shown_by))))
         .collect()
@@ -70,8 +70,9 @@ pub(crate) fn table(seeds: u64) -> Result<String, String> {
 fn count(scenario: &Scenario, seeds: u64) -> Counts {
     let mut counts = Counts::new();
     for seed in 0..seeds {
-        let plan = testbed::plan(scenario, seed);
-        let report = testbed::run(&plan, &mut |event| observe(&plan, &event.kind, &mut counts));
+        let plan = squall_testbed::plan(scenario, seed);
+        let report =
+            squall_testbed::run(&plan, &mut |event| observe(&plan, &event.kind, &mut counts));
         for (counter, count) in report.counters.each().into_iter().filter(|(_, count)| *count > 0) {
             *counts.entry(counter.to_owned()).or_default() += count;
         }

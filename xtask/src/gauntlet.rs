@@ -4,13 +4,13 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use sweep::gauntlet::table::seconds;
-use sweep::gauntlet::{FlawHunts, Strategy, Table};
+use squall_sweep::gauntlet::table::seconds;
+use squall_sweep::gauntlet::{FlawHunts, Strategy, Table};
 
 use crate::{fast, kept_table, process};
 
 /// The table that is kept: what later ones are compared with.
-const KEPT: &str = "crates/flaw/gauntlet.json";
+const KEPT: &str = "crates/systems/bugs/gauntlet.json";
 
 /// Seeds after which a hunt that compares strategies is given up.
 const STRATEGY_SEEDS: &str = "100";

@@ -16,7 +16,7 @@ const SEEDS: &str = "0..2";
 const SCENARIOS: [&str; 3] = ["membership", "chaos", "crashes"];
 
 /// A scenario in which raftexample must lose writes that it has acknowledged.
-const LOST_WRITES: &str = "crates/zoo/libraries/raftexample/lost-writes.toml";
+const LOST_WRITES: &str = "crates/systems/adapters/libraries/raftexample/lost-writes.toml";
 
 /// Builds the program and runs it through storms; nothing is downloaded.
 /// Fails if a storm finds something, or if the flaw that the program can have is not found.
@@ -107,7 +107,7 @@ fn build(name: &str, package: &str) -> Result<PathBuf, String> {
 fn tool(verb: &str) -> Command {
     let mut go = Command::new("go");
     // The linker cannot describe a variable that belongs to another package.
-    go.args([verb, "-ldflags=-w"]).current_dir(process::root().join("crates/exec/go"));
+    go.args([verb, "-ldflags=-w"]).current_dir(process::root().join("crates/tools/subprocess/go"));
     go.env("GO111MODULE", "off").env("GOPATH", SOURCES).env("GOFLAGS", "");
     go
 }

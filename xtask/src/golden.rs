@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use trace::{Footer, Header};
+use squall_trace::{Footer, Header};
 
 use crate::{process, tidy};
 
@@ -22,7 +22,7 @@ pub(crate) fn record() -> Result<String, String> {
         if (&before.verdict, &before.signature) != (&after.verdict, &after.signature) {
             return Err(format!("{name}: was {}, is {}", verdict(&before), verdict(&after)));
         }
-        let [old, new] = [before.hash, after.hash].map(trace::hash_text);
+        let [old, new] = [before.hash, after.hash].map(squall_trace::hash_text);
         changes.push_str(&format!("{name}: {old} -> {new}\n"));
     }
     Ok(changes)
@@ -43,7 +43,7 @@ fn traces(directory: &Path) -> Vec<PathBuf> {
 fn read(path: &Path) -> Result<(Header, Footer), String> {
     let problem = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let file = File::open(path).map_err(|error| problem(&error))?;
-    let mut reader = trace::reader(file).map_err(|error| problem(&error))?;
+    let mut reader = squall_trace::reader(file).map_err(|error| problem(&error))?;
     // Lines of an older build need not be what this one would write.
     reader.by_ref().for_each(drop);
     let footer = reader.footer().cloned().ok_or_else(|| problem(&"it is cut"))?;

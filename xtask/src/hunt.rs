@@ -131,7 +131,7 @@ fn cells(blocks: &[Summary]) -> String {
 }
 
 fn unexplained(sut: &str, blocks: &[Summary]) -> Result<Vec<String>, String> {
-    let file = format!("crates/zoo/libraries/{}.md", page(sut));
+    let file = format!("crates/systems/adapters/libraries/{}.md", page(sut));
     let text = std::fs::read_to_string(process::root().join(&file));
     let text = text.map_err(|error| format!("{file}: {error}"))?;
     let new = failures(blocks).into_keys().filter(|sig| !text.contains(&format!("`{sig}`")));

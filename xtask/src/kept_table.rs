@@ -3,7 +3,7 @@
 use crate::process;
 
 /// The file that they are in.
-const FILE: &str = "crates/flaw/README.md";
+const FILE: &str = "crates/systems/bugs/README.md";
 
 /// Puts a table in the place of the old one.
 /// Fails if the file has no place for it.

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::process::Command;
 
 use list::Mutant;
-use sweep::Summary;
+use squall_sweep::Summary;
 
 use crate::{process, soak};
 

@@ -3,10 +3,10 @@
 
 use std::panic::catch_unwind;
 
-use history::foreign::{self, FormatHints};
-use history::linearizability::{Decision, Limits, Method, decide};
+use squall_history::foreign::{self, FormatHints};
+use squall_history::linearizability::{Decision, Limits, Method, decide};
 
-use history::synthetic::{Draw, Mix, Shape, history};
+use squall_history::synthetic::{Draw, Mix, Shape, history};
 
 /// What an answer may cost.
 const CONFIGURATIONS_MAX: u64 = 2_000_000;
@@ -37,7 +37,7 @@ pub(crate) fn mutate(files: u64) -> Result<String, String> {
 
 /// Whether the file was decided. Complaints of the judge itself begin with `!`.
 fn judge(bytes: &[u8]) -> Result<bool, String> {
-    let found = trace::recorded::read_history(bytes, &FormatHints::default())
+    let found = squall_trace::recorded::read_history(bytes, &FormatHints::default())
         .map_err(|problem| problem.to_string())?;
     let answer =
         |method| decide(&found.history, Limits { method, ..Limits::new(CONFIGURATIONS_MAX) });

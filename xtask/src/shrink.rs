@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use flaw::Flaw;
-use scenario::Scenario;
-use testbed::shrink::{Candidate, Shrunk, Size};
-use trace::Verdict;
+use squall_bugs::Flaw;
+use squall_scenario::Scenario;
+use squall_testbed::shrink::{Candidate, Shrunk, Size};
+use squall_trace::Verdict;
 
 use crate::{kept_table, process, soak};
 
@@ -51,8 +51,8 @@ struct Failure {
 /// Fails if a flaw is not found.
 pub(crate) fn shrink(options: &Options) -> Result<String, String> {
     let flaws: Vec<&'static Flaw> = match options.flaws.is_empty() {
-        true => flaw::all().filter(|flaw| !flaw.only_slows()).collect(),
-        false => options.flaws.iter().map(|id| flaw::named(id)).collect::<Result<_, _>>()?,
+        true => squall_bugs::all().filter(|flaw| !flaw.only_slows()).collect(),
+        false => options.flaws.iter().map(|id| squall_bugs::named(id)).collect::<Result<_, _>>()?,
     };
     let mut rows = Vec::new();
     for flaw in flaws {
@@ -78,11 +78,12 @@ const HEAD: &str = "| flaw | signature | faults | operations | nodes | events | 
 
 fn row(flaw: &'static Flaw) -> Result<Row, String> {
     let found = failure(flaw)?;
-    let plan = testbed::plan(&found.scenario, found.seed);
+    let plan = squall_testbed::plan(&found.scenario, found.seed);
     let before = cpu();
-    let mut go_on = |_: &testbed::shrink::Progress<'_>| cpu() - before < BUDGET;
-    let shrunk = testbed::shrink::shrink(&plan, &found.signature, &mut flaw::run, &mut go_on)
-        .map_err(|now| format!("{}: {} is gone: {now}", flaw.id, found.signature))?;
+    let mut go_on = |_: &squall_testbed::shrink::Progress<'_>| cpu() - before < BUDGET;
+    let shrunk =
+        squall_testbed::shrink::shrink(&plan, &found.signature, &mut squall_bugs::run, &mut go_on)
+            .map_err(|now| format!("{}: {} is gone: {now}", flaw.id, found.signature))?;
     let seconds = (cpu() - before).as_secs_f64();
     let superfluous = superfluous(&shrunk.best, &shrunk.signature);
     Ok(Row { flaw, found, shrunk, seconds, superfluous })
@@ -95,7 +96,7 @@ fn failure(flaw: &Flaw) -> Result<Failure, String> {
         let mut scenario = soak::load(&directory.join(format!("{name}.toml")))?;
         scenario.flaw = Some(flaw.id.to_owned());
         for seed in 0..seeds {
-            let report = flaw::run(&testbed::plan(&scenario, seed), &mut |_| {});
+            let report = squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {});
             let signature = report.verdict.signature().unwrap_or_default();
             if matches!(report.verdict, Verdict::Fail(_)) && flaw.expects(&signature) {
                 return Ok(Failure { scenario, seed, signature });
@@ -108,7 +109,7 @@ fn failure(flaw: &Flaw) -> Result<Failure, String> {
 /// How many faults and operations can be removed, each alone, without losing the failure.
 fn superfluous(best: &Candidate, signature: &str) -> usize {
     let fails = |scenario: Scenario| {
-        let report = flaw::run(&testbed::plan(&scenario, best.seed), &mut |_| {});
+        let report = squall_bugs::run(&squall_testbed::plan(&scenario, best.seed), &mut |_| {});
         report.verdict.signature().as_deref() == Some(signature)
     };
     let scenario = &best.scenario;

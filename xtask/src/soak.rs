@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use history::Violation;
-use scenario::{Expect, Scenario};
-use trace::Verdict;
+use squall_history::Violation;
+use squall_scenario::{Expect, Scenario};
+use squall_trace::Verdict;
 
 use crate::{process, tidy};
 
@@ -33,7 +33,8 @@ pub(crate) fn files() -> Vec<PathBuf> {
 pub(crate) fn load(path: &Path) -> Result<Scenario, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let name = path.strip_prefix(process::root()).unwrap_or(path).display().to_string();
-    scenario::parse_scenario_bytes(&name, &bytes, &[]).map_err(|problems| problems.render(false))
+    squall_scenario::parse_scenario_bytes(&name, &bytes, &[])
+        .map_err(|problems| problems.render(false))
 }
 
 /// The stock scenario of this name.
@@ -72,7 +73,8 @@ pub(crate) fn soak(options: &Options) -> Result<String, String> {
 pub(crate) fn expected(path: &Path) -> Result<(), String> {
     let scenario = load(path)?;
     let name = &scenario.name;
-    let run = |seed| testbed::run(&testbed::plan(&scenario, seed), &mut |_| {}).verdict;
+    let run =
+        |seed| squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).verdict;
     let Expect::Fail { signatures, within } = &scenario.expect else {
         return match run(0) {
             Verdict::Pass => Ok(()),
@@ -85,7 +87,7 @@ pub(crate) fn expected(path: &Path) -> Result<(), String> {
         if let Verdict::Fail(violations) = run(seed) {
             let found: Vec<String> = violations.iter().map(Violation::signature).collect();
             open.retain(|pattern| {
-                !found.iter().any(|found| scenario::is_signature(pattern, found))
+                !found.iter().any(|found| squall_scenario::is_signature(pattern, found))
             });
         }
         if open.is_empty() {

@@ -5,12 +5,12 @@
 //! between invocation and return, a comparison expects any of the five values, and after an unknown
 //! outcome the client goes on as a new process. It is written and read as EDN, as people have it.
 
-use history::History;
-use history::foreign::{self, FormatHints};
+use squall_history::History;
+use squall_history::foreign::{self, FormatHints};
 
 use super::{millis, peak_memory, timed};
 
-use history::synthetic::Draw;
+use squall_history::synthetic::Draw;
 
 const CLIENTS: u64 = 10;
 const VALUES: u64 = 5;

@@ -28,7 +28,7 @@ impl<'a> Job<'a> {
         plan: &Path,
         chunks: &Path,
     ) -> Result<Job<'a>, String> {
-        let script = process::root().join("crates/cli/engines/slurm.sbatch");
+        let script = process::root().join("crates/tools/squall/engines/slurm.sbatch");
         let log = cluster.directory().join("log");
         let mut sbatch = cluster.command("sbatch");
         sbatch.args(["--parsable", &format!("--array=0-{}", tasks - 1)]);

@@ -100,7 +100,8 @@ mod tests {
     fn an_arrow_that_is_not_on_the_map_is_seen() {
         let manifest = "[package]\nname = \"sim\"\n\n[dependencies]\nraft = \"1\"\n\
                         node.workspace = true\n\n[dev-dependencies]\ntrace.workspace = true\n";
-        let source = Source { path: "crates/sim/Cargo.toml".to_owned(), text: manifest.to_owned() };
-        assert_eq!(arrows(&[source]), ["crates/sim/Cargo.toml: no arrow sim -> node"]);
+        let source =
+            Source { path: "crates/engine/sim/Cargo.toml".to_owned(), text: manifest.to_owned() };
+        assert_eq!(arrows(&[source]), ["crates/engine/sim/Cargo.toml: no arrow sim -> node"]);
     }
 }

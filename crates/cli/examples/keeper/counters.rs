@@ -1,1 +1,0 @@
-../../../server/examples/counters/counters.rs

@@ -1,0 +1,231 @@
+//! What was acknowledged is on the disks of a quorum at the end, read from them alone, with the
+//! power cut (*Raft §5.4, figure 2: updated on stable storage before responding*).
+//!
+//! Not done here: writes acknowledged without a log index. Whether those were kept is for the
+//! final reads to show, and for linearizability to judge.
+
+use std::collections::BTreeMap;
+
+use squall_history::{History, Operation, Outcome, Violation};
+use squall_system::{NodeId, NodeSet, Output};
+use squall_trace::Autopsy;
+
+use crate::committed::{Committed, CommittedEntry};
+use crate::configuration::Configuration;
+use crate::findings::Findings;
+use crate::states::States;
+
+invariant! {
+    /// what was acknowledged is on the disks at the end
+    "durability" needs Write, End {
+        /// an acknowledged write is not on a majority's disks at the end
+        AckedWriteLost = "acked-write-lost",
+        /// a write was acknowledged that was never committed
+        AckedNotCommitted = "acked-not-committed",
+        /// an acknowledged write cannot be read from the disks at the end
+        Unreadable = "unreadable",
+    }
+}
+
+/// How many of the lost operations a violation names.
+const OPS_MAX: usize = 8;
+
+/// What the disks hold.
+#[derive(Debug, Default)]
+pub(crate) struct Durability {
+    disks: BTreeMap<NodeId, (u64, Autopsy)>,
+    /// The event at which all had converged after the storm, before clients wrote once more. What
+    /// was committed only then is not what was acknowledged before.
+    settled: Option<u64>,
+    /// The highest index of an acknowledged write that the history has dropped.
+    folded_writes: u64,
+    /// No committed entry after this index was dropped.
+    folded_log: u64,
+}
+
+impl Durability {
+    /// Takes in what was read from a disk.
+    pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &Autopsy) {
+        self.disks.insert(node, (seq, found.clone()));
+    }
+
+    /// All nodes have converged.
+    pub(crate) fn settled(&mut self, seq: u64) {
+        self.settled = Some(seq);
+    }
+
+    /// The history drops these operations.
+    pub(crate) fn fold_writes(&mut self, decided: &History) {
+        assert!(self.settled.is_none(), "a fold after the storm");
+        let indexes = decided.operations.iter().filter_map(acknowledged_at);
+        self.folded_writes = indexes.fold(self.folded_writes, u64::max);
+    }
+
+    /// Committed entries up to `index` may be dropped.
+    pub(crate) fn fold_log(&mut self, index: u64) {
+        self.folded_log = self.folded_log.max(index);
+    }
+
+    /// Whether the disks certainly hold every write that was dropped, or whose entry was. It is not known
+    /// any more which indexes were acknowledged, so all are asked for.
+    pub(crate) fn holds_folded(
+        &self,
+        configuration: &Configuration,
+        committed: &Committed,
+        states: &States,
+    ) -> bool {
+        if !self.can_judge(committed, states) {
+            return true;
+        }
+        let has_snapshot = |found: &Autopsy| {
+            found.refused.is_none()
+                && found.first_index > self.folded_log
+                && is_in_snapshot(found, self.folded_log, states)
+        };
+        let holders = self.disks.iter().filter(|(_, (_, found))| has_snapshot(found));
+        let is_in_snapshots = configuration.keeps(holders.map(|(node, _)| *node).collect());
+        (1..=self.folded_writes.max(self.folded_log)).all(|index| {
+            if committed.entries.is_dropped(index) {
+                return is_in_snapshots;
+            }
+            !self.is_of_another(0, index, committed, states)
+                && self.judge(index, configuration, committed, states).is_none()
+        })
+    }
+
+    /// Looks for every acknowledged write. Without any autopsy, or where no node ever called anything
+    /// committed, there is nothing to say.
+    pub(crate) fn finish(
+        &self,
+        history: &History,
+        configuration: &Configuration,
+        committed: &Committed,
+        states: &States,
+        findings: &mut Findings,
+    ) {
+        if !self.can_judge(committed, states) {
+            return;
+        }
+        let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
+        for operation in &history.operations {
+            let Some(index) = acknowledged_at(operation) else { continue };
+            if committed.entries.is_dropped(index) {
+                continue; // See `holds_folded`.
+            }
+            let found = if self.is_of_another(operation.returned_seq, index, committed, states) {
+                Some((Kind::AckedNotCommitted, never_committed(index)))
+            } else {
+                self.judge(index, configuration, committed, states)
+            };
+            let Some((kind, message)) = found else { continue };
+            let entry = lost.entry(kind).or_insert_with(|| (Vec::new(), message));
+            entry.0.push(operation);
+        }
+        for (kind, (operations, message)) in lost {
+            findings.add(self.violation(kind, &operations, &message));
+        }
+    }
+
+    fn can_judge(&self, committed: &Committed, states: &States) -> bool {
+        !self.disks.is_empty() && (committed.last_index() > 0 || !states.is_empty())
+    }
+
+    /// Whether what was committed at `index` cannot be an operation, for all had converged without
+    /// that index when the operation returned.
+    fn is_of_another(
+        &self,
+        returned_seq: u64,
+        index: u64,
+        committed: &Committed,
+        states: &States,
+    ) -> bool {
+        let Some(settled) = self.settled else { return false };
+        let known = [committed.at(index).map(|entry| entry.seq), states.reported_at(index)];
+        let known = known.into_iter().flatten().min();
+        returned_seq < settled && known.is_some_and(|known| known > settled)
+    }
+
+    /// What is wrong with the entry at `index`, if anything.
+    fn judge(
+        &self,
+        index: u64,
+        configuration: &Configuration,
+        committed: &Committed,
+        states: &States,
+    ) -> Option<(Kind, String)> {
+        let Some(entry) = committed.at(index) else {
+            let unknown = index > committed.last_index() && states.digest_at(index).is_none();
+            return unknown.then(|| (Kind::AckedNotCommitted, never_committed(index)));
+        };
+        let voters = configuration.voters.union(configuration.outgoing);
+        let holders: NodeSet =
+            voters.iter().filter(|&node| self.holds(node, entry, states)).collect();
+        if configuration.keeps(holders) {
+            return None;
+        }
+        let refused: NodeSet = voters.iter().filter(|&node| self.refuses(node)).collect();
+        let place = format!("index {index} of term {}", entry.term);
+        if configuration.keeps(holders.union(refused)) {
+            let message = format!(
+                "{place}, held by {holders} of {voters}, while {refused} refuse to read their disks"
+            );
+            return Some((Kind::Unreadable, message));
+        }
+        Some((Kind::AckedWriteLost, format!("{place}, held at the end by {holders} of {voters}")))
+    }
+
+    fn refuses(&self, node: NodeId) -> bool {
+        self.disks.get(&node).is_some_and(|(_, found)| found.refused.is_some())
+    }
+
+    fn holds(&self, node: NodeId, entry: CommittedEntry, states: &States) -> bool {
+        let Some((_, found)) = self.disks.get(&node) else { return false };
+        if found.refused.is_some() {
+            return false;
+        }
+        let place = entry.index.checked_sub(found.first_index);
+        let held = place
+            .and_then(|place| usize::try_from(place).ok())
+            .and_then(|place| found.entries.get(place));
+        if held == Some(&(entry.term, entry.digest)) {
+            return true;
+        }
+        held.is_none() && is_in_snapshot(found, entry.index, states)
+    }
+
+    /// Proven by the first of the writes, and by what every disk holds.
+    fn violation(&self, kind: Kind, operations: &[&Operation], message: &str) -> Violation {
+        let first = operations[0];
+        let more = match operations.len() {
+            1 => String::new(),
+            many => format!(" (and {} more writes like it)", many - 1),
+        };
+        let name = first.op.name();
+        let message = format!("{}'s {name} was acknowledged at {message}{more}", first.id);
+        let disks: Vec<_> = self.disks.iter().map(|(node, (seq, _))| (*node, *seq)).collect();
+        let found = Violation::new(kind, message).with_operations(&[first]).with_events(&disks);
+        let ops = operations.iter().take(OPS_MAX).map(|operation| operation.id);
+        Violation { ops: ops.collect(), ..found }
+    }
+}
+
+/// Whether a disk has a snapshot that includes `index` and has the right state.
+fn is_in_snapshot(found: &Autopsy, index: u64, states: &States) -> bool {
+    found.snapshot_index >= index
+        && states
+            .digest_at(found.snapshot_index)
+            .is_none_or(|digest| digest == found.snapshot_digest)
+}
+
+fn never_committed(index: u64) -> String {
+    format!("index {index}, which no node called committed")
+}
+
+/// The log index at which a write was acknowledged. A cas that did not swap wrote nothing.
+fn acknowledged_at(operation: &Operation) -> Option<u64> {
+    match &operation.outcome {
+        Outcome::Ok { output: Output::Value(_) | Output::Swapped(false), .. } => None,
+        Outcome::Ok { index, .. } if *index > 0 => Some(*index),
+        _ => None,
+    }
+}

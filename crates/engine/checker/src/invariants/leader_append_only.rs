@@ -1,0 +1,31 @@
+//! Leader append-only: a leader never overwrites or deletes entries in its log (*Raft §5.3*).
+
+use squall_system::{Note, Role};
+
+use crate::findings::{Findings, NodeNote};
+use crate::replica::Replica;
+
+invariant! {
+    /// a leader never takes back what is in its log (section 5.3)
+    "leader-append-only" needs Leader, Append {
+        /// a leader removed an entry from its own log
+        Truncated = "truncated",
+    }
+}
+
+/// Checks a note against `replica` as it was before.
+pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
+    let Note::Truncate { from } = *event.note else { return };
+    if replica.role == Role::Leader && from <= replica.log.last_index() {
+        findings.report(
+            Kind::Truncated,
+            &[replica.since.role, replica.log.seq_at(from), event.seq].map(|seq| (event.node, seq)),
+            format!(
+                "n{} led term {} and cut its own log from index {from} to {}",
+                event.node,
+                replica.term,
+                replica.log.last_index()
+            ),
+        );
+    }
+}

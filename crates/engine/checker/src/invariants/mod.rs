@@ -1,0 +1,84 @@
+//! Raft's promises, one file each, which declares its check.
+//!
+//! A new invariant is a file, two lines here, and its calls in [`crate::judge`].
+
+/// Declares the check of an invariant: its promise, its name, what a run must have shown so that
+/// there was something to judge ([`crate::exercised::Seen`]), and the kinds of violation.
+macro_rules! invariant {
+    (#[doc = $about:literal] $name:literal needs $($seen:ident),+ { $($kinds:tt)+ }) => {
+        squall_history::check! { #[doc = $about] pub(crate) enum Kind: $name { $($kinds)+ } }
+
+        pub(crate) const NEEDS: &[crate::exercised::Seen] = &[$(crate::exercised::Seen::$seen),+];
+    };
+}
+
+pub(crate) mod admin_answers;
+pub(crate) mod apply_order;
+pub(crate) mod commit_monotonic;
+pub(crate) mod commit_quorum;
+pub(crate) mod config_safety;
+pub(crate) mod convergence;
+pub(crate) mod durability;
+pub(crate) mod election_safety;
+pub(crate) mod exactly_once;
+pub(crate) mod leader_append_only;
+pub(crate) mod leader_completeness;
+pub(crate) mod lease;
+pub(crate) mod log_kept;
+pub(crate) mod log_matching;
+pub(crate) mod lost_writes;
+pub(crate) mod note_order;
+pub(crate) mod read_freshness;
+pub(crate) mod read_quorum;
+pub(crate) mod snapshot_prefix;
+pub(crate) mod state_machine_safety;
+pub(crate) mod sut;
+pub(crate) mod term_monotonic;
+pub(crate) mod vote_kept;
+
+use squall_history::linearizability;
+use squall_history::violation::{Check, ViolationKind};
+use squall_system::DiskFault;
+
+use crate::exercised::Seen;
+
+macro_rules! checks {
+    ($($invariant:ident,)+) => {
+        &[
+            (linearizability::Kind::CHECK, &[Seen::Write]),
+            $(($invariant::Kind::CHECK, $invariant::NEEDS),)+
+        ]
+    };
+}
+
+/// Every check of a run's events and history, and what each must have seen.
+pub(crate) const CHECKS: &[(Check, &[Seen])] = checks![
+    election_safety,
+    leader_append_only,
+    log_matching,
+    leader_completeness,
+    state_machine_safety,
+    apply_order,
+    snapshot_prefix,
+    commit_quorum,
+    commit_monotonic,
+    term_monotonic,
+    config_safety,
+    vote_kept,
+    log_kept,
+    read_freshness,
+    read_quorum,
+    lease,
+    exactly_once,
+    admin_answers,
+    durability,
+    convergence,
+    sut,
+    note_order,
+];
+
+/// Whether a fault of a disk may take what was durable.
+pub(crate) fn takes_durable_data(what: DiskFault) -> bool {
+    use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
+    matches!(what, BitRot | Unreadable | Misdirect | LyingSync | Wipe | Restore)
+}

@@ -1,0 +1,99 @@
+//! A judge that folds holds little, and confirms no run in which what it dropped matters.
+
+use squall_history::linearizability::Limits;
+use squall_history::{HistoryBuilder, OpId, Outcome};
+use squall_system::{Note, Op, Output, ReadPath};
+use squall_trace::{Autopsy, Kind, Verdict};
+
+use super::run::Run;
+
+const LAST: u64 = 6000;
+
+/// n1 and n2 commit a put at each index, a client reads it, and the judge folds. n3 is down after index
+/// 1000. The put at index 500 claims the index `claimed`.
+fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
+    let (mut run, mut history) = (Run::new(), HistoryBuilder::new());
+    for index in 1..=LAST {
+        let nodes = if index <= 1000 { 1..=3 } else { 1..=2 };
+        for node in nodes.clone() {
+            run.append(node, index, 1).sync(node, index);
+        }
+        for node in nodes {
+            run.commit(node, index).apply(node, index, 1, index);
+            run.say(node, Note::SnapshotTaken { index, term: 1, digest: index });
+            run.say(node, Note::Compact { first_index: index + 1 });
+        }
+        let put = Op::Put { key: "x".into(), value: index.to_string().into() };
+        let seen = Output::Value(put.value().cloned());
+        let put = (put, Output::Done, if index == 500 { claimed } else { index });
+        let get = (Op::Get { key: "x".into() }, seen, index);
+        for (number, (op, output, index)) in (2 * index..).zip([put, get]) {
+            let id = OpId { client: 1, number };
+            history.invoke(id, &op, 2 * number, 0);
+            history.end(id, &Outcome::Ok { output, path: ReadPath::Log, index }, 2 * number + 1, 0);
+        }
+        if index % 100 == 0 {
+            run.judge.fold(&mut history, Limits::new(1000), 0);
+            assert!(run.judge.retained() < 1300 && history.retained() < 3300, "at {index}");
+        }
+    }
+    (run, history)
+}
+
+/// Why the run is not confirmed if the disks of n1 and n2 hold this; empty if it is.
+fn doubt((mut run, history): (Run, HistoryBuilder), found: &Autopsy) -> String {
+    for node in 1..=2 {
+        run.event(Kind::Autopsy { node, found: Box::new(found.clone()) });
+    }
+    match run.judge.finish(&history.finish(), Limits::new(1000)) {
+        Verdict::Pass => String::new(),
+        Verdict::Unknown(why) => why,
+        Verdict::Fail(found) => panic!("a judge that has folded can only confirm: {found:?}"),
+    }
+}
+
+fn snapshot() -> Autopsy {
+    Autopsy {
+        first_index: LAST + 1,
+        snapshot_index: LAST,
+        snapshot_digest: LAST,
+        ..Autopsy::default()
+    }
+}
+
+#[test]
+fn a_node_that_is_far_behind_is_still_compared() {
+    let goes_on = |digest| {
+        let mut long = long_run(500);
+        long.0.append_as(3, 1001, 1, digest);
+        doubt(long, &snapshot())
+    };
+    assert_eq!(goes_on(100_101), "");
+    assert!(goes_on(7).contains("log-matching/diverged"));
+}
+
+#[test]
+fn a_report_of_a_dropped_index_is_not_passed_over() {
+    let mut long = long_run(500);
+    long.0.say(3, Note::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
+    assert!(doubt(long, &snapshot()).contains("an index that was dropped"));
+}
+
+#[test]
+fn dropped_operations_took_effect_once() {
+    assert!(doubt(long_run(501), &snapshot()).contains("exactly-once/seen-before"));
+}
+
+#[test]
+fn dropped_writes_must_be_on_the_disks() {
+    // The snapshot is old, and the log holds only what the judge has kept.
+    let entries = (4000..=LAST).map(|index| (1, index * 100 + 1)).collect();
+    let gap = Autopsy {
+        first_index: 4000,
+        entries,
+        snapshot_index: 1256,
+        snapshot_digest: 1256,
+        ..snapshot()
+    };
+    assert!(doubt(long_run(500), &gap).contains("the disks may lack"));
+}

@@ -1,0 +1,96 @@
+//! Each violation names the events that together prove it, and the nodes that it concerns.
+
+use squall_system::{EntryKind, Note, ReadPath};
+use squall_trace::{Kind, PanicInfo, Phase};
+
+use super::run::Run;
+
+#[test]
+fn leaders_and_votes() {
+    assert_eq!(Run::new().lead(1, 2).lead(3, 2).proof(), (vec![1, 3], vec![3, 4]));
+    assert_eq!(Run::new().vote(1, 2, 3).vote(1, 2, 2).proof(), (vec![1], vec![3, 4]));
+    assert_eq!(Run::new().follow(1, 3).follow(1, 2).proof(), (vec![1], vec![3, 4]));
+    // The configuration, the only vote, and the leader.
+    let proof = Run::new().conf(1, 0, &[1, 2, 3], &[]).vote(1, 2, 1).lead(1, 2).proof();
+    assert_eq!(proof, (vec![1], vec![3, 4, 5]));
+    // n2 leads without the entry that n1 called committed: its log is as empty as at its start.
+    let proof = Run::new().lead(1, 1).append(1, 1, 1).commit(1, 1).lead(2, 2).proof();
+    assert_eq!(proof, (vec![1, 2], vec![1, 5, 6]));
+}
+
+#[test]
+fn configurations() {
+    let proof = Run::new().conf(1, 0, &[1, 2, 3], &[]).conf(2, 5, &[1], &[]).proof();
+    assert_eq!(proof, (vec![1, 2], vec![3, 4]));
+    // Nobody reported the founding configuration.
+    assert_eq!(Run::new().conf(2, 5, &[1], &[]).proof(), (vec![2], vec![3]));
+    let change = |index| Note::Append { index, term: 1, kind: EntryKind::Conf, digest: index };
+    let proof = Run::new().lead(1, 1).say(1, change(1)).say(1, change(2)).proof();
+    assert_eq!(proof, (vec![1], vec![3, 4, 5]));
+}
+
+#[test]
+fn logs() {
+    let cut = Note::Truncate { from: 1 };
+    let proof = Run::new().lead(1, 2).append(1, 1, 2).say(1, cut).proof();
+    assert_eq!(proof, (vec![1], vec![3, 4, 5]));
+    let proof = Run::new().append(1, 1, 1).append_as(2, 1, 1, 7).proof();
+    assert_eq!(proof, (vec![1, 2], vec![3, 4]));
+    // The same entry after different ones: all four.
+    let mut run = Run::new();
+    run.append(1, 1, 1).append(1, 2, 3).append(2, 1, 2).append(2, 2, 3);
+    assert_eq!(run.proof(), (vec![1, 2], vec![3, 4, 5, 6]));
+    assert_eq!(Run::new().append(1, 1, 2).append(1, 2, 1).proof(), (vec![1], vec![3, 4]));
+    assert_eq!(Run::new().append(1, 1, 2).append(1, 3, 2).proof(), (vec![1], vec![3, 4]));
+    // What was durable, what it recovered, and the first event after that.
+    let mut run = Run::new();
+    run.append(1, 1, 1).sync(1, 1).crash(1).start(1).recover(1, 1, 0).follow(1, 1);
+    assert_eq!(run.proof(), (vec![1], vec![4, 7, 8]));
+}
+
+#[test]
+fn commits() {
+    // The configuration, the commit, and the others, which have had nothing durable since their
+    // start.
+    let mut run = Run::new();
+    run.conf(1, 0, &[1, 2, 3], &[]).lead(1, 1).append(1, 1, 1).sync(1, 1).commit(1, 1);
+    assert_eq!(run.proof(), (vec![1, 2, 3], vec![1, 2, 3, 7]));
+    let proof = Run::new().append(1, 1, 1).append(1, 2, 1).commit(1, 2).commit(1, 1).proof();
+    assert_eq!(proof, (vec![1], vec![5, 6]));
+    assert_eq!(Run::new().append(1, 1, 1).commit(1, 2).proof(), (vec![1], vec![3, 4]));
+}
+
+#[test]
+fn states() {
+    assert_eq!(Run::new().apply(1, 1, 1, 5).apply(1, 3, 1, 6).proof(), (vec![1], vec![3, 4]));
+    let mut run = Run::new();
+    run.append(1, 1, 1).append(1, 2, 1).commit(1, 1).apply(1, 1, 1, 5).apply(1, 2, 1, 6);
+    assert_eq!(run.proof(), (vec![1], vec![5, 7]));
+    let taken = Note::SnapshotTaken { index: 2, term: 1, digest: 6 };
+    assert_eq!(Run::new().apply(1, 1, 1, 5).say(1, taken).proof(), (vec![1], vec![3, 4]));
+    let mut run = Run::new();
+    run.apply(1, 1, 1, 5).apply(2, 1, 1, 6);
+    assert_eq!(run.proof(), (vec![1, 2], vec![3, 4]));
+    run.event(Kind::Phase { name: Phase::FinalReads });
+    assert_eq!(run.proof(), (vec![1, 2], vec![3, 4, 5]));
+}
+
+#[test]
+fn reads() {
+    // What was known when the request came, the request, and its answer.
+    let mut run = Run::new();
+    run.commit(1, 1).ask(2, 7).answer(2, 7, ReadPath::ReadIndex, 0);
+    assert_eq!(run.proof(), (vec![1, 2], vec![3, 4, 5]));
+    let mut run = Run::new();
+    run.lead(1, 1).lead(2, 2).ask(1, 7).answer(1, 7, ReadPath::Lease, 0);
+    assert_eq!(run.proof(), (vec![1, 2], vec![4, 5, 6]));
+    let ops: Vec<String> = run.judge.violations()[0].ops.iter().map(ToString::to_string).collect();
+    assert_eq!(ops, ["c1.7"]);
+}
+
+#[test]
+fn ends() {
+    let panic = PanicInfo { place: "log.rs:7".into(), message: "out of range".into() };
+    let proof = Run::new().event(Kind::Panic { node: 2, panic: Box::new(panic) }).proof();
+    assert_eq!(proof, (vec![2], vec![3]));
+}

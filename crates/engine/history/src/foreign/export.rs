@@ -1,0 +1,224 @@
+//! Our histories in the formats of others.
+
+use std::fmt::Write as _;
+use std::io::{self, Write};
+
+use squall_system::{Output, Value};
+
+use super::jepsen::{NIL_IS_ABSENCE, name_of};
+use super::objects;
+use crate::json::{Object, Sink as _, quote};
+use crate::operation::{History, Operation, Outcome, UNTIMED};
+
+/// An invocation or a return.
+#[derive(Clone, Copy)]
+pub(super) struct Endpoint<'a> {
+    pub(super) operation: &'a Operation,
+    pub(super) returns: bool,
+}
+
+/// Invocations and returns in their order. What is unknown to its client ends after all else that
+/// was known when it gave up; what never returned has no end.
+pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
+    let mut endpoints: Vec<((u64, u64), Endpoint<'_>)> = Vec::new();
+    for operation in &history.operations {
+        let invoked = (operation.invoked_seq, 0);
+        endpoints.push((invoked, Endpoint { operation, returns: false }));
+        if operation.returned_at == u64::MAX {
+            continue;
+        }
+        let returned = match operation.returned_seq {
+            u64::MAX => given_up(history, operation),
+            seq => (seq, 0),
+        };
+        endpoints.push((returned, Endpoint { operation, returns: true }));
+    }
+    endpoints.sort_by_key(|(order, _)| *order);
+    endpoints.into_iter().map(|(_, endpoint)| endpoint).collect()
+}
+
+/// Where a client gave up: after the last event that is not later, and before its own next call.
+fn given_up(history: &History, operation: &Operation) -> (u64, u64) {
+    let at = operation.returned_at;
+    let end = history.operations.partition_point(|other| other.invoked_at <= at);
+    let mine = |other: &&Operation| {
+        other.id.client == operation.id.client && other.invoked_seq > operation.invoked_seq
+    };
+    let start = history.operations.partition_point(|o| o.invoked_seq <= operation.invoked_seq);
+    let next = history.operations[start..end.max(start)].iter().find(mine);
+    match next {
+        Some(next) => (next.invoked_seq.saturating_sub(1), 1),
+        None => {
+            let last = history.operations[..end].last().map_or(0, |other| other.invoked_seq);
+            (last.max(operation.invoked_seq), 1)
+        }
+    }
+}
+
+/// Writes a history as lines of our own.
+///
+/// # Errors
+///
+/// What `out` errs with.
+pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result<()> {
+    let mut line = String::new();
+    let mut object = Object::open(&mut line);
+    object.text("squall", "history");
+    object.text("v", "1.0");
+    match &history.initial {
+        Some(initial) => object.bytes("initial", initial),
+        None => object.null("initial"),
+    }
+    object.close();
+    writeln!(out, "{line}")?;
+    for endpoint in endpoints(history) {
+        line.clear();
+        let operation = endpoint.operation;
+        let mut object = Object::open(&mut line);
+        let at = if endpoint.returns { operation.returned_at } else { operation.invoked_at };
+        if at & UNTIMED == 0 {
+            object.number("t", at);
+        }
+        let kind = match (&operation.outcome, endpoint.returns) {
+            (_, false) => "op.invoke",
+            (Outcome::Ok { .. }, _) => "op.ok",
+            (Outcome::Failed(_), _) => "op.fail",
+            (Outcome::Unknown(_), _) => "op.info",
+        };
+        object.text("k", kind);
+        crate::line::write_id(&mut object, operation.id);
+        match (&operation.outcome, endpoint.returns) {
+            (_, false) => crate::line::write_op(&mut object, &operation.op),
+            (outcome, true) => crate::line::write_outcome(&mut object, outcome),
+        }
+        object.close();
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
+}
+
+/// Writes a history as Jepsen's EDN, one map a line, with `:key`. A read of `nil` found nothing,
+/// which the first line says.
+///
+/// # Errors
+///
+/// What `out` errs with.
+pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "{NIL_IS_ABSENCE}")?;
+    let mut line = String::new();
+    for (index, endpoint) in endpoints(history).into_iter().enumerate() {
+        line.clear();
+        let operation = endpoint.operation;
+        let kind = match (&operation.outcome, endpoint.returns) {
+            (_, false) => "invoke",
+            (Outcome::Ok { output: Output::Swapped(false), .. } | Outcome::Failed(_), _) => "fail",
+            (Outcome::Ok { .. }, _) => "ok",
+            (Outcome::Unknown(_), _) => "info",
+        };
+        let call = operation.op.call();
+        let f = call.map_or_else(|| name_of(operation.op.kind()), |call| call.kind.name);
+        let at = if endpoint.returns { operation.returned_at } else { operation.invoked_at };
+        let process = operation.id.client;
+        write!(line, "{{:index {index} ").expect("a String takes everything");
+        if at & UNTIMED == 0 {
+            write!(line, ":time {at} ").expect("a String takes everything");
+        }
+        write!(line, ":type :{kind} :process {process} :f :{f} :key ")
+            .expect("a String takes everything");
+        edn_text(&mut line, operation.op.key());
+        line.push_str(" :value ");
+        match call {
+            Some(call) => objects::write(&mut line, call, operation, endpoint.returns),
+            None => edn_value(&mut line, operation, endpoint.returns),
+        }
+        line.push('}');
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
+}
+
+fn edn_value(line: &mut String, operation: &Operation, returns: bool) {
+    let value = match &operation.outcome {
+        Outcome::Ok { output: Output::Value(seen), .. } if returns => seen.as_ref(),
+        _ => operation.op.value(),
+    };
+    match operation.op.expect() {
+        None => optional_edn_text(line, value),
+        Some(expect) => {
+            line.push('[');
+            optional_edn_text(line, expect);
+            line.push(' ');
+            optional_edn_text(line, value);
+            line.push(']');
+        }
+    }
+}
+
+fn optional_edn_text(line: &mut String, value: Option<&Value>) {
+    match value {
+        Some(value) => edn_text(line, value),
+        None => line.push_str("nil"),
+    }
+}
+
+/// A string of EDN. What is not UTF-8 is written as escapes of its bytes, in angle brackets.
+pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => quote(line, text),
+        Err(_) => quote(line, &format!("<{}>", bytes.escape_ascii())),
+    }
+}
+
+/// Writes a history as Porcupine's operations in JSON, one a line. What failed did not happen and
+/// is left out; an unknown outcome has an `Output` of null, and returns after everything.
+///
+/// # Errors
+///
+/// What `out` errs with.
+pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Result<()> {
+    let last =
+        |o: &Operation| if o.returned_seq == u64::MAX { o.invoked_seq } else { o.returned_seq };
+    let end = history.operations.iter().map(last).max().unwrap_or(0) + 1;
+    let mut text = String::new();
+    let mut first = true;
+    out.write_all(b"[")?;
+    for operation in &history.operations {
+        if matches!(operation.outcome, Outcome::Failed(_)) {
+            continue;
+        }
+        text.clear();
+        text.push_str(if std::mem::take(&mut first) { "\n" } else { ",\n" });
+        let mut object = Object::open(&mut text);
+        object.number("ClientId", operation.id.client);
+        let mut input = Object::open(object.key("Input"));
+        input.text("Op", operation.op.name());
+        input.bytes("Key", operation.op.key());
+        if let Some(expect) = operation.op.expect() {
+            input.optional_bytes("Expect", expect);
+        }
+        if let Some(value) = operation.op.value() {
+            input.bytes("Value", value);
+        }
+        input.close();
+        object.number("Call", operation.invoked_seq);
+        match &operation.outcome {
+            Outcome::Ok { output, .. } => {
+                let mut answer = Object::open(object.key("Output"));
+                match output {
+                    Output::Value(value) => answer.optional_bytes("Value", value.as_ref()),
+                    Output::Swapped(swapped) => answer.flag("Swapped", *swapped),
+                    Output::Done => {}
+                }
+                answer.close();
+                object.number("Return", operation.returned_seq);
+            }
+            _ => {
+                object.null("Output");
+                object.number("Return", end);
+            }
+        }
+        object.close();
+        out.write_all(text.as_bytes())?;
+    }
+    out.write_all(b"\n]\n")
+}

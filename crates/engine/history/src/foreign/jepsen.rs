@@ -1,0 +1,299 @@
+//! Jepsen's histories in EDN: maps with `:process`, `:type`, `:f` and `:value`.
+//!
+//! * Keys are in `:key`, or in front of each value as Jepsen's independent checker has it:
+//!   `:value [key value]`; see [`super::keys`] for how the whole file is decided.
+//! * `:fail` did not happen. `:info`, and what never returns, may have.
+//! * A read of `nil` says nothing, as in Knossos, unless the file says that `nil` is absence: see
+//!   [`NIL_IS_ABSENCE`].
+//! * A lock is a value that `acquire` and `release` compare and set.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use squall_system::{Answer, Key, Op, OpKind, Output, Value};
+
+use super::edn::{Form, forms};
+use super::events::{EventKind, Events};
+use super::keys::{self, Keys};
+use super::{Foreign, Format, FormatHints, HistoryProblem, Model, lock, objects, other};
+
+/// A comment by which an exported file says that a read of `nil` found nothing.
+pub(super) const NIL_IS_ABSENCE: &str = "; squall: nil is absence";
+
+/// How the values of a file are meant.
+struct Meaning {
+    /// Whether a read of `nil` says that the key is absent.
+    nil_is_absence: bool,
+    keys: Keys,
+    model: Option<Model>,
+    /// The model of the objects that are called, if the operations are calls.
+    object: Option<&'static dyn squall_system::Model>,
+    /// What was asked, for the guess of the model.
+    asked: BTreeSet<OpKind>,
+    has_locks: bool,
+}
+
+/// Reads a history.
+pub(super) fn read(
+    text: &str,
+    hints: &FormatHints,
+    format: Format,
+) -> Result<Foreign, HistoryProblem> {
+    let nil_is_absence = text.starts_with(NIL_IS_ABSENCE) || format == Format::PorcupineKv;
+    history(&forms(text)?, hints, format, nil_is_absence)
+}
+
+/// The history of maps, each with its line.
+pub(super) fn history(
+    forms: &[(u64, Form)],
+    hints: &FormatHints,
+    format: Format,
+    nil_is_absence: bool,
+) -> Result<Foreign, HistoryProblem> {
+    let object = match hints.model {
+        Some(Model::Object(model)) => Some(model),
+        Some(_) => None,
+        None => objects::guess(forms),
+    };
+    named(forms, object)?;
+    let mut meaning = Meaning {
+        nil_is_absence,
+        keys: keys::decide(forms, hints.keyed)?,
+        model: hints.model,
+        object,
+        asked: BTreeSet::new(),
+        has_locks: false,
+    };
+    let mut events = Events::default();
+    for (line, form) in forms {
+        let wrong = |message: String| HistoryProblem::new(*line, message);
+        let Some(process) = process(form).map_err(wrong)? else { continue };
+        let at = time(form).map_err(wrong)?;
+        let kind = meaning.event(form, events.open(process)).map_err(wrong)?;
+        events.take(*line, process, at, kind)?;
+    }
+    let model = meaning.model();
+    let initial = match (&hints.initial, format) {
+        (Some(initial), _) => Some(Bytes::from(initial.clone())),
+        (None, _) if model == Model::Mutex => Some(Bytes::from_static(lock::FREE)),
+        (None, Format::PorcupineKv) => Some(Bytes::new()),
+        (None, _) => None,
+    };
+    let (history, timed) = events.finish(initial);
+    if history.operations.is_empty() && hints.model.is_none() {
+        return Err(HistoryProblem::new(0, "there is no operation of a client in this history"));
+    }
+    Ok(Foreign { history, format, model, timed, keyed: meaning.keys != Keys::One })
+}
+
+/// Errs if the forms are of something else that has a name.
+fn named(
+    forms: &[(u64, Form)],
+    object: Option<&dyn squall_system::Model>,
+) -> Result<(), HistoryProblem> {
+    let is_call = |f: &str| object.is_some_and(|o| o.calls().iter().any(|call| call.name == f));
+    for (line, form) in forms {
+        if other::is_results(form) {
+            let what = "this is Jepsen's results.edn, a verdict: check the history.edn or \
+                        history.txt next to it";
+            return Err(HistoryProblem::new(*line, what));
+        }
+        let (Some(Form::Keyword(f)), Some(Form::Word(_))) = (form.get("f"), form.get("process"))
+        else {
+            continue;
+        };
+        if !is_call(f)
+            && let Some(what) = other::operation(f, form.get("value"))
+        {
+            return Err(HistoryProblem::new(*line, what));
+        }
+    }
+    Ok(())
+}
+
+fn number(form: &Form, name: &str) -> Result<u64, String> {
+    match form {
+        Form::Word(word) => word.parse().map_err(|_| format!("`{name}` is not a number: {word}")),
+        other => Err(format!("`{name}` is not a number: {}", other.short())),
+    }
+}
+
+/// The process; `None` for the nemesis and the like.
+fn process(form: &Form) -> Result<Option<u64>, String> {
+    match form.get("process") {
+        Some(Form::Keyword(_)) => Ok(None),
+        Some(process) => number(process, ":process").map(Some),
+        None => Err("`:process` is missing".to_owned()),
+    }
+}
+
+fn time(form: &Form) -> Result<Option<u64>, String> {
+    form.get("time").map(|time| number(time, ":time")).transpose()
+}
+
+/// What a form is as a value; `None` for `nil`.
+fn value(form: &Form) -> Option<Value> {
+    match form {
+        Form::Nil => None,
+        Form::Text(text) => Some(Bytes::from(text.clone())),
+        other => Some(Bytes::from(other.to_string())),
+    }
+}
+
+/// Whether the value of an answer can be that of its operation; `nil` can be any.
+fn repeats(open: &Op, inner: &Form) -> bool {
+    if *inner == Form::Nil || lock::is_acquire(open) || lock::is_release(open) {
+        return true;
+    }
+    match (open.expect(), open.value(), inner) {
+        (_, None, _) => true,
+        (None, asked, _) => value(inner).as_ref() == asked,
+        (Some(expect), to, Form::List(items)) => {
+            matches!(items.as_slice(), [from, into]
+                if value(from).as_ref() == expect && value(into).as_ref() == to)
+        }
+        (Some(_), _, _) => false,
+    }
+}
+
+/// Jepsen's name for a kind of operation.
+pub(super) fn name_of(kind: OpKind) -> &'static str {
+    match kind {
+        OpKind::Get => "read",
+        OpKind::Put => "write",
+        other => other.name(),
+    }
+}
+
+/// The kind that Jepsen or we call so.
+fn kind_of(f: &str) -> Option<OpKind> {
+    OpKind::ALL.into_iter().find(|kind| f == name_of(*kind) || f == kind.name())
+}
+
+impl Meaning {
+    fn event(&mut self, form: &Form, open: Option<&Op>) -> Result<EventKind, String> {
+        let kind = match form.get("type") {
+            Some(Form::Keyword(kind)) => kind.as_str(),
+            _ => return Err("`:type` is missing, or no keyword".to_owned()),
+        };
+        let f = match form.get("f") {
+            Some(Form::Keyword(f)) => f.as_str(),
+            _ => return Err("`:f` is missing, or no keyword".to_owned()),
+        };
+        match kind {
+            "invoke" => self.invoke(f, form).map(EventKind::Invoke),
+            "fail" => Ok(EventKind::Fail),
+            "info" => Ok(EventKind::Info),
+            "ok" => self.answer(f, form, open),
+            other => Err(format!("`:type` is invoke, ok, fail or info, found :{other}")),
+        }
+    }
+
+    /// The key and the value of a form; `open` is the key of the operation that it ends.
+    fn parts<'a>(&self, form: &'a Form, open: Option<&Key>) -> Result<(Key, &'a Form), String> {
+        let value = form.get("value").unwrap_or(&Form::Nil);
+        match (self.keys, value, open) {
+            (Keys::One, _, _) => Ok((Bytes::from_static(lock::ONLY_KEY), value)),
+            (Keys::Field, _, _) => match form.get("key").map(self::value) {
+                Some(Some(key)) => Ok((key, value)),
+                Some(None) => Err("`:key` is nil".to_owned()),
+                None => Err("`:key` is missing, and other operations have one".to_owned()),
+            },
+            (Keys::Pair, Form::Nil, Some(open)) => Ok((open.clone(), value)),
+            (Keys::Pair, Form::List(items), _) if items.len() == 2 => {
+                let key = self::value(&items[0]).ok_or("the key in `:value` is nil")?;
+                Ok((key, &items[1]))
+            }
+            (Keys::Pair, _, _) => {
+                Err(format!("`:value` is not a pair of key and value: {}", value.short()))
+            }
+        }
+    }
+
+    fn invoke(&mut self, f: &str, form: &Form) -> Result<Op, String> {
+        let (key, inner) = self.parts(form, None)?;
+        if let Some(model) = self.object {
+            return objects::invoke(model, f, key, inner);
+        }
+        let op = match (f, kind_of(f)) {
+            ("acquire", _) => lock::acquire(key),
+            ("release", _) => lock::release(key),
+            (_, Some(kind)) if kind.takes_expect() => {
+                let items = if let Form::List(items) = inner { items.as_slice() } else { &[] };
+                let [from, to] = items else {
+                    return Err(format!("`:{f}` is of [from to], found {}", inner.short()));
+                };
+                let to = value(to).ok_or_else(|| format!("`:{f}` to nil is not known"))?;
+                kind.op(key, value(from), to)
+            }
+            (_, Some(kind)) if kind.takes_value() => {
+                let value = value(inner).ok_or_else(|| format!("`:{f}` of nil writes nothing"))?;
+                kind.op(key, None, value)
+            }
+            (_, Some(kind)) => kind.op(key, None, Value::new()),
+            (_, None) => {
+                let names = OpKind::ALL.map(name_of).join(", ");
+                return Err(format!(
+                    "there is no operation `:{f}`: expected {names}, acquire or release"
+                ));
+            }
+        };
+        let has_op = |model: &Model| match model {
+            Model::Mutex => matches!(f, "acquire" | "release"),
+            other => other.has(&op),
+        };
+        if let Some(model) = self.model.filter(|model| !has_op(model)) {
+            return Err(format!("model {} has no operation `:{f}`", model.name()));
+        }
+        self.has_locks |= matches!(f, "acquire" | "release");
+        self.asked.insert(op.kind());
+        Ok(op)
+    }
+
+    fn answer(&self, f: &str, form: &Form, open: Option<&Op>) -> Result<EventKind, String> {
+        if self.object.is_some() {
+            let (_, inner) = self.parts(form, open.map(Op::key))?;
+            return objects::answer(f, inner, open);
+        }
+        let kind = kind_of(f);
+        let agrees = open.is_none_or(|open| match f {
+            "acquire" => lock::is_acquire(open),
+            "release" => lock::is_release(open),
+            _ => kind == Some(open.kind()),
+        });
+        if !agrees {
+            let open = open.map_or("", Op::name);
+            return Err(format!("`:{f}` returns, but what is open is a {open}"));
+        }
+        let (key, inner) = self.parts(form, open.map(Op::key))?;
+        if let Some(open) = open
+            && *open.key() != key
+        {
+            return Err("the key is not the one that was asked for".to_owned());
+        }
+        if open.is_some_and(|open| !repeats(open, inner)) {
+            return Err(format!("the value is not the one that was asked for: {}", inner.short()));
+        }
+        Ok(match (open.map(Op::answer), value(inner)) {
+            (Some(Answer::Value), None) if !self.nil_is_absence => EventKind::Info,
+            (Some(Answer::Value), value) => EventKind::Ok(Output::Value(value)),
+            (Some(Answer::Swapped), _) => EventKind::Ok(Output::Swapped(true)),
+            (Some(Answer::Done) | None, _) => EventKind::Ok(Output::Done),
+        })
+    }
+
+    fn model(&self) -> Model {
+        if let Some(model) = self.model.or(self.object.map(Model::Object)) {
+            return model;
+        }
+        let suffices = |model: &Model| self.asked.iter().all(|kind| model.has_kind(*kind));
+        match (self.has_locks, self.keys) {
+            (true, _) => Model::Mutex,
+            (_, Keys::One) => {
+                let registers = [Model::Register, Model::CasRegister];
+                registers.into_iter().find(suffices).unwrap_or(Model::Kv)
+            }
+            _ => Model::Kv,
+        }
+    }
+}

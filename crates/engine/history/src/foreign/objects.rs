@@ -1,0 +1,160 @@
+//! Jepsen's operations on queues, sets, counters and registers, as calls of their models.
+//!
+//! | `:f` | model |
+//! |---|---|
+//! | `:enqueue`, `:dequeue` | queue |
+//! | `:add`, `:remove`, and `:read` of a list | set |
+//! | `:add`, and `:read` of a number | counter |
+//! | `:txn` of `[[:r x nil] [:w y 2]]` | multi-register, if the caller says so |
+//!
+//! A model of the program itself has the names of its calls.
+
+use squall_system::model::{self, READ};
+use squall_system::{Call, Key, Model, Op, Output, Value};
+
+use super::edn::Form;
+use super::events::EventKind;
+use super::export::edn_text;
+use crate::operation::{Operation, Outcome};
+
+/// The model that the operations of a file are of, if their names show it.
+pub(super) fn guess(forms: &[(u64, Form)]) -> Option<&'static dyn Model> {
+    let names = || forms.iter().filter_map(|(_, form)| name(form));
+    let has = |wanted: &str| names().any(|name| name == wanted);
+    if has("enqueue") || has("dequeue") {
+        return model::named("queue");
+    }
+    if !has("add") {
+        return None;
+    }
+    let is_answer = |form: &&Form| {
+        name(form) == Some(READ.name) && form.get("type") == Some(&Form::Keyword("ok".into()))
+    };
+    let mut answers = forms.iter().map(|(_, form)| form).filter(is_answer);
+    let reads_numbers = answers.any(|form| matches!(form.get("value"), Some(Form::Word(_))));
+    model::named(if reads_numbers { "counter" } else { "set" })
+}
+
+fn name(form: &Form) -> Option<&str> {
+    match (form.get("f"), form.get("process")) {
+        (Some(Form::Keyword(name)), Some(Form::Word(_))) => Some(name),
+        _ => None,
+    }
+}
+
+/// The call that a client begins.
+pub(super) fn invoke(model: &dyn Model, f: &str, key: Key, value: &Form) -> Result<Op, String> {
+    let argument = if f == "txn" { steps(value, Part::Invoked)? } else { words(value) };
+    let text = Call::text(model, format!("{f} {argument}").trim_end());
+    match Call::parse(&text) {
+        Some(_) => Ok(Op::Call { key, call: text }),
+        None => {
+            let names: Vec<&str> = model.calls().iter().chain([&READ]).map(|k| k.name).collect();
+            Err(format!("model {} has no operation `:{f}`: {}", model.name(), names.join(", ")))
+        }
+    }
+}
+
+/// What a call answered.
+pub(super) fn answer(f: &str, value: &Form, open: Option<&Op>) -> Result<EventKind, String> {
+    let Some(call) = open.and_then(Op::call) else { return Ok(EventKind::Ok(Output::Done)) };
+    if call.kind.name != f {
+        return Err(format!("`:{f}` returns, but what is open is a {}", call.kind.name));
+    }
+    if !call.kind.answers {
+        return Ok(EventKind::Ok(Output::Done));
+    }
+    let text = if f == "txn" { steps(value, Part::Returned)? } else { words(value) };
+    Ok(EventKind::Ok(Output::Value((!text.is_empty()).then(|| Value::from(text)))))
+}
+
+/// A value as words with blanks between them.
+fn words(value: &Form) -> String {
+    match value {
+        Form::Nil => String::new(),
+        Form::List(items) => items.iter().map(words).collect::<Vec<_>>().join(" "),
+        Form::Keyword(word) | Form::Word(word) => word.clone(),
+        // One value is one word.
+        Form::Text(text) => text.replace(' ', "\u{a0}"),
+        Form::Map(_) => value.to_string().replace(' ', "\u{a0}"),
+    }
+}
+
+/// Writes the value of a call, or of its answer, so that it is read back.
+pub(super) fn write(line: &mut String, call: Call<'_>, operation: &Operation, returns: bool) {
+    let answer = match &operation.outcome {
+        Outcome::Ok { output: Output::Value(answer), .. } if returns => {
+            Some(answer.as_deref().map_or(String::new(), |a| String::from_utf8_lossy(a).into()))
+        }
+        _ => None,
+    };
+    if call.kind.name == "txn" {
+        return write_steps(line, call.argument, answer.as_deref());
+    }
+    let text = answer.as_deref().unwrap_or(call.argument);
+    let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
+    match words[..] {
+        [] => line.push_str("nil"),
+        [word] if word.parse::<i64>().is_ok() => line.push_str(word),
+        [word] => edn_text(line, word.as_bytes()),
+        _ => {
+            line.push('[');
+            for (place, word) in words.iter().enumerate() {
+                line.push_str(if place > 0 { " " } else { "" });
+                edn_text(line, word.as_bytes());
+            }
+            line.push(']');
+        }
+    }
+}
+
+/// Writes `x y=2` as `[[:r "x" nil] [:w "y" "2"]]`, with what was read if that is known.
+fn write_steps(line: &mut String, argument: &str, answer: Option<&str>) {
+    let mut seen = answer.unwrap_or_default().split(' ').map(|pair| pair.split_once('='));
+    line.push('[');
+    for (place, step) in argument.split(' ').enumerate() {
+        line.push_str(if place > 0 { " " } else { "" });
+        let (kind, register, held) = match step.split_once('=') {
+            Some((register, value)) => ("w", register, Some(value)),
+            None => ("r", step, seen.next().flatten().map(|(_, value)| value)),
+        };
+        line.push_str(&format!("[:{kind} "));
+        edn_text(line, register.as_bytes());
+        line.push(' ');
+        match held.filter(|held| !held.is_empty()) {
+            Some(held) => edn_text(line, held.as_bytes()),
+            None => line.push_str("nil"),
+        }
+        line.push(']');
+    }
+    line.push(']');
+}
+
+/// Which side of a transaction is wanted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    /// `x y=2`: x is read, y is written.
+    Invoked,
+    /// `x=1`: what was read.
+    Returned,
+}
+
+/// A transaction on registers: `[[:r x 1] [:w y 2]]`.
+fn steps(value: &Form, part: Part) -> Result<String, String> {
+    let wrong = || format!("`:txn` is of [[:r x nil] [:w y 2]], found {}", value.short());
+    let Form::List(steps) = value else { return Err(wrong()) };
+    let mut words_of = Vec::new();
+    for step in steps {
+        let Form::List(step) = step else { return Err(wrong()) };
+        let [Form::Keyword(kind), register, held] = step.as_slice() else { return Err(wrong()) };
+        let (register, held) = (words(register), words(held));
+        match (kind.as_str(), part) {
+            ("r" | "read", Part::Invoked) => words_of.push(register),
+            ("r" | "read", Part::Returned) => words_of.push(format!("{register}={held}")),
+            ("w" | "write", Part::Invoked) => words_of.push(format!("{register}={held}")),
+            ("w" | "write", Part::Returned) => {}
+            _ => return Err(wrong()),
+        }
+    }
+    Ok(words_of.join(" "))
+}

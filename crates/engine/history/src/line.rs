@@ -1,0 +1,97 @@
+//! Operations and how they end, as fields of a line of JSON and back. Histories and traces have
+//! them in common.
+
+use bytes::Bytes;
+use serde_json::Value;
+use squall_system::{Op, OpKind, Output, ReadPath};
+
+use crate::json::{Fields, Sink};
+use crate::operation::{OpId, Outcome};
+
+/// Writes which operation a line is about.
+pub fn write_id(line: &mut impl Sink, id: OpId) {
+    line.name("op", id, [id.client, id.number]);
+}
+
+/// Reads which operation a line is about.
+pub fn parse_id(line: Fields<'_>) -> Result<OpId, String> {
+    line.parsed("op", "an operation like \"c2.5\"", parse_op_id)
+}
+
+/// Writes an operation: its function, its key, and what goes in.
+pub fn write_op(line: &mut impl Sink, op: &Op) {
+    line.text("f", op.name());
+    line.bytes("key", op.key());
+    if let Some(expect) = op.expect() {
+        line.optional_bytes("expect", expect);
+    }
+    if let Some(value) = op.value() {
+        line.bytes("in", value);
+    }
+}
+
+/// Reads an operation; `None` if it is one that this build does not know.
+pub fn parse_op(line: Fields<'_>) -> Result<Option<Op>, String> {
+    let kind = OpKind::named(line.text("f")?);
+    let key = line.bytes("key")?.into();
+    let Some(kind) = kind else { return Ok(None) };
+    let expect = match kind.takes_expect() && *line.need("expect")? != Value::Null {
+        true => Some(line.bytes("expect")?.into()),
+        false => None,
+    };
+    let value = if kind.takes_value() { line.bytes("in")?.into() } else { Bytes::new() };
+    Ok(Some(kind.op(key, expect, value)))
+}
+
+/// Writes how an operation ended. Without `out`, it is done and answers nothing.
+pub fn write_outcome(line: &mut impl Sink, outcome: &Outcome) {
+    match outcome {
+        Outcome::Ok { output, path, index } => {
+            match output {
+                Output::Value(value) => line.optional_bytes("out", value.as_ref()),
+                Output::Done => line.absent(),
+                Output::Swapped(swapped) => line.flag("out", *swapped),
+            }
+            line.name("serve", path.name(), [*path as u64]);
+            line.nonzero("index", *index);
+        }
+        Outcome::Failed(why) | Outcome::Unknown(why) => line.text("err", why),
+    }
+}
+
+/// Reads how an operation ended, after a kind of `op.` and `name`.
+pub fn parse_outcome(name: &str, line: Fields<'_>) -> Result<Outcome, String> {
+    if name != "ok" {
+        let why = line.text("err")?.to_owned().into();
+        return Ok(if name == "fail" { Outcome::Failed(why) } else { Outcome::Unknown(why) });
+    }
+    let output = match line.get("out") {
+        None => Output::Done,
+        Some(Value::Null) => Output::Value(None),
+        Some(Value::Bool(swapped)) => Output::Swapped(*swapped),
+        Some(_) => Output::Value(Some(line.bytes("out")?.into())),
+    };
+    let path = line.parsed("serve", "a way of serving", ReadPath::named)?;
+    Ok(Outcome::Ok { output, path, index: line.number_or_zero("index")? })
+}
+
+/// `n12` is 12, if the tag is `n`. The number is written in the one way in which we write it.
+#[must_use]
+pub fn parse_tagged(text: &str, tag: char) -> Option<u64> {
+    plain_number(text.strip_prefix(tag)?)
+}
+
+/// `c2.5`.
+#[must_use]
+pub fn parse_op_id(text: &str) -> Option<OpId> {
+    let (client, number) = text.split_once('.')?;
+    Some(OpId { client: parse_tagged(client, 'c')?, number: plain_number(number)? })
+}
+
+/// A number as we write it: without a sign and without leading zeros.
+#[must_use]
+pub fn plain_number(text: &str) -> Option<u64> {
+    let plain = text.bytes().all(|byte| byte.is_ascii_digit());
+    let canonical = text == "0" || !text.starts_with('0');
+    if plain && canonical { text.parse().ok() } else { None }
+}

@@ -1,0 +1,65 @@
+//! A folded history stays small, and passes only if the whole history does.
+
+use squall_history::linearizability::{Decision, Limits, decide};
+use squall_history::synthetic::{Draw, Mix, Shape, history};
+use squall_history::{History, HistoryBuilder, Outcome};
+use squall_system::Output;
+
+fn passes(history: &History) -> bool {
+    decide(history, Limits::new(1_000_000)) == Decision::Yes
+}
+
+/// What remains of a history that is folded after every `every` events, and the most that it held.
+fn folded(whole: &History, every: u64, recent: usize) -> (History, usize) {
+    let ends = whole.operations.iter().flat_map(|o| [(o.invoked_at, o), (o.returned_at, o)]);
+    let mut events: Vec<_> = ends.collect();
+    events.sort_by_key(|(at, _)| *at);
+    let (mut builder, mut most, mut dropped) = (HistoryBuilder::new(), 0, 0);
+    for (seq, (at, operation)) in (0..).zip(events) {
+        match at == operation.invoked_at {
+            true => builder.invoke(operation.id, &operation.op, seq, at),
+            false => builder.end(operation.id, &operation.outcome, seq, at),
+        }
+        most = most.max(builder.retained());
+        if seq % every == 0 {
+            builder
+                .fold(recent, Limits::new(1_000_000), &mut |part| dropped += part.operations.len());
+        }
+    }
+    assert_eq!(dropped + builder.retained(), whole.operations.len());
+    (builder.finish(), most)
+}
+
+fn shape(operations: u64, keys: u64, seed: u64) -> Shape {
+    Shape { operations, clients: 4, keys, values: 0, unknown: 20_000, mix: Mix::STORE, seed }
+}
+
+#[test]
+fn a_long_history_stays_small() {
+    let (rest, most) = folded(&history(&shape(20_000, 5, 1)), 400, 200);
+    assert!(passes(&rest));
+    assert!(most < 1000, "{most} operations were held");
+}
+
+#[test]
+fn no_wrong_answer_is_folded_away_whatever_the_indexes_say() {
+    let (mut wrong, mut confirmed) = (0, 0);
+    for seed in 0..10_000 {
+        let mut draw = Draw::new(seed);
+        let mut whole = history(&Shape { values: 3, ..shape(30, 1, seed) });
+        let values: Vec<_> = whole.operations.iter().map(|o| o.op.value().cloned()).collect();
+        for operation in &mut whole.operations {
+            let Outcome::Ok { output, index, .. } = &mut operation.outcome else { continue };
+            *index = draw.below(10);
+            if operation.op.is_read() && draw.chance(100_000) {
+                *output = Output::Value(values[draw.below(30) as usize].clone());
+            }
+        }
+        let (rest, _) = folded(&whole, 1 + seed % 7, 0);
+        let (is_right, is_confirmed) = (passes(&whole), passes(&rest));
+        assert!(is_right || !is_confirmed, "seed {seed}");
+        wrong += u64::from(!is_right);
+        confirmed += u64::from(is_confirmed && rest.operations.len() < 30);
+    }
+    assert!(wrong > 2000 && confirmed > 2000, "{wrong} were wrong, {confirmed} confirmed");
+}

@@ -1,0 +1,137 @@
+//! Histories that are hard for one of the two searches, and that both together decide.
+
+use squall_history::foreign::{self, FormatHints};
+use squall_history::linearizability::{Decision, Explained, Limits, Method, decide, explain};
+use squall_history::synthetic::{Draw, Mix, Shape, history};
+use squall_history::{History, OpId, Operation, Outcome};
+use squall_system::{Op, Output, ReadPath};
+
+/// Jepsen's standard register: reads, writes and comparisons of five values by ten clients.
+const REGISTER: Mix = Mix { get: 1, put: 1, append: 0, cas: 1, delete: 0 };
+
+fn shape(operations: u64, unknown: u64, mix: Mix, values: u64, seed: u64) -> Shape {
+    Shape { operations, clients: 10, keys: 1, values, unknown, mix, seed }
+}
+
+fn by(method: Method, configurations_max: u64, history: &History) -> Decision {
+    decide(history, Limits { method, ..Limits::new(configurations_max) })
+}
+
+#[test]
+fn a_register_with_many_unknown_outcomes_is_decided() {
+    let mut undecided = 0;
+    for seed in 1..=10 {
+        for (operations, unknown) in [(500, 100_000), (1_000, 50_000), (1_000, 100_000)] {
+            let history = history(&shape(operations, unknown, REGISTER, 5, seed));
+            assert_eq!(
+                by(Method::Both, 30_000_000, &history),
+                Decision::Yes,
+                "{operations} {seed}"
+            );
+            let frontier = by(Method::Frontier, 3_000_000, &history);
+            undecided += u64::from(matches!(frontier, Decision::Unknown(_)));
+        }
+    }
+    assert!(undecided > 10, "the frontier alone decides too: {undecided} of 30 are left");
+}
+
+#[test]
+fn a_store_of_three_values_with_many_unknown_outcomes_is_decided() {
+    let history = history(&shape(10_000, 50_000, Mix::STORE, 3, 3));
+    assert_eq!(by(Method::Both, 200_000_000, &history), Decision::Yes);
+}
+
+#[test]
+fn what_only_the_frontier_decides_is_decided() {
+    let many = Shape { clients: 50, ..shape(3_000, 10_000, Mix::STORE, 0, 3) };
+    let history = history(&many);
+    assert!(matches!(by(Method::Depth, 20_000_000, &history), Decision::Unknown(_)));
+    assert_eq!(by(Method::Both, 100_000_000, &history), Decision::Yes);
+}
+
+/// So many writes that never return, and reads that see some of them.
+fn open_writes(count: u64, seen: impl Fn(u64) -> u64) -> History {
+    let key = || bytes::Bytes::from_static(b"k");
+    let value = |number: u64| bytes::Bytes::from(number.to_string());
+    let mut operations = Vec::new();
+    for number in 0..count {
+        operations.push(Operation {
+            id: OpId { client: 10 + number, number: 1 },
+            op: Op::Put { key: key(), value: value(number % 5) },
+            invoked_seq: number,
+            invoked_at: number,
+            returned_seq: u64::MAX,
+            returned_at: u64::MAX,
+            outcome: Outcome::Unknown("pending".into()),
+        });
+    }
+    for read in 0..count {
+        let at = count + 2 * read;
+        let output = Output::Value(Some(value(seen(read))));
+        operations.push(Operation {
+            id: OpId { client: 1, number: read + 1 },
+            op: Op::Get { key: key() },
+            invoked_seq: at,
+            invoked_at: at,
+            returned_seq: at + 1,
+            returned_at: at + 1,
+            outcome: Outcome::Ok { output, path: ReadPath::Log, index: 0 },
+        });
+    }
+    History { operations, ..History::default() }
+}
+
+#[test]
+fn there_is_no_limit_on_open_operations() {
+    for count in [150, 200, 1_000] {
+        let possible = open_writes(count, |read| read % 5);
+        assert_eq!(by(Method::Both, 50_000_000, &possible), Decision::Yes, "{count}");
+        // Of each value there is one write too few.
+        let mut impossible = open_writes(count, |read| read % 5);
+        let place = impossible.operations.iter().position(|o| o.id.client == 10);
+        impossible.operations.remove(place.expect("the first write"));
+        let verdict = by(Method::Both, 50_000_000, &impossible);
+        assert!(matches!(verdict, Decision::No(_)), "{count}: {verdict:?}");
+    }
+}
+
+/// Comparisons of unknown outcome, all open at once, and reads that need some of them.
+fn open_comparisons(seed: u64) -> History {
+    let mut draw = Draw::new(seed);
+    let line = |process: u64, kind: &str, f: &str, value: String| {
+        format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")
+    };
+    let mut text = line(0, "invoke", "write", "0".to_owned());
+    text += &line(0, "ok", "write", "0".to_owned());
+    for process in 1..=40 {
+        text += &line(process, "invoke", "cas", format!("[{} {}]", draw.below(8), draw.below(8)));
+    }
+    for _ in 0..12 {
+        text += &line(0, "invoke", "read", "nil".to_owned());
+        text += &line(0, "ok", "read", draw.below(8).to_string());
+    }
+    foreign::read(text.as_bytes(), &FormatHints::default()).expect("a history").history
+}
+
+#[test]
+fn what_is_shown_of_a_contradiction_costs_no_more_than_finding_it() {
+    let mut shown = 0;
+    for seed in 1..=8 {
+        let history = open_comparisons(seed);
+        let explained = explain(&history, Limits::new(10_000_000), &mut |_, _| true);
+        shown += u64::from(matches!(explained, Explained::No(_)));
+    }
+    assert!(shown > 2, "{shown} of 8 are contradictions");
+}
+
+#[test]
+fn a_budget_that_is_spent_is_no_answer() {
+    let history = history(&shape(1_000, 100_000, REGISTER, 5, 1));
+    let Decision::Unknown(why) = by(Method::Both, 10_000, &history) else {
+        panic!("it is decided")
+    };
+    assert!(why.contains("not decided within 10000 configurations"), "{why}");
+    let limits = Limits { bytes_max: 1_000, ..Limits::new(u64::MAX) };
+    let Decision::Unknown(why) = decide(&history, limits) else { panic!("it is decided") };
+    assert!(why.contains("of memory"), "{why}");
+}

@@ -1,0 +1,255 @@
+//! Objects that clients call, judged against the definition: all orders of a small history, with states
+//! of their own.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use squall_history::foreign::{self, FormatHints};
+use squall_history::linearizability::{Decision, Explained, Limits, decide, explain};
+use squall_history::{History, OpId, Operation, Outcome};
+use squall_system::{Call, Op, Output, Random, ReadPath, model};
+
+/// Random numbers (*splitmix64*).
+struct Draw(u64);
+
+impl Random for Draw {
+    fn next_u64(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let word = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let word = (word ^ word >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        word ^ word >> 31
+    }
+}
+
+/// What an object holds.
+#[derive(Clone, Debug)]
+enum State {
+    Queue(VecDeque<String>),
+    Set(BTreeSet<String>),
+    Counter(i64),
+    Lock(Option<String>),
+    Registers(BTreeMap<String, String>),
+}
+
+impl State {
+    fn of(model: &str) -> State {
+        match model {
+            "queue" => State::Queue(VecDeque::new()),
+            "set" => State::Set(BTreeSet::new()),
+            "counter" => State::Counter(0),
+            "lock" => State::Lock(None),
+            "multi-register" => State::Registers(BTreeMap::new()),
+            other => panic!("{other} has no reference"),
+        }
+    }
+
+    /// Does what is asked, and returns the answer; empty for none.
+    fn call(&mut self, call: &str, argument: &str) -> String {
+        match self {
+            State::Queue(items) => match call {
+                "enqueue" => {
+                    items.push_back(argument.to_owned());
+                    String::new()
+                }
+                "dequeue" => items.pop_front().unwrap_or_default(),
+                _ => items.iter().cloned().collect::<Vec<_>>().join(" "),
+            },
+            State::Set(items) => match call {
+                "add" => {
+                    items.insert(argument.to_owned());
+                    String::new()
+                }
+                "remove" => {
+                    items.remove(argument);
+                    String::new()
+                }
+                "contains" => items.contains(argument).to_string(),
+                _ => items.iter().cloned().collect::<Vec<_>>().join(" "),
+            },
+            State::Counter(sum) => {
+                match call {
+                    "next" => *sum += 1,
+                    "add" => *sum += argument.parse::<i64>().expect("a number"),
+                    _ => {}
+                }
+                if call == "add" { String::new() } else { sum.to_string() }
+            }
+            State::Lock(holder) => match call {
+                "acquire" if holder.is_none() => {
+                    *holder = Some(argument.to_owned());
+                    "true".to_owned()
+                }
+                "release" if holder.as_deref() == Some(argument) => {
+                    *holder = None;
+                    "true".to_owned()
+                }
+                "acquire" | "release" => "false".to_owned(),
+                _ => holder.clone().unwrap_or_default(),
+            },
+            State::Registers(all) if call == "txn" => {
+                let mut answers = Vec::new();
+                for step in argument.split(' ') {
+                    if let Some((name, value)) = step.split_once('=') {
+                        all.insert(name.to_owned(), value.to_owned());
+                    } else {
+                        let value = all.get(step).cloned().unwrap_or_default();
+                        answers.push(format!("{step}={value}"));
+                    }
+                }
+                answers.join(" ")
+            }
+            State::Registers(all) => {
+                let pairs = all.iter().map(|(name, value)| format!("{name}={value}"));
+                pairs.collect::<Vec<_>>().join(" ")
+            }
+        }
+    }
+}
+
+/// The definition: some order of those that happened explains every answer.
+fn has_order(state: &State, left: &[&Operation]) -> bool {
+    let Some(first_return) = left.iter().map(|o| o.returned_seq).min() else { return true };
+    if first_return == u64::MAX {
+        return true;
+    }
+    let can_be_next = |o: &&&Operation| o.invoked_seq < first_return;
+    left.iter().filter(can_be_next).any(|next| {
+        let call = next.op.call().expect("a call");
+        let mut state = state.clone();
+        let right = state.call(call.kind.name, call.argument);
+        let is_right = match &next.outcome {
+            Outcome::Ok { output: Output::Value(answer), .. } => {
+                let answer = answer.as_deref().unwrap_or_default();
+                // A counter that was never called is zero.
+                let is_zero = matches!(state, State::Counter(0)) && answer.is_empty();
+                answer == right.as_bytes() || is_zero && right == "0"
+            }
+            _ => true,
+        };
+        let others: Vec<&Operation> = left.iter().filter(|o| o.id != next.id).copied().collect();
+        is_right && has_order(&state, &others)
+    })
+}
+
+/// Operations of three clients, most of them with answers that some order gives.
+fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
+    let mut state = State::of(model.name());
+    let mut operations: Vec<Operation> = Vec::new();
+    let mut free = [0u64; 3];
+    let mut seq = 0;
+    for number in 1..=3 + draw.below(4) {
+        let client = draw.below(3);
+        let invoked_seq = 10 * seq.max(free[client as usize]) + client;
+        let returned_seq = invoked_seq + 5 + 10 * draw.below(4);
+        free[client as usize] = returned_seq / 10 + 1;
+        seq += draw.below(2);
+        let asked = match draw.below(5) {
+            0 => "read".to_owned(),
+            _ => model.draw(draw, client, number),
+        };
+        let text = Call::text(model, &asked);
+        let call = Call::parse(&text).expect("a call");
+        // The order of the loop is one that real time may forbid: then the answer may be wrong.
+        let mut answer = state.call(call.kind.name, call.argument);
+        if draw.below(8) == 0 {
+            answer = ["", "1", "true", "2.1", "r0="][draw.below(5) as usize].to_owned();
+        }
+        let output = match call.kind.answers {
+            true => Output::Value((!answer.is_empty()).then(|| answer.into())),
+            false => Output::Done,
+        };
+        let is_unknown = draw.below(8) == 0;
+        operations.push(Operation {
+            id: OpId { client: client + 1, number },
+            op: Op::Call { key: "x".into(), call: text },
+            invoked_seq,
+            invoked_at: invoked_seq,
+            returned_seq: if is_unknown { u64::MAX } else { returned_seq },
+            returned_at: returned_seq,
+            outcome: match is_unknown {
+                true => Outcome::Unknown("timeout".into()),
+                false => Outcome::Ok { output, path: ReadPath::Log, index: 0 },
+            },
+        });
+    }
+    operations.sort_by_key(|operation| operation.invoked_seq);
+    History { initial: None, operations }
+}
+
+#[test]
+fn every_model_agrees_with_the_definition() {
+    for model in model::all() {
+        let mut draw = Draw(7);
+        let mut count = [0; 2];
+        for _ in 0..4_000 {
+            let history = drawn(model, &mut draw);
+            let right =
+                has_order(&State::of(model.name()), &history.operations.iter().collect::<Vec<_>>());
+            let found = decide(&history, Limits::new(1_000_000));
+            let is_yes = found == Decision::Yes;
+            assert!(is_yes || matches!(found, Decision::No(_)), "{found:?}");
+            assert_eq!(is_yes, right, "{model:?}: {history:#?}");
+            count[usize::from(right)] += 1;
+        }
+        assert!(count.iter().all(|count| *count > 200), "{model:?}: {count:?} are one-sided");
+    }
+}
+
+#[test]
+fn calls_are_read_back_from_edn() {
+    for model in model::all() {
+        let mut draw = Draw(11);
+        for _ in 0..300 {
+            let history = drawn(model, &mut draw);
+            let all: Vec<&Operation> = history.operations.iter().collect();
+            if !has_order(&State::of(model.name()), &all) {
+                // Some wrong answers have no form in EDN.
+                continue;
+            }
+            let mut text = Vec::new();
+            foreign::write_jepsen_edn(&history, &mut text).expect("memory");
+            let model = Some(foreign::Model::Object(model));
+            let hints = FormatHints { model, ..FormatHints::default() };
+            let again = foreign::read(&text, &hints).expect("our own EDN").history;
+            let known = |history: &History| -> Vec<(Op, Option<Outcome>)> {
+                let is_known = |o: &Operation| matches!(o.outcome, Outcome::Ok { .. });
+                let known = |o: &Operation| is_known(o).then(|| o.outcome.clone());
+                history.operations.iter().map(|o| (o.op.clone(), known(o))).collect()
+            };
+            assert_eq!(known(&again), known(&history), "{}", String::from_utf8_lossy(&text));
+        }
+    }
+}
+
+#[test]
+fn the_proof_shows_what_the_object_held() {
+    let calls = [
+        ("queue.enqueue 1", None),
+        ("queue.enqueue 2", None),
+        ("queue.dequeue", Some("2")),
+        ("queue.dequeue", Some("1")),
+    ];
+    let operations = (1..).zip(calls).map(|(number, (call, answer)): (u64, _)| Operation {
+        id: OpId { client: 1, number },
+        op: Op::Call { key: "q".into(), call: call.into() },
+        invoked_seq: 10 * number,
+        invoked_at: 1_000_000_000 * number,
+        returned_seq: 10 * number + 5,
+        returned_at: 1_000_000_000 * number + 1_000_000,
+        outcome: Outcome::Ok {
+            output: answer.map_or(Output::Done, |answer: &str| Output::Value(Some(answer.into()))),
+            path: ReadPath::Log,
+            index: 0,
+        },
+    });
+    let history = History { initial: None, operations: operations.collect() };
+    let Explained::No(proof) = explain(&history, Limits::new(1_000), &mut |_, _| true) else {
+        panic!("a queue gives what came first");
+    };
+    assert_eq!(
+        proof.violation.message,
+        "c1.3's dequeue on q answered 2 at 3.001s, which no order explains: the longest leaves the \
+         object with 1 2"
+    );
+    assert_eq!((proof.explained, proof.answers, proof.next.number), (2, 4, 3));
+    assert_eq!(proof.order.last().and_then(|last| last.held.clone()), Some(b"1 2".to_vec()));
+}

@@ -1,0 +1,163 @@
+//! `[expect]`: how a run ends, and how long recoveries may take.
+
+use serde_json::{Value as Json, json};
+use squall_system::Nanos;
+use squall_system::options::INT_MAX;
+
+use crate::parse::quantity::write_duration;
+use crate::parse::reader::{Reader, Table};
+use crate::parse::source::{Node, Value};
+use crate::schema::build::{described, int, one_of, one_or_more, reference, table as table_of};
+
+/// How a run is expected to end.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Expect {
+    /// Every seed passes.
+    #[default]
+    Pass,
+    /// Some seed of the first `within` fails with each of these signatures (`linearizable/*`: any
+    /// kind of that check).
+    Fail {
+        /// The signatures.
+        signatures: Vec<String>,
+        /// How many seeds, from 0, it may take.
+        within: u64,
+    },
+}
+
+impl Expect {
+    /// Whether a failure with this signature is one that the scenario names.
+    #[must_use]
+    pub fn allows(&self, signature: &str) -> bool {
+        let Expect::Fail { signatures, .. } = self else { return false };
+        signatures.iter().any(|pattern| is_signature(pattern, signature))
+    }
+}
+
+/// Whether a signature fits a pattern: the signature itself, or any kind of a check
+/// (`linearizable/*`).
+#[must_use]
+pub fn is_signature(pattern: &str, signature: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(check) => signature.starts_with(check),
+        None => pattern == signature,
+    }
+}
+
+/// How long the cluster may be without an answer once a quorum can decide again: bounds of the
+/// distribution over all recoveries of a sweep, in nanoseconds of virtual time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecoveryBounds {
+    /// Half of them take no longer.
+    pub p50: Option<Nanos>,
+    /// 99 of 100 take no longer.
+    pub p99: Option<Nanos>,
+    /// None takes longer.
+    pub max: Option<Nanos>,
+}
+
+impl RecoveryBounds {
+    /// The signature of a sweep that breaks one. No single run has it.
+    pub const BROKEN: &'static str = "recovery/slow";
+
+    /// The bounds that are set: the name, how many of 1 000 recoveries it is about, and the bound.
+    pub fn each(self) -> impl Iterator<Item = (&'static str, u64, Nanos)> {
+        let all = [("p50", 500, self.p50), ("p99", 990, self.p99), ("max", 1_000, self.max)];
+        all.into_iter().filter_map(|(name, part, bound)| Some((name, part, bound?)))
+    }
+}
+
+/// Reads `[expect]`.
+pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBounds) {
+    let Some(node) = top.get("expect") else {
+        return (Expect::Pass, RecoveryBounds::default());
+    };
+    let table = reader.table(node, "[expect]", &["verdict", "signatures", "within", "recovery"]);
+    let bounds = reader.optional(table, "recovery", recovery);
+    let verdict = |r: &mut Reader, n: &_| r.word(n, "verdict", &[("pass", false), ("fail", true)]);
+    let fails = match bounds {
+        None => reader.required(table, "verdict", verdict),
+        Some(_) => reader.optional(table, "verdict", verdict).or(Some(false)),
+    };
+    let bounds = bounds.unwrap_or_default();
+    if fails != Some(true) {
+        for key in ["signatures", "within"] {
+            if let (Some(span), Some(false)) = (table.key_span(key), fails) {
+                let message = format!("`{key}` belongs to the verdict \"fail\"");
+                reader.problem("S014", message, span, "but \"pass\" is expected");
+            }
+        }
+        return (Expect::Pass, bounds);
+    }
+    let signatures = reader.required(table, "signatures", |r, n| r.some(n, signature));
+    let within = reader.optional(table, "within", |r, n| r.int(n, 1..=INT_MAX));
+    let signatures = signatures.unwrap_or_default();
+    (Expect::Fail { signatures, within: within.unwrap_or(50) }, bounds)
+}
+
+/// Bounds of recoveries: at least one.
+fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
+    let keys = ["p50", "p99", "max"];
+    let table = reader.table(node, "`recovery`", &keys);
+    if keys.iter().all(|key| table.get(key).is_none()) && matches!(node.value, Value::Table(_)) {
+        let message = "this recovery has no bounds".to_owned();
+        reader.problem("S024", message, node.span, "expected `p50`, `p99` or `max`");
+    }
+    let mut bound = |key| reader.optional(table, key, |r, n| r.duration_from(n, 1_000_000));
+    Some(RecoveryBounds { p50: bound("p50"), p99: bound("p99"), max: bound("max") })
+}
+
+/// `check/kind` or `check/*`.
+pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
+    let text = reader.text(node)?;
+    let word = |word: &str| {
+        !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+    };
+    // Some kinds name their place: `sut/panic#raft-0.7.0/src/raft_log.rs:292`.
+    let kind = |kind: &str| match kind.split_once('#') {
+        Some((kind, place)) => word(kind) && place.bytes().all(|b| b.is_ascii_graphic()),
+        None => kind == "*" || word(kind),
+    };
+    let good = text.split_once('/').is_some_and(|(check, rest)| word(check) && kind(rest));
+    if !good {
+        let message = format!("`{text}` is not a failure signature");
+        reader.problem("S028", message, node.span, "expected \"check/kind\" or \"check/*\"");
+    }
+    Some(text)
+}
+
+/// `[expect]` as a document.
+pub(crate) fn expect_document(expect: &Expect, recovery: RecoveryBounds) -> Json {
+    let mut document = match expect {
+        Expect::Pass => json!({ "verdict": "pass" }),
+        Expect::Fail { signatures, within } => {
+            json!({ "verdict": "fail", "signatures": signatures, "within": within })
+        }
+    };
+    for (name, _, bound) in recovery.each() {
+        document["recovery"][name] = write_duration(bound).into();
+    }
+    document
+}
+
+/// The schema of `[expect]`.
+pub(crate) fn expect_schema() -> Json {
+    let signature = json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+|\\*)$" });
+    let bound = |about: &str| described(reference("duration"), about);
+    let recovery = [
+        ("p50", bound("Half of the recoveries take no longer.")),
+        ("p99", bound("99 of 100 recoveries take no longer.")),
+        ("max", bound("No recovery takes longer.")),
+    ];
+    let about = "Bounds for a sweep: the time from the moment in which a quorum can decide again to \
+                 the first answer to a client.";
+    let signatures = "The failures that the seeds must find, each as check/kind.";
+    let within = "How many seeds, from 0, it may take to find them. Default: 50.";
+    let fields = [
+        ("verdict", one_of(&["pass", "fail"])),
+        ("recovery", described(table_of(&[], recovery), about)),
+        ("signatures", described(one_or_more(signature), signatures)),
+        ("within", int(1, INT_MAX, within)),
+    ];
+    described(table_of(&[], fields), "How a run is expected to end. Default: pass.")
+}

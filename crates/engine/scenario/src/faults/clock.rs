@@ -1,0 +1,118 @@
+//! Fields of faults of clocks: how much one goes wrong, and which way.
+
+use serde_json::Value as Json;
+use squall_sim::Stream;
+use squall_system::Nanos;
+use squall_system::options::Ppm;
+
+use super::part::{NodeRange, Part};
+use crate::parse::form::{Choice, Form};
+use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::reader::{Reader, Table};
+use crate::parse::source::Node;
+use crate::schema::build::{described, one_or_more, one_or_range, reference};
+
+/// The largest drift that is asked for: a clock never stops.
+const RATE_MAX: Ppm = 900_000;
+
+/// The longest jump that is asked for: an hour.
+const JUMP_MAX: Nanos = 3_600 * squall_system::options::SECOND;
+
+/// How much faster or slower a clock runs.
+pub(crate) struct Rate;
+
+impl NodeRange for Rate {
+    type Value = Ppm;
+    const KEY: &'static str = "rate";
+    const ABOUT: &'static str = "How much faster or slower the clock runs, up to 0.9.";
+
+    fn schema() -> Json {
+        one_or_range(reference("chance"))
+    }
+
+    fn read(reader: &mut Reader, node: &Node) -> Option<(Ppm, Ppm)> {
+        let range = reader.range(node, Reader::ppm)?;
+        if range.1 > RATE_MAX {
+            let message = "this clock would almost stop".to_owned();
+            reader.problem("S018", message, node.span, "at most 0.9");
+            return None;
+        }
+        Some(range)
+    }
+
+    fn write(parts: Ppm) -> String {
+        write_ppm(parts)
+    }
+}
+
+/// How far a clock jumps.
+pub(crate) struct Distance;
+
+impl NodeRange for Distance {
+    type Value = Nanos;
+    const KEY: &'static str = "by";
+    const ABOUT: &'static str = "How far the clock jumps, up to an hour.";
+
+    fn schema() -> Json {
+        reference("durations")
+    }
+
+    fn read(reader: &mut Reader, node: &Node) -> Option<(Nanos, Nanos)> {
+        let range = reader.range(node, Reader::duration)?;
+        if range.1 > JUMP_MAX {
+            let message = format!("{} is too far", write_duration(range.1));
+            reader.problem("S018", message, node.span, "at most an hour, 60m");
+            return None;
+        }
+        Some(range)
+    }
+
+    fn write(nanos: Nanos) -> String {
+        write_duration(nanos)
+    }
+}
+
+squall_system::named! {
+    /// Which way a clock goes wrong.
+    pub enum Direction {
+        /// It runs fast, or jumps forward.
+        Ahead = "ahead",
+        /// It runs slowly, or jumps back.
+        Behind = "behind",
+    }
+}
+
+const DIRECTION: Choice<Direction> = Choice::new("direction");
+
+/// Which ways are possible; each clock draws one.
+impl Part for Vec<Direction> {
+    type Range = Vec<Direction>;
+    type One = Vec<Direction>;
+
+    fn keys(_: bool) -> Vec<(&'static str, Json)> {
+        let direction = one_or_more(DIRECTION.schema());
+        vec![("direction", described(direction, "Which way. Default: either, drawn."))]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Direction>> {
+        let read = |r: &mut Reader, n: &_| r.some(n, |r, n| DIRECTION.read(r, n));
+        let found = reader.optional(table, "direction", read);
+        Some(found.unwrap_or_else(|| Direction::ALL.to_vec()))
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Direction>> {
+        Self::read_range(reader, table)
+    }
+
+    fn write_range(directions: &Vec<Direction>, table: &mut Json) {
+        table["direction"] = directions.iter().map(|way| way.name()).collect();
+    }
+
+    fn write(directions: &Vec<Direction>, table: &mut Json) {
+        Self::write_range(directions, table);
+    }
+
+    fn draw(directions: &Vec<Direction>, _: &mut Stream) -> Vec<Direction> {
+        directions.clone()
+    }
+}

@@ -1,0 +1,127 @@
+//! Links that are named by the nodes at their ends, wherever a fault or a network takes some.
+
+use serde_json::{Value as Json, json};
+use squall_system::{NodeId, NodeSet};
+
+use super::{Shape, Target};
+use crate::parse::reader::{Reader, Table};
+use crate::parse::source::{Node, Value};
+use crate::schema::build::{described, one_or_more, reference};
+
+/// The keys, of which a table has one; `from` and `to` go together.
+pub(crate) const KEYS: [&str; 4] = ["groups", "pairs", "from", "to"];
+
+/// What an editor accepts for the keys.
+pub(crate) fn schemas() -> [(&'static str, Json); 4] {
+    let ends = |about| described(one_or_more(reference("target")), about);
+    let from = "Nodes that are not heard by those of `to`. Default: all.";
+    [
+        ("groups", reference("groups")),
+        ("pairs", reference("pairs")),
+        ("from", ends(from)),
+        ("to", ends("Nodes that do not hear those of `from`. Default: all.")),
+    ]
+}
+
+/// Which of the keys a table has, or of these others. It must have one.
+pub(super) fn key(
+    reader: &mut Reader,
+    table: Table<'_>,
+    others: &[&'static str],
+) -> Option<&'static str> {
+    let has_only_to = table.get("from").is_none() && table.get("to").is_some();
+    let end = if has_only_to { "to" } else { "from" };
+    reader.exactly_one(table, &[&["groups", "pairs", end], others].concat())
+}
+
+/// Reads what a key of [`KEYS`] names.
+pub(super) fn read(reader: &mut Reader, table: Table<'_>, key: &str) -> Option<Shape> {
+    match key {
+        "groups" => reader.optional(table, "groups", groups),
+        "pairs" => reader.optional(table, "pairs", pairs),
+        _ => {
+            let mut ends = |key| match table.get(key) {
+                Some(node) => reader.some(node, Target::read_one),
+                None => Some(vec![Target::All]),
+            };
+            let (from, to) = (ends("from"), ends("to"));
+            Some(Shape::FromTo(from?, to?))
+        }
+    }
+}
+
+/// Writes a shape that is named so; false if it is not.
+pub(super) fn write(shape: &Shape, table: &mut Json) -> bool {
+    let name = |id: &NodeId| format!("n{id}");
+    match shape {
+        Shape::Groups(groups) => {
+            let group = |group: &NodeSet| group.iter().map(|id| name(&id)).collect::<Vec<_>>();
+            table["groups"] = groups.iter().map(group).collect();
+        }
+        Shape::Pairs(pairs) => {
+            table["pairs"] = pairs.iter().map(|(a, b)| json!([name(a), name(b)])).collect();
+        }
+        Shape::FromTo(from, to) => {
+            table["from"] = from.iter().map(Target::to_string).collect();
+            table["to"] = to.iter().map(Target::to_string).collect();
+        }
+        _ => return false,
+    }
+    true
+}
+
+/// Lists of nodes; a node is in one of them at most.
+fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
+    let Value::List(lists) = &node.value else {
+        reader.wrong_type(node, "a list of groups: [[\"n1\", \"n2\"], [\"n3\"]]");
+        return None;
+    };
+    if lists.is_empty() {
+        reader.problem("S024", "there are no groups".to_owned(), node.span, "names nothing");
+    }
+    let mut seen = NodeSet::EMPTY;
+    let mut groups = Vec::new();
+    for list in lists {
+        let mut group = NodeSet::EMPTY;
+        reader.some(list, |reader, node| {
+            let id = reader.node_id(node)?;
+            if seen.contains(id) {
+                let message = format!("node `n{id}` is in the groups twice");
+                reader.problem("S027", message, node.span, "again");
+            }
+            seen.insert(id);
+            group.insert(id);
+            Some(id)
+        })?;
+        groups.push(group);
+    }
+    Some(Shape::Groups(groups))
+}
+
+/// Lists of two nodes.
+fn pairs(reader: &mut Reader, node: &Node) -> Option<Shape> {
+    let Value::List(lists) = &node.value else {
+        reader.wrong_type(node, "a list of pairs: [[\"n1\", \"n2\"]]");
+        return None;
+    };
+    if lists.is_empty() {
+        reader.problem("S024", "there are no pairs".to_owned(), node.span, "names nothing");
+    }
+    let pair = |reader: &mut Reader, list: &Node| {
+        let Value::List(ends) = &list.value else {
+            reader.wrong_type(list, "a pair of nodes: [\"n1\", \"n2\"]");
+            return None;
+        };
+        let ids: Option<Vec<NodeId>> = ends.iter().map(|end| reader.node_id(end)).collect();
+        match ids?[..] {
+            [a, b] if a != b => Some((a, b)),
+            _ => {
+                let message = "this is not a pair of nodes".to_owned();
+                reader.problem("S027", message, list.span, "expected two nodes");
+                None
+            }
+        }
+    };
+    let pairs: Option<Vec<_>> = lists.iter().map(|list| pair(reader, list)).collect();
+    pairs.map(Shape::Pairs)
+}

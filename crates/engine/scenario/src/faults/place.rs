@@ -1,0 +1,155 @@
+//! Where a change of links applies: the fields of a fault, and the links that have a quality of their own
+//! for the whole run.
+
+use serde_json::{Value as Json, json};
+use squall_sim::{NetworkOptions, Quality, Stream};
+use squall_system::MessageKind;
+
+use super::part::Part;
+use super::{Shape, Target, ends};
+use crate::parse::form::{Choice, Form};
+use crate::parse::reader::{Reader, Table};
+use crate::parse::source::Node;
+use crate::schema::build::{described, one_or_more, reference, table};
+
+/// Which links, if not all.
+pub(crate) struct SomeLinks;
+
+impl Part for SomeLinks {
+    type Range = Vec<Shape>;
+    type One = Option<Shape>;
+
+    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
+        match is_drawn {
+            true => vec![("shape", one_or_more(reference("shape")))],
+            false => [ends::schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
+        }
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Shape>> {
+        match table.get("shape") {
+            Some(node) => reader.some(node, Shape::read_one),
+            None => Some(Vec::new()),
+        }
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Option<Shape>> {
+        let is_given = ends::KEYS.iter().chain(&["shape"]).any(|key| table.get(key).is_some());
+        if is_given { Shape::read(reader, table).map(Some) } else { Some(None) }
+    }
+
+    fn write_range(shapes: &Vec<Shape>, table: &mut Json) {
+        if !shapes.is_empty() {
+            table["shape"] = shapes.iter().map(Shape::write_one).collect();
+        }
+    }
+
+    fn write(shape: &Option<Shape>, table: &mut Json) {
+        if let Some(shape) = shape {
+            shape.write(table);
+        }
+    }
+
+    fn draw(shapes: &Vec<Shape>, stream: &mut Stream) -> Option<Shape> {
+        if shapes.is_empty() { None } else { Some(stream.pick(shapes).clone()) }
+    }
+
+    fn aim(shape: &mut Option<Shape>, node: squall_system::NodeId) {
+        if let Some(shape) = shape {
+            shape.aim(node);
+        }
+    }
+}
+
+const KIND: Choice<MessageKind> = Choice::new("kind of message");
+
+/// Which kinds of message; all if the list is empty.
+impl Part for Vec<MessageKind> {
+    type Range = Vec<MessageKind>;
+    type One = Vec<MessageKind>;
+
+    fn keys(_: bool) -> Vec<(&'static str, Json)> {
+        vec![("kind", described(one_or_more(KIND.schema()), "Which messages. Default: all."))]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageKind>> {
+        match table.get("kind") {
+            Some(node) => reader.some(node, |r, n| KIND.read(r, n)),
+            None => Some(Vec::new()),
+        }
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageKind>> {
+        Self::read_range(reader, table)
+    }
+
+    fn write_range(kinds: &Vec<MessageKind>, table: &mut Json) {
+        if !kinds.is_empty() {
+            table["kind"] = kinds.iter().map(|kind| kind.name()).collect();
+        }
+    }
+
+    fn write(kinds: &Vec<MessageKind>, table: &mut Json) {
+        Self::write_range(kinds, table);
+    }
+
+    fn draw(kinds: &Vec<MessageKind>, _: &mut Stream) -> Vec<MessageKind> {
+        kinds.clone()
+    }
+}
+
+/// Links that have a quality of their own for the whole run, as those between regions do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinkOptions {
+    /// Which links, by named nodes.
+    pub shape: Shape,
+    /// Which kinds of message; all if empty.
+    pub kinds: Vec<MessageKind>,
+    /// What is other than for the rest of the network.
+    pub quality: Quality,
+}
+
+/// Its keys, each with what an editor accepts.
+fn keys() -> Vec<(&'static str, Json)> {
+    [ends::schemas().to_vec(), Vec::<MessageKind>::keys(false), Quality::keys(false)].concat()
+}
+
+impl LinkOptions {
+    /// Reads an entry of `[[net.link]]`.
+    pub(crate) fn read(reader: &mut Reader, node: &Node) -> Option<LinkOptions> {
+        let known: Vec<&str> = keys().into_iter().map(|(key, _)| key).collect();
+        let table = reader.table(node, "[[net.link]]", &known);
+        let kinds = Vec::<MessageKind>::read(reader, table);
+        let quality = Quality::read(reader, table);
+        let key = ends::key(reader, table, &[])?;
+        let shape = ends::read(reader, table, key)?;
+        if let Shape::FromTo(from, to) = &shape
+            && from.iter().chain(to).any(|end| !matches!(end, Target::Node(_) | Target::All))
+        {
+            let message = "these links are chosen before there is a leader".to_owned();
+            reader.problem("S023", message, node.span, "expected names of nodes");
+        }
+        if Quality::keys(false).iter().all(|(key, _)| table.get(key).is_none()) {
+            let message = "this entry changes nothing of its links".to_owned();
+            reader.problem("S014", message, node.span, "expected delay, or another quality");
+        }
+        Some(LinkOptions { shape, kinds: kinds?, quality: quality? })
+    }
+
+    /// The entry as people write it.
+    pub(crate) fn document(&self) -> Json {
+        let mut entry = json!({});
+        self.shape.write(&mut entry);
+        Vec::<MessageKind>::write(&self.kinds, &mut entry);
+        Quality::write(&self.quality, &mut entry);
+        entry
+    }
+
+    /// What an editor accepts in `[net]`, these entries included.
+    pub(crate) fn network_schema() -> Json {
+        let about = "Links with a quality of their own, as those between regions.";
+        let mut schema = <NetworkOptions as crate::parse::form::Section>::schema();
+        schema["properties"]["link"] = crate::schema::build::list(table(&[], keys()), about);
+        schema
+    }
+}

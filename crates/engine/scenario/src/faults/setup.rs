@@ -1,0 +1,153 @@
+//! The options with which a node comes back after a restart.
+
+use serde_json::{Value as Json, json};
+use squall_sim::Stream;
+use squall_system::options::{Field, Options as _, Value};
+use squall_system::{NodeSet, ReadMode, Setup};
+
+use super::part::Part;
+use crate::parse::form::Form;
+use crate::parse::reader::{Reader, Table};
+use crate::parse::source::Span;
+use crate::scenario::{NodeOptions, Scenario};
+use crate::schema::build::{described, int, one_or_more, reference, table as table_of};
+
+/// Values of which a restart draws one each, by the name of their option.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SetupChoices(pub Vec<(&'static str, Vec<Value>)>);
+
+/// The options of `[node]` that a restart can change, in the order in which they are drawn: new ones come
+/// last. All others must be equal on all nodes.
+const KEYS: [&str; 10] = [
+    "snapshot-every",
+    "catch-up-entries",
+    "segment-bytes",
+    "pre-vote",
+    "forward",
+    "check-quorum",
+    "election-ticks",
+    "heartbeat-ticks",
+    "uncommitted-bytes-max",
+    "format",
+];
+
+/// What an editor says of forced members.
+const MEMBERS: &str = "Forces these voters for one start, whatever the log says: for a cluster that has lost its \
+                       quorum for good. What only the others held is lost.";
+
+fn fields() -> impl Iterator<Item = &'static Field<NodeOptions>> {
+    let field = |key| NodeOptions::FIELDS.iter().find(move |field| field.key == key);
+    KEYS.into_iter().map(move |key| field(key).expect("[node] has these options"))
+}
+
+impl SetupChoices {
+    /// A setup; `choose` picks a place among so many.
+    pub fn choose(&self, mut choose: impl FnMut(usize) -> usize) -> Setup {
+        Setup(self.0.iter().map(|(key, values)| (*key, values[choose(values.len())])).collect())
+    }
+
+    /// Notes a problem if a node could come back with options that do not go together.
+    pub(crate) fn check(&self, reader: &mut Reader, scenario: &Scenario, span: Span) {
+        let of = |key| self.0.iter().filter(move |(known, _)| *known == key);
+        let ticks = |key, usual: u32| {
+            let values = of(key).flat_map(|(_, values)| values).map(|value| match value {
+                Value::Int(ticks) => *ticks,
+                _ => u64::from(usual),
+            });
+            let values: Vec<u64> = values.collect();
+            if values.is_empty() { vec![usual.into()] } else { values }
+        };
+        let elections = ticks("election-ticks", scenario.node.election_ticks).into_iter().min();
+        let heartbeats = ticks("heartbeat-ticks", scenario.node.heartbeat_ticks).into_iter().max();
+        if let (Some(election), Some(heartbeat)) = (elections, heartbeats)
+            && heartbeat >= election
+        {
+            let message =
+                format!("an election after {election} ticks, but a heartbeat every {heartbeat}");
+            reader.problem("S018", message, span, "elections must take longer than heartbeats");
+        }
+        if scenario.workload.read == ReadMode::Lease && of("election-ticks").next().is_some() {
+            let message = "leases need the same `election-ticks` on all nodes".to_owned();
+            reader.problem("S018", message, span, "this restart changes them on some nodes");
+        }
+    }
+}
+
+impl From<&Setup> for SetupChoices {
+    /// The choices that leave none.
+    fn from(setup: &Setup) -> Self {
+        SetupChoices(setup.0.iter().map(|(key, value)| (*key, vec![*value])).collect())
+    }
+}
+
+impl Part for Setup {
+    type Range = SetupChoices;
+    type One = Setup;
+    const NEEDS: [&'static [&'static str]; 2] = [&["setup"], &["setup"]];
+
+    fn keys(_: bool) -> Vec<(&'static str, Json)> {
+        let options = fields().map(|field| {
+            (field.key, described(one_or_more(Form::<Value>::schema(&field.kind)), field.about))
+        });
+        let members = described(one_or_more(reference("node")), MEMBERS);
+        let release =
+            int(1, 2, "For a program with two releases: the old one, 1, or the new one, 2.");
+        let options = options.chain([(Setup::RELEASE, release), (Setup::MEMBERS, members)]);
+        let about = "Options with which the node comes back; of several values one is drawn.";
+        vec![("setup", described(table_of(&[], options), about))]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<SetupChoices> {
+        let node = reader.required(table, "setup", |_, node| Some(node.clone()))?;
+        let table = reader.table(
+            &node,
+            "this setup",
+            &[&KEYS[..], &[Setup::RELEASE, Setup::MEMBERS]].concat(),
+        );
+        let choices = fields().filter_map(|field| {
+            let values = |r: &mut Reader, n: &_| r.some(n, |r, n| field.kind.read(r, n));
+            Some((field.key, reader.optional(table, field.key, values)?))
+        });
+        let mut choices: Vec<_> = choices.collect();
+        if let Some(release) = reader.optional(table, Setup::RELEASE, |r, n| r.int(n, 1..=2)) {
+            choices.push((Setup::RELEASE, vec![Value::Int(release)]));
+        }
+        if let Some(ids) = reader.optional(table, Setup::MEMBERS, |r, n| r.some(n, Reader::node_id))
+        {
+            let members: NodeSet = ids.into_iter().collect();
+            choices.push((Setup::MEMBERS, vec![Value::Int(members.bits())]));
+        }
+        Some(SetupChoices(choices))
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Setup> {
+        let choices = Setup::read_range(reader, table)?;
+        choices.0.iter().all(|(_, values)| !values.is_empty()).then(|| choices.choose(|_| 0))
+    }
+
+    fn write_range(setup: &SetupChoices, table: &mut Json) {
+        table["setup"] = json!({});
+        for (key, values) in &setup.0 {
+            if let (&Setup::MEMBERS, [Value::Int(bits)]) = (key, &values[..]) {
+                let members = NodeSet::from_bits(*bits);
+                table["setup"][*key] = members.iter().map(|id| format!("n{id}")).collect();
+                continue;
+            }
+            if let (&Setup::RELEASE, [Value::Int(release)]) = (key, &values[..]) {
+                table["setup"][*key] = (*release).into();
+                continue;
+            }
+            let field = fields().find(|field| field.key == *key).expect("it was read");
+            table["setup"][*key] =
+                values.iter().filter_map(|value| field.kind.write(value)).collect();
+        }
+    }
+
+    fn write(setup: &Setup, table: &mut Json) {
+        Setup::write_range(&SetupChoices::from(setup), table);
+    }
+
+    fn draw(setup: &SetupChoices, stream: &mut Stream) -> Setup {
+        setup.choose(|count| stream.below(count as u64) as usize)
+    }
+}

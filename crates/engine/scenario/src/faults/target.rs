@@ -1,0 +1,103 @@
+//! Which node does a fault strike?
+
+use std::fmt;
+
+use serde_json::Value as Json;
+use squall_sim::Stream;
+use squall_system::NodeId;
+
+use super::part::Part;
+use crate::parse::reader::{Reader, Table};
+use crate::parse::source::{Node, Span};
+use crate::parse::values::parse_node;
+use crate::schema::build::{one_or_more, reference};
+
+/// Which node. Drawn and found at the moment in which the fault begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// This one.
+    Node(NodeId),
+    /// The leader of the highest term; if there is none, any.
+    Leader,
+    /// A member that does not lead, drawn.
+    Follower,
+    /// Any node that is up, drawn.
+    Any,
+    /// Every node, at once.
+    All,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Target::Node(id) => return write!(f, "n{id}"),
+            Target::Leader => "leader",
+            Target::Follower => "follower",
+            Target::Any => "any",
+            Target::All => "all",
+        })
+    }
+}
+
+impl Target {
+    /// A target that is written at this place.
+    pub(super) fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<Target> {
+        if let Some(id) = parse_node(text) {
+            return reader.known_node(id, span).map(Target::Node);
+        }
+        let roles = [Target::Leader, Target::Follower, Target::Any, Target::All];
+        let found = roles.into_iter().find(|role| role.to_string() == text);
+        if found.is_none() {
+            let label = "expected \"n2\", \"leader\", \"follower\", \"any\" or \"all\"";
+            reader.problem("S023", format!("`{text}` is not a target"), span, label);
+        }
+        found
+    }
+
+    pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<Target> {
+        let text = reader.text(node)?;
+        Target::parse(reader, &text, node.span)
+    }
+}
+
+/// `target`, or the `node` that it is.
+impl Part for Target {
+    type Range = Vec<Target>;
+    type One = Target;
+
+    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
+        match is_drawn {
+            true => vec![("target", one_or_more(reference("target")))],
+            false => vec![("node", reference("node")), ("target", reference("target"))],
+        }
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Target>> {
+        let targets = reader.optional(table, "target", |r, n| r.some(n, Target::read_one));
+        Some(targets.unwrap_or_else(|| vec![Target::Any]))
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Target> {
+        match reader.exactly_one(table, &["node", "target"]) {
+            Some("node") => reader.optional(table, "node", Reader::node_id).map(Target::Node),
+            _ => reader.optional(table, "target", Target::read_one),
+        }
+    }
+
+    fn write_range(targets: &Vec<Target>, table: &mut Json) {
+        table["target"] = targets.iter().map(Target::to_string).collect();
+    }
+
+    fn write(target: &Target, table: &mut Json) {
+        let key = if matches!(target, Target::Node(_)) { "node" } else { "target" };
+        table[key] = target.to_string().into();
+    }
+
+    fn draw(targets: &Vec<Target>, stream: &mut Stream) -> Target {
+        *stream.pick(targets)
+    }
+
+    fn aim(target: &mut Target, node: NodeId) {
+        *target = Target::Node(node);
+    }
+}

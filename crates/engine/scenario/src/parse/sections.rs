@@ -1,0 +1,253 @@
+//! The top of a scenario and its small sections: `[cluster]`, `[node]`, `[require]`, `[limits]`,
+//! `[expect]`.
+
+use std::collections::BTreeMap;
+
+use squall_system::NodeSet;
+use squall_trace::{Situation, nearest};
+
+use super::form::{Choice, Form as _, Section};
+use super::idle;
+use super::reader::{Reader, Table};
+use super::source::{Node, Value};
+use crate::expect::expect;
+use crate::faults::{
+    Fault, FaultRange, LinkOptions, Restart, ScriptedFault, SetupChoices, scripted, swarm,
+};
+use crate::scenario::{ClusterOptions, Limits, NetworkOptions, NodeOptions, Profile, Scenario};
+use crate::workload::{Workload, scripted_op};
+
+const PROFILE: Choice<Profile> = Choice::new("profile");
+
+/// The keys at the top.
+pub(crate) const TOP_KEYS: &[&str] = &[
+    "name", "about", "profile", "flaw", "sut", "cluster", "node", "workload", "op", "net", "disk",
+    "budget", "draw", "swarm", "fault", "require", "limits", "expect", "excuse",
+];
+
+/// The whole scenario. `None` only with a problem noted.
+pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<Scenario> {
+    let top = reader.table(root, "the scenario", TOP_KEYS);
+    // What others refer to comes first.
+    let cluster = cluster(reader, top);
+    let name = match top.get("name") {
+        Some(node) => reader.nonempty(node)?,
+        None if stem.is_empty() => {
+            let label = "neither the text nor the file has one";
+            reader.problem("S020", "this scenario has no name".to_owned(), top.span(), label);
+            String::new()
+        }
+        None => stem.to_owned(),
+    };
+    let about = reader.required(top, "about", Reader::nonempty);
+    let profile = reader.optional(top, "profile", |r, n| PROFILE.read(r, n));
+    let flaw = reader.optional(top, "flaw", Reader::nonempty);
+    let sut = reader.optional(top, "sut", Reader::nonempty);
+    let node = node_options(reader, top);
+    let (mut workload, _) = section::<Workload>(reader, top, "workload", "[workload]");
+    workload.script = entries(reader, top, "op", |r, n, _| scripted_op(r, n));
+    let (net, links) = network(reader, top);
+    let (disk, _) = section(reader, top, "disk", "[disk]");
+    let (budget, _) = section(reader, top, "budget", "[budget]");
+    let swarm = entries(reader, top, "swarm", |r, n, _| swarm(r, n));
+    let faults = entries(reader, top, "fault", scripted);
+    check_ids(reader, top, &faults);
+    let require = reader.optional(top, "require", |reader, node| {
+        let table = reader.table(node, "[require]", &["situations"]);
+        reader.optional(table, "situations", |r, n| r.list(n, situation))
+    });
+    let limits = limits(reader, top);
+    if reader.problems.is_empty() {
+        let nodes = cluster.nodes + cluster.learners + cluster.spares;
+        let world = idle::World { nodes, storm: limits.storm, budget: &budget };
+        idle::check(reader, top, &faults, &world);
+    }
+    let (expect, recovery) = expect(reader, top);
+    let excuse = reader.optional(top, "excuse", excuses).unwrap_or_default();
+    let scenario = Scenario {
+        name,
+        about: about?,
+        profile: profile.unwrap_or(Profile::Correct),
+        flaw,
+        sut,
+        cluster,
+        node,
+        workload,
+        net,
+        links,
+        disk,
+        budget,
+        draws: Vec::new(),
+        swarm,
+        faults,
+        require: require.unwrap_or_default(),
+        limits,
+        expect,
+        recovery,
+        excuse,
+    };
+    check_setups(reader, top, &scenario);
+    Some(scenario)
+}
+
+/// The options with which nodes come back go together.
+fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
+    let place = |key, entry| match top.get(key).map(|node| &node.value) {
+        Some(Value::List(items)) => items.get(entry).map_or(top.span(), |item: &Node| item.span),
+        _ => top.span(),
+    };
+    for (entry, fault) in scenario.faults.iter().enumerate() {
+        if let Fault::Restart(Restart { setup, .. }) = &fault.fault {
+            SetupChoices::from(setup).check(reader, scenario, place("fault", entry));
+        }
+    }
+    for (entry, swarm) in scenario.swarm.iter().enumerate() {
+        if let FaultRange::Restart { setup, .. } = &swarm.fault {
+            setup.check(reader, scenario, place("swarm", entry));
+        }
+    }
+}
+
+/// A section with its table; if it is absent, its defaults.
+fn section<'a, S: Section>(
+    reader: &mut Reader,
+    top: Table<'a>,
+    key: &str,
+    what: &'static str,
+) -> (S, Table<'a>) {
+    let table = match top.get(key) {
+        Some(node) => reader.table(node, what, &S::keys()),
+        None => Table::absent(what),
+    };
+    (S::read(reader, table), table)
+}
+
+/// The entries of a list of tables, numbered from 1. Those with a problem are left out.
+pub(super) fn entries<T>(
+    reader: &mut Reader,
+    top: Table<'_>,
+    key: &str,
+    mut read: impl FnMut(&mut Reader, &Node, usize) -> Option<T>,
+) -> Vec<T> {
+    match top.get(key).map(|node| (node, &node.value)) {
+        Some((_, Value::List(items))) => {
+            (1..).zip(items).filter_map(|(number, item)| read(reader, item, number)).collect()
+        }
+        Some((node, _)) => {
+            reader.wrong_type(node, &format!("a list of tables, [[{key}]]"));
+            Vec::new()
+        }
+        None => Vec::new(),
+    }
+}
+
+fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
+    let before = reader.problems.len();
+    let (cluster, table) = section::<ClusterOptions>(reader, top, "cluster", "[cluster]");
+    let total = cluster.nodes.saturating_add(cluster.learners).saturating_add(cluster.spares);
+    let key = ["nodes", "learners", "spares"].into_iter().find(|key| table.get(key).is_some());
+    let span = key.and_then(|key| table.get(key)).map_or(table.span(), |node| node.span);
+    if cluster.nodes == 0 {
+        let message = "a cluster of 0 nodes".to_owned();
+        reader.problem("S022", message, span, "expected 1 to 63");
+    } else if total > NodeSet::MAX {
+        let message = format!("a cluster of {total} nodes");
+        let label = "expected 1 to 63, learners and spares included";
+        reader.problem("S022", message, span, label);
+    }
+    // After a problem with the counts, names that depend on them are not checked.
+    if reader.problems.len() == before {
+        reader.nodes = total;
+        reader.nodes_span = key.map(|_| span);
+        reader.clients = cluster.clients;
+    }
+    cluster
+}
+
+fn node_options(reader: &mut Reader, top: Table<'_>) -> NodeOptions {
+    let (node, table) = section::<NodeOptions>(reader, top, "node", "[node]");
+    let NodeOptions { heartbeat_ticks, election_ticks, .. } = node;
+    if heartbeat_ticks >= election_ticks {
+        let key = ["election-ticks", "heartbeat-ticks"].into_iter().find_map(|key| table.get(key));
+        let span = key.map_or(table.span(), |node| node.span);
+        let message = format!(
+            "an election after {election_ticks} ticks, but a heartbeat every {heartbeat_ticks}"
+        );
+        reader.problem("S018", message, span, "elections must take longer than heartbeats");
+    }
+    node
+}
+
+/// `[net]`, with the links that are other than the rest.
+fn network(reader: &mut Reader, top: Table<'_>) -> (NetworkOptions, Vec<LinkOptions>) {
+    let Some(node) = top.get("net") else { return Default::default() };
+    let known = [&NetworkOptions::keys()[..], &["link"]].concat();
+    let table = reader.table(node, "[net]", &known);
+    let links = entries(reader, table, "link", |reader, node, _| LinkOptions::read(reader, node));
+    (NetworkOptions::read(reader, table), links)
+}
+
+fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
+    let (mut limits, table) = section::<Limits>(reader, top, "limits", "[limits]");
+    if table.get("events-max").is_none() {
+        limits.events_max = Limits::events_max_of(limits.storm);
+    }
+    if table.get("steps-max").is_none() {
+        limits.steps_max = Limits::steps_max_of(limits.storm);
+    }
+    limits
+}
+
+/// `[excuse]`: a check and a reason each. Whether the check exists, the program knows.
+fn excuses(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>> {
+    let Value::Table(fields) = &node.value else {
+        reader.wrong_type(node, "a table of checks, each with a reason");
+        return None;
+    };
+    let mut excuses = BTreeMap::new();
+    for field in fields {
+        if let Some(reason) = reader.nonempty(&field.node) {
+            excuses.insert(field.name.clone(), reason);
+        }
+    }
+    Some(excuses)
+}
+
+/// The name of a situation.
+pub(crate) fn situation(reader: &mut Reader, node: &Node) -> Option<Situation> {
+    let text = reader.nonempty(node)?;
+    let found = Situation::named(&text);
+    if found.is_none() {
+        let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
+        let help = match nearest(&text, &names) {
+            Some(near) => format!("there is a situation named `{near}`"),
+            None => "`squall list situations` names them all".to_owned(),
+        };
+        reader.problem("S030", format!("unknown situation `{text}`"), node.span, "").help =
+            Some(help);
+    }
+    found
+}
+
+/// No two faults have the same name.
+fn check_ids(reader: &mut Reader, top: Table<'_>, faults: &[ScriptedFault]) {
+    let mut ids: Vec<&str> = faults.iter().map(|fault| fault.id.as_str()).collect();
+    ids.sort_unstable();
+    let twice = ids.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0].to_owned());
+    if let (Some(id), Some(node)) = (twice, top.get("fault")) {
+        let mut spans = Vec::new();
+        if let Value::List(items) = &node.value {
+            for item in items {
+                if let Value::Table(fields) = &item.value {
+                    let named = fields.iter().filter(|field| {
+                        field.name == "id"
+                            && matches!(&field.node.value, Value::Text(t) if *t == id)
+                    });
+                    spans.extend(named.map(|field| field.node.span));
+                }
+            }
+        }
+        let span = spans.last().copied().unwrap_or(node.span);
+        reader.problem("S029", format!("two faults have the id `{id}`"), span, "not unique");
+    }
+}

@@ -1,0 +1,250 @@
+//! The kinds of values that a scenario holds, and the problems of those that are wrong.
+
+use std::ops::RangeInclusive;
+
+use squall_system::options::Ppm;
+use squall_system::{Nanos, NodeId, NodeSet};
+use squall_trace::nearest;
+
+use super::quantity::{PPM_ONE, parse_duration, parse_ppm, write_duration};
+use super::reader::{Reader, quoted, with_article};
+use super::source::{Node, Span, Value};
+
+impl Reader {
+    pub(crate) fn text(&mut self, node: &Node) -> Option<String> {
+        match &node.value {
+            Value::Text(text) => Some(text.clone()),
+            _ => {
+                self.wrong_type(node, "a string");
+                None
+            }
+        }
+    }
+
+    /// A text that is not empty.
+    pub(crate) fn nonempty(&mut self, node: &Node) -> Option<String> {
+        let text = self.text(node)?;
+        if text.trim().is_empty() {
+            self.problem("S020", "this text is empty".to_owned(), node.span, "expected a text");
+        }
+        Some(text)
+    }
+
+    pub(crate) fn flag(&mut self, node: &Node) -> Option<bool> {
+        match &node.value {
+            Value::Bool(value) => Some(*value),
+            _ => {
+                self.wrong_type(node, "true or false");
+                None
+            }
+        }
+    }
+
+    pub(crate) fn int(&mut self, node: &Node, range: RangeInclusive<u64>) -> Option<u64> {
+        let Value::Int(number) = node.value else {
+            self.wrong_type(node, "an integer");
+            return None;
+        };
+        let value = u64::try_from(number).ok().filter(|number| range.contains(number));
+        if value.is_none() {
+            let message = format!("{number} is out of range");
+            let label = format!("expected {} to {}", range.start(), range.end());
+            self.problem("S018", message, node.span, label);
+        }
+        value
+    }
+
+    pub(crate) fn int32(&mut self, node: &Node, range: RangeInclusive<u32>) -> Option<u32> {
+        let range = u64::from(*range.start())..=u64::from(*range.end());
+        self.int(node, range).and_then(|number| u32::try_from(number).ok())
+    }
+
+    pub(crate) fn duration(&mut self, node: &Node) -> Option<Nanos> {
+        let written = match &node.value {
+            Value::Text(text) => text.clone(),
+            Value::Int(number) => number.to_string(),
+            Value::Decimal(digits) => digits.clone(),
+            _ => {
+                self.wrong_type(node, "a duration");
+                return None;
+            }
+        };
+        let nanos = match &node.value {
+            Value::Text(text) => parse_duration(text),
+            _ => None,
+        };
+        if nanos.is_none() {
+            let label =
+                "expected a number and a unit: \"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\"";
+            self.problem("S015", format!("`{written}` is not a duration"), node.span, label);
+        }
+        nanos
+    }
+
+    /// A duration that is not below `min`.
+    pub(crate) fn duration_from(&mut self, node: &Node, min: Nanos) -> Option<Nanos> {
+        let nanos = self.duration(node)?;
+        if nanos < min {
+            let message = format!("{} is too short", write_duration(nanos));
+            self.problem("S018", message, node.span, format!("at least {}", write_duration(min)));
+            return None;
+        }
+        Some(nanos)
+    }
+
+    /// One value, or a list of two, the smaller first.
+    pub(crate) fn range<T: Copy + PartialOrd>(
+        &mut self,
+        node: &Node,
+        mut read: impl FnMut(&mut Reader, &Node) -> Option<T>,
+    ) -> Option<(T, T)> {
+        let Value::List(items) = &node.value else {
+            return read(self, node).map(|value| (value, value));
+        };
+        let [first, second] = &items[..] else {
+            self.wrong_type(node, "one value, or a list of two: the least and the most");
+            return None;
+        };
+        let (first, second) = (read(self, first), read(self, second));
+        let (first, second) = (first?, second?);
+        if first > second {
+            let message = "this range is reversed".to_owned();
+            self.problem("S019", message, node.span, "the smaller value comes first");
+            return None;
+        }
+        Some((first, second))
+    }
+
+    pub(crate) fn ppm(&mut self, node: &Node) -> Option<Ppm> {
+        let (written, parts) = match &node.value {
+            Value::Text(text) => (text.clone(), parse_ppm(text)),
+            Value::Decimal(digits) => (digits.clone(), parse_ppm(digits)),
+            Value::Int(number) => {
+                let parts = u32::try_from(*number).ok().filter(|number| *number <= 1);
+                (number.to_string(), parts.map(|number| number * PPM_ONE))
+            }
+            _ => {
+                self.wrong_type(node, "a probability");
+                return None;
+            }
+        };
+        if parts.is_none() {
+            let label = "expected 0 to 1, in whole millionths: 0.02, \"2%\" or \"20000ppm\"";
+            self.problem("S016", format!("`{written}` is not a probability"), node.span, label);
+        }
+        parts
+    }
+
+    /// One of these words.
+    pub(crate) fn word<T: Clone>(
+        &mut self,
+        node: &Node,
+        noun: &str,
+        words: &[(&str, T)],
+    ) -> Option<T> {
+        let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        let place = self.place_of_word(node, noun, &names)?;
+        Some(words[place].1.clone())
+    }
+
+    fn place_of_word(&mut self, node: &Node, noun: &str, names: &[&str]) -> Option<usize> {
+        let text = self.text(node)?;
+        let place = names.iter().position(|name| *name == text);
+        if place.is_none() {
+            let help = match nearest(&text, names) {
+                Some(near) => format!("there is {} named `{near}`", with_article(noun)),
+                None => format!("expected one of {}", quoted(names)),
+            };
+            let message = format!("unknown {noun} `{text}`");
+            self.problem("S017", message, node.span, "").help = Some(help);
+        }
+        place
+    }
+
+    /// The items of a list; a value that is no list counts as a list of one.
+    pub(crate) fn list<T>(
+        &mut self,
+        node: &Node,
+        mut read: impl FnMut(&mut Reader, &Node) -> Option<T>,
+    ) -> Option<Vec<T>> {
+        let items = match &node.value {
+            Value::List(items) => &items[..],
+            _ => std::slice::from_ref(node),
+        };
+        let values: Vec<Option<T>> = items.iter().map(|item| read(self, item)).collect();
+        values.into_iter().collect()
+    }
+
+    /// The items of a list that has some.
+    pub(crate) fn some<T>(
+        &mut self,
+        node: &Node,
+        read: impl FnMut(&mut Reader, &Node) -> Option<T>,
+    ) -> Option<Vec<T>> {
+        let items = self.list(node, read)?;
+        if items.is_empty() {
+            self.problem("S024", "this list is empty".to_owned(), node.span, "names nothing");
+        }
+        Some(items)
+    }
+
+    /// The name of a node of the cluster.
+    pub(crate) fn node_id(&mut self, node: &Node) -> Option<NodeId> {
+        let text = self.text(node)?;
+        let Some(id) = parse_node(&text) else {
+            let message = format!("`{text}` is not the name of a node");
+            let problem = self.problem("S021", message, node.span, "expected \"n1\", \"n2\", ...");
+            if ["leader", "follower", "any", "all"].contains(&&*text) {
+                problem.help = Some(format!(
+                    "a role is a target: `target = \"{text}\"`; a partition has a `shape`, such as \
+                     \"isolate-leader\""
+                ));
+            }
+            return None;
+        };
+        self.known_node(id, node.span)
+    }
+
+    /// A node that the cluster has.
+    pub(crate) fn known_node(&mut self, id: NodeId, span: Span) -> Option<NodeId> {
+        if (1..=self.nodes.min(NodeSet::MAX)).contains(&id) {
+            return Some(id);
+        }
+        let cluster = format!("the cluster has n1..n{}", self.nodes);
+        let joins = match id {
+            0 => "the first is n1",
+            _ => "a node that joins later is one of `spares` in [cluster]",
+        };
+        let known = self.nodes_span;
+        let problem =
+            self.problem("S021", format!("node `n{id}` does not exist"), span, "unknown node");
+        match known {
+            Some(at) if at.source == span.source => {
+                problem.also = Some((at.start..at.end, cluster));
+                problem.help = Some(joins.to_owned());
+            }
+            _ => problem.help = Some(format!("{cluster}; {joins}")),
+        }
+        None
+    }
+}
+
+/// `n2`: 2. Only form is checked, not whether there is such a node.
+pub(crate) fn parse_node(text: &str) -> Option<NodeId> {
+    let digits = text.strip_prefix('n')?;
+    let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    digits.parse().ok().filter(|_| plain && !digits.starts_with('0') || digits == "0")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_are_written_in_one_way() {
+        assert_eq!(parse_node("n12"), Some(12));
+        for text in ["n", "n+1", "n01", "1", "N1", "n1 "] {
+            assert_eq!(parse_node(text), None, "{text}");
+        }
+    }
+}

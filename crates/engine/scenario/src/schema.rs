@@ -1,0 +1,127 @@
+//! The JSON Schema of scenario files, for editors: completion, and a red line under what
+//! [`crate::parse_scenario`] would refuse. Kept to draft-07, which the TOML language servers know.
+//!
+//! It checks less than the parser: not whether a node exists, or a range is in order.
+
+pub(crate) mod build;
+mod case;
+mod definitions;
+
+use build::{described, list, one_of, table, text};
+use serde_json::{Value, json};
+use squall_trace::Situation;
+
+use crate::expect::expect_schema;
+use crate::faults::{LinkOptions, fault_schema, swarm_schema};
+use crate::parse::draw::DRAWN;
+use crate::parse::form::Section as _;
+use crate::scenario::{Budget, ClusterOptions, DiskOptions, Limits, NodeOptions};
+use crate::workload::{Workload, op_schema};
+pub use case::case_schema;
+use definitions::definitions;
+
+const PROFILE: &str = "How the nodes behave: as this project's own Raft (correct), or as etcd's \
+                       raftexample of 2018, which loses acknowledged writes (raftexample).";
+
+const SUT: &str = "The system under test: a name of `squall list systems`. Default: the \
+                   first of that list.";
+
+const DRAW: &str = "Options of which each seed draws a value: a key such as \"node.snapshot-every\" \
+                    with a list of values. With several keys, their n-th values go together.";
+
+/// The schema of a whole scenario.
+#[must_use]
+pub fn scenario_schema() -> Value {
+    let mut top = table(
+        &["about"],
+        [
+            (
+                "name",
+                described(text(), "Its name. Default: the name of the file without its extension."),
+            ),
+            ("about", described(text(), "What it shows, in a sentence or two.")),
+            ("profile", described(one_of(&["correct", "raftexample"]), PROFILE)),
+            (
+                "flaw",
+                described(
+                    text(),
+                    "A mistake that is planted in the nodes: an id of `squall list flaws`.",
+                ),
+            ),
+            ("sut", described(text(), SUT)),
+            ("cluster", ClusterOptions::schema()),
+            ("node", NodeOptions::schema()),
+            ("workload", Workload::schema()),
+            ("op", list(op_schema(), "The operations of the clients. With them, none is drawn.")),
+            ("net", LinkOptions::network_schema()),
+            ("disk", DiskOptions::schema()),
+            ("budget", Budget::schema()),
+            ("draw", draw()),
+            ("swarm", list(swarm_schema(), "Random faults: each seed draws its own from these.")),
+            ("fault", list(fault_schema(), "Faults that begin at a given time.")),
+            ("require", require()),
+            ("limits", Limits::schema()),
+            ("expect", expect_schema()),
+            ("excuse", excuse()),
+        ],
+    );
+    top["$schema"] = "http://json-schema.org/draft-07/schema#".into();
+    top["title"] = "Squall scenario".into();
+    top["definitions"] = definitions();
+    top
+}
+
+fn draw() -> Value {
+    let sections = DRAWN.join("|");
+    let entry = json!({
+        "type": "object",
+        "minProperties": 1,
+        "patternProperties": {
+            format!("^({sections})\\.[a-z.-]+$"): { "type": "array", "minItems": 1 },
+        },
+        "additionalProperties": false,
+    });
+    list(entry, DRAW)
+}
+
+fn require() -> Value {
+    let names: Vec<&str> = Situation::ALL.iter().map(|situation| situation.name()).collect();
+    let situations = list(
+        one_of(&names),
+        "Situations that a sweep must reach: names of `squall list situations`.",
+    );
+    table(&[], [("situations", situations)])
+}
+
+fn excuse() -> Value {
+    json!({
+        "type": "object",
+        "additionalProperties": { "type": "string", "minLength": 1 },
+        "description": "Checks that may find nothing to judge in a sweep, each with the reason. A violation that they find still counts.",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parse::sections::TOP_KEYS;
+    use squall_system::OpKind;
+
+    #[test]
+    fn the_schema_has_the_keys_of_the_parser() {
+        let schema = scenario_schema();
+        let pairs: [(&str, &[&str], &[&str]); 2] = [
+            ("", TOP_KEYS, &[]),
+            ("/properties/op/items", &OpKind::NAMES, &["client", "at", "to"]),
+        ];
+        for (place, keys, more) in pairs {
+            let properties = schema.pointer(&format!("{place}/properties")).unwrap();
+            let mut found: Vec<&str> =
+                properties.as_object().unwrap().keys().map(String::as_str).collect();
+            let mut known = [keys, more].concat();
+            found.sort_unstable();
+            known.sort_unstable();
+            assert_eq!(found, known, "{place}");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The JSON Schema of case files: that of scenarios, and the keys that only a case has.
+
+use serde_json::{Value, json};
+use squall_system::options::INT_MAX;
+
+use super::build::{described, int, one_of, table, text};
+use super::scenario_schema;
+
+/// The schema of a whole case.
+#[must_use]
+pub fn case_schema() -> Value {
+    let mut schema = scenario_schema();
+    let signature =
+        json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+(#[!-~]*)?|\\*)$" });
+    let expect = table(
+        &["verdict"],
+        [
+            ("verdict", one_of(&["pass", "fail"])),
+            ("sig", described(signature, "The failure that it has, or once had: check/kind.")),
+        ],
+    );
+    let seed = json!({ "anyOf": [
+        { "type": "integer", "minimum": 0 },
+        { "type": "string", "pattern": "^[0-9]+$" },
+    ]});
+    let hash = json!({ "type": "string", "pattern": "^[0-9a-f]{12}$" });
+    let recorded = table(
+        &["squall", "system", "hash", "events"],
+        [
+            ("squall", described(text(), "The version that ran it.")),
+            ("system", described(text(), "The system under test, and its version.")),
+            ("hash", described(hash, "The hash of its events.")),
+            ("events", int(0, INT_MAX, "How many events it had.")),
+        ],
+    );
+    let version = json!({ "type": "string", "pattern": "^1\\.[0-9]+$" });
+    let own = [
+        ("squall-case", described(version, "The version of the format: \"1.0\".")),
+        ("title", described(text(), "What it shows, in a sentence.")),
+        ("expect", described(expect, "How it must end.")),
+        (
+            "scenario",
+            described(
+                text(),
+                "The scenario that the case changes. Without it, the case is a whole scenario.",
+            ),
+        ),
+        ("seed", described(seed, "The seed.")),
+        ("recorded", described(recorded, "The run from which it was made.")),
+    ];
+    for (key, value) in own {
+        schema["properties"][key] = value;
+    }
+    schema["required"] = json!(["squall-case", "title", "expect", "seed"]);
+    schema["title"] = "Squall case".into();
+    schema
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parse::case::CASE_KEYS;
+    use crate::parse::sections::TOP_KEYS;
+
+    #[test]
+    fn the_schema_has_the_keys_of_the_parser() {
+        let schema = case_schema();
+        let properties = schema["properties"].as_object().expect("a table");
+        let mut found: Vec<&str> = properties.keys().map(String::as_str).collect();
+        let mut known = [CASE_KEYS, TOP_KEYS].concat();
+        found.sort_unstable();
+        known.sort_unstable();
+        known.dedup();
+        assert_eq!(found, known);
+    }
+}

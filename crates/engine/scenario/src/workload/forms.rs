@@ -1,0 +1,146 @@
+//! How the values of `[workload]` are written that no other section has.
+
+use serde_json::{Value as Json, json};
+
+use squall_system::{Model, model};
+
+use super::{KeyDistribution, LargeValues, Mix, Pace};
+use crate::parse::form::{Form, Section as _};
+use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::reader::Reader;
+use crate::parse::source::{Node, Value};
+use crate::schema::build::{int, one_of, reference, table};
+
+/// `{ closed = { think = ... } }` or `{ open = { every = ... } }`.
+pub(crate) struct PaceForm;
+
+impl Form<Pace> for PaceForm {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Pace> {
+        let table = reader.table_of(node, "`pace`", &["closed", "open"], ("S010", "pace"));
+        let kind = reader.exactly_one(table, &["closed", "open"])?;
+        let inner = table.get(kind)?;
+        if kind == "closed" {
+            let table = reader.table(inner, "`closed`", &["think"]);
+            reader.required(table, "think", Reader::duration).map(|think| Pace::Closed { think })
+        } else {
+            let table = reader.table(inner, "`open`", &["every"]);
+            let every = reader.required(table, "every", |r, n| r.duration_from(n, 1_000));
+            every.map(|every| Pace::Open { every })
+        }
+    }
+
+    fn write(&self, pace: &Pace) -> Option<Json> {
+        Some(match *pace {
+            Pace::Closed { think } => json!({ "closed": { "think": write_duration(think) } }),
+            Pace::Open { every } => json!({ "open": { "every": write_duration(every) } }),
+        })
+    }
+
+    fn schema(&self) -> Json {
+        let closed = table(&["think"], [("think", reference("duration"))]);
+        let open = table(&["every"], [("every", reference("duration"))]);
+        json!({ "anyOf": [
+            table(&["closed"], [("closed", closed)]),
+            table(&["open"], [("open", open)]),
+        ]})
+    }
+}
+
+/// `uniform`, `zipf` or `{ hot = ... }`.
+pub(crate) struct DistributionForm;
+
+impl Form<KeyDistribution> for DistributionForm {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<KeyDistribution> {
+        if matches!(node.value, Value::Table(_)) {
+            let table = reader.table(node, "`distribution`", &["hot"]);
+            return reader.required(table, "hot", Reader::ppm).map(KeyDistribution::Hot);
+        }
+        let words = [("uniform", KeyDistribution::Uniform), ("zipf", KeyDistribution::Zipf)];
+        reader.word(node, "distribution", &words)
+    }
+
+    fn write(&self, distribution: &KeyDistribution) -> Option<Json> {
+        Some(match *distribution {
+            KeyDistribution::Uniform => json!("uniform"),
+            KeyDistribution::Zipf => json!("zipf"),
+            KeyDistribution::Hot(share) => json!({ "hot": write_ppm(share) }),
+        })
+    }
+
+    fn schema(&self) -> Json {
+        let hot = table(&["hot"], [("hot", reference("chance"))]);
+        json!({ "anyOf": [one_of(&["uniform", "zipf"]), hot] })
+    }
+}
+
+/// `{ chance = ..., bytes = ... }`.
+pub(crate) struct LargeForm;
+
+impl Form<Option<LargeValues>> for LargeForm {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<LargeValues>> {
+        let keys = ["chance", "bytes"];
+        let table = reader.table_of(node, "`large-values`", &keys, ("S010", "key"));
+        let chance = reader.required(table, "chance", Reader::ppm);
+        let bytes = reader.required(table, "bytes", |r, n| r.int32(n, 1..=1 << 20));
+        Some(Some(LargeValues { chance: chance?, bytes: bytes? }))
+    }
+
+    fn write(&self, large: &Option<LargeValues>) -> Option<Json> {
+        large.map(
+            |LargeValues { chance, bytes }| json!({ "chance": write_ppm(chance), "bytes": bytes }),
+        )
+    }
+
+    fn schema(&self) -> Json {
+        let bytes = int(1, 1 << 20, "Bytes of each of them.");
+        table(&["chance", "bytes"], [("chance", reference("chance")), ("bytes", bytes)])
+    }
+}
+
+/// The name of a model; `kv` for the store.
+pub(crate) struct ModelForm;
+
+/// What a store is called beside the models.
+const STORE: &str = "kv";
+
+impl Form<Option<&'static dyn Model>> for ModelForm {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<&'static dyn Model>> {
+        let models = model::all().map(|model| (model.name(), Some(model)));
+        let words: Vec<_> = [(STORE, None)].into_iter().chain(models).collect();
+        reader.word(node, "model", &words)
+    }
+
+    fn write(&self, model: &Option<&'static dyn Model>) -> Option<Json> {
+        Some(model.map_or(STORE, Model::name).into())
+    }
+
+    /// A program may have models of its own.
+    fn schema(&self) -> Json {
+        json!({ "type": "string", "examples": model::all().map(Model::name).collect::<Vec<_>>() })
+    }
+}
+
+/// Shares; an operation that is not named has none.
+pub(crate) struct MixForm;
+
+impl Form<Mix> for MixForm {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Mix> {
+        let before = reader.problems.len();
+        let table = reader.table_of(node, "`mix`", &Mix::keys(), ("S010", "operation"));
+        let mix = Mix::read(reader, table);
+        let sum = mix.get + mix.put + mix.delete + mix.cas + mix.append;
+        if sum == 0 && reader.problems.len() == before {
+            let message = "no operation has a share".to_owned();
+            reader.problem("S024", message, node.span, "expected one share above 0");
+        }
+        Some(mix)
+    }
+
+    fn write(&self, mix: &Mix) -> Option<Json> {
+        Some(mix.document())
+    }
+
+    fn schema(&self) -> Json {
+        Mix::schema()
+    }
+}

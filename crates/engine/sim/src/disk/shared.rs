@@ -1,0 +1,60 @@
+//! A disk with two users: the node, which reads, and the testbed, which performs.
+
+use std::cell::RefCell;
+use std::ops::Deref;
+use std::rc::Rc;
+
+use squall_system::{DiskAnswer, DiskError, FileEffect, FilePath, Files};
+
+use super::Disk;
+
+/// A handle to a disk; clones lead to the same one. It outlives the lives of its node.
+#[derive(Clone, Debug)]
+pub struct SharedDisk(pub Rc<RefCell<Disk>>);
+
+impl SharedDisk {
+    /// The first handle to a disk.
+    #[must_use]
+    pub fn new(disk: Disk) -> Self {
+        SharedDisk(Rc::new(RefCell::new(disk)))
+    }
+}
+
+impl Deref for SharedDisk {
+    type Target = RefCell<Disk>;
+
+    fn deref(&self) -> &RefCell<Disk> {
+        &self.0
+    }
+}
+
+impl Files for SharedDisk {
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
+        self.borrow_mut().read(path)
+    }
+
+    fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
+        self.borrow().list(dir)
+    }
+
+    fn read_at(
+        &self,
+        path: &str,
+        offset: u64,
+        buffer: &mut [u8],
+    ) -> Result<Option<usize>, DiskError> {
+        self.borrow_mut().read_at(path, offset, buffer)
+    }
+
+    fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
+        Ok(self.borrow().len(path))
+    }
+
+    fn call(&self, effect: &FileEffect) -> DiskAnswer {
+        self.borrow_mut().call(effect)
+    }
+
+    fn settled(&self) {
+        self.borrow_mut().forget_calls();
+    }
+}

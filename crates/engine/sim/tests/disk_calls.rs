@@ -1,0 +1,280 @@
+//! Calls that are answered before they are performed: the node sees at once what the disk will hold,
+//! each fault reaches the caller, and a crash leaves what was performed by then.
+
+use std::rc::Rc;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use squall_sim::{
+    Chance, Delay, Disk, DiskOptions, Rates, SharedDisk, Stream, StreamName, Trouble,
+};
+use squall_system::{DiskError, DiskFault, DiskHandle, Effect, Effects};
+
+/// A disk with sectors of four bytes that loses all that was not synced, or tears it.
+fn disk(tear: u32, seed: u64) -> SharedDisk {
+    let [write, sync] = [Delay::Fixed(1), Delay::Fixed(2)];
+    let options = DiskOptions::sound(write, sync, 4, 0, tear);
+    SharedDisk::new(Disk::new(options, 1, &Chance::new(seed)))
+}
+
+fn effects(disk: &SharedDisk) -> Effects<()> {
+    Effects::new(Rc::new(disk.clone()))
+}
+
+fn perform_all(disk: &SharedDisk, effects: &Effects<()>) {
+    while let Some(effect) = effects.pop() {
+        let result = disk.borrow_mut().perform(&effect);
+        if let Effect::Called(called) = &effect {
+            assert_eq!(result.err(), called.error);
+        }
+    }
+}
+
+fn random() -> Stream {
+    Chance::new(3).stream(StreamName::Other(1))
+}
+
+/// Turns one fault on that strikes every operation.
+fn always(disk: &SharedDisk, what: DiskFault) {
+    let all = 1_000_000;
+    let rates = match what {
+        DiskFault::IoError => Rates { io_error: all, ..Rates::default() },
+        DiskFault::SyncDrops => Rates { sync_drops: all, ..Rates::default() },
+        DiskFault::SyncKeeps => Rates { sync_keeps: all, ..Rates::default() },
+        DiskFault::LyingSync => Rates { lying_sync: all, ..Rates::default() },
+        DiskFault::Misdirect => Rates { misdirect: all, ..Rates::default() },
+        _ => Rates::default(),
+    };
+    let room = (what == DiskFault::Full).then_some(2);
+    disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
+}
+
+/// What a file holds after a loss of power.
+fn after_power_loss(disk: &SharedDisk, path: &str) -> Option<Vec<u8>> {
+    disk.borrow_mut().power_loss();
+    disk.borrow_mut().clear_fault(7);
+    disk.borrow_mut().read(path).expect("it is readable")
+}
+
+/// A file that is there for good.
+fn with_file(disk: &SharedDisk, effects: &Effects<()>) -> DiskHandle {
+    let handle = effects.disk();
+    handle.append("d/f", b"old.").expect("the disk is sound");
+    handle.sync("d/f").expect("the disk is sound");
+    handle.sync_dir("d").expect("the disk is sound");
+    perform_all(disk, effects);
+    handle
+}
+
+#[test]
+fn errors_come_back_from_the_call_and_nothing_else_is_dropped() {
+    for (what, of_write, of_sync) in [
+        (DiskFault::IoError, Err(DiskError::Io), Err(DiskError::Io)),
+        (DiskFault::Full, Err(DiskError::Full), Ok(())),
+        (DiskFault::SyncDrops, Ok(()), Err(DiskError::Io)),
+        (DiskFault::SyncKeeps, Ok(()), Err(DiskError::Io)),
+        (DiskFault::LyingSync, Ok(()), Ok(())),
+    ] {
+        let disk = disk(0, 1);
+        let effects = effects(&disk);
+        let handle = with_file(&disk, &effects);
+        always(&disk, what);
+        let answers = (handle.append("d/f", b"new."), handle.sync("d/f"));
+        assert_eq!(answers, (of_write, of_sync), "{}", what.name());
+        // The fault is over before the effects are performed: what was answered happens all the same.
+        disk.borrow_mut().clear_fault(7);
+        assert!(disk.borrow().is_quiet());
+        perform_all(&disk, &effects);
+        let struck = disk.borrow_mut().take_injected();
+        assert!(struck.iter().all(|fault| (fault.what, fault.fault) == (what, 7)), "{struck:?}");
+        assert!(!struck.is_empty(), "{}", what.name());
+        let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), what == DiskFault::Full);
+        assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", what.name());
+    }
+}
+
+#[test]
+fn a_misdirected_write_and_damage_at_rest_are_read_back() {
+    let disk = disk(0, 1);
+    let effects = effects(&disk);
+    let handle = with_file(&disk, &effects);
+    always(&disk, DiskFault::Misdirect);
+    assert_eq!(handle.append("d/f", b"new."), Ok(()));
+    perform_all(&disk, &effects);
+    let read = |handle: &DiskHandle| handle.read("d/f");
+    assert_ne!(read(&handle), Ok(Some(b"old.new.".to_vec())));
+    disk.borrow_mut().clear_fault(7);
+
+    let before = read(&handle).unwrap().unwrap();
+    disk.borrow_mut().rot(&mut random(), 1, None);
+    let after = read(&handle).unwrap().unwrap();
+    let flipped = before.iter().zip(&after).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>();
+    assert_eq!(flipped, 1);
+
+    disk.borrow_mut().lose_sectors(&mut random(), 1, None);
+    let sectors: Vec<_> = [0, 4].map(|at| handle.read_at("d/f", at, &mut [0; 4])).into();
+    assert!(sectors.contains(&Err(DiskError::Io)) && sectors.contains(&Ok(Some(4))), "{sectors:?}");
+    assert_eq!((read(&handle), handle.len("d/f")), (Err(DiskError::Io), Ok(Some(8))));
+}
+
+#[test]
+fn a_call_that_was_not_synced_is_torn_by_a_loss_of_power() {
+    let torn = (0..50).any(|seed| {
+        let disk = disk(1_000_000, seed);
+        let effects = effects(&disk);
+        let handle = with_file(&disk, &effects);
+        handle.write_at("d/f", 4, b"AAAABBBBCCCC").unwrap();
+        perform_all(&disk, &effects);
+        let left = after_power_loss(&disk, "d/f").unwrap();
+        left.starts_with(b"old.\0\0\0\0") || left == b"old.AAAA\0\0\0\0CCCC"
+    });
+    assert!(torn, "no write was ever torn");
+}
+
+#[test]
+fn a_crash_leaves_what_was_performed_by_then() {
+    let run = |performed: usize, inside: bool| {
+        let disk = disk(0, 1);
+        let effects = effects(&disk);
+        let handle = with_file(&disk, &effects);
+        handle.append("d/f", b"one.").unwrap();
+        handle.sync("d/f").unwrap();
+        handle.append("d/f", b"two.").unwrap();
+        handle.sync("d/f").unwrap();
+        assert_eq!(handle.len("d/f"), Ok(Some(12)));
+        for _ in 0..performed {
+            disk.borrow_mut().perform(&effects.pop().unwrap()).unwrap();
+        }
+        if inside {
+            disk.borrow_mut().perform_inside(&effects.pop().unwrap());
+        }
+        effects.clear();
+        String::from_utf8(after_power_loss(&disk, "d/f").unwrap()).unwrap()
+    };
+    let left = [0, 1, 2, 3, 4].map(|performed| run(performed, false));
+    assert_eq!(left, ["old.", "old.", "old.one.", "old.one.", "old.one.two."]);
+    let torn = run(3, true);
+    assert!(torn == "old.one." || torn == "old.one.two.", "{torn}");
+}
+
+#[test]
+fn a_killed_node_finds_what_was_performed_and_not_what_was_answered() {
+    let disk = disk(0, 1);
+    let first = effects(&disk);
+    let handle = with_file(&disk, &first);
+    handle.append("d/f", b"one.").unwrap();
+    handle.append("d/f", b"two.").unwrap();
+    disk.borrow_mut().perform(&first.pop().unwrap()).unwrap();
+    first.clear();
+    let next = effects(&disk).disk();
+    assert_eq!(next.read("d/f"), Ok(Some(b"old.one.".to_vec())));
+    next.append("d/f", b"new.").unwrap();
+    assert_eq!(next.read("d/f"), Ok(Some(b"old.one.new.".to_vec())));
+}
+
+#[test]
+fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() {
+    let disk = disk(0, 1);
+    let effects = effects(&disk);
+    let handle = with_file(&disk, &effects);
+    effects.push(Effect::Append { path: "d/f".into(), data: b"one.".to_vec() });
+    effects.send(2, ());
+    handle.append("d/f", b"two.").unwrap();
+    effects.push(Effect::Append { path: "d/f".into(), data: b"six.".to_vec() });
+    assert_eq!(effects.read("d/f"), Ok(Some(b"old.one.two.six.".to_vec())));
+    assert_eq!(effects.list("d"), Ok(vec!["d/f".into()]));
+    let answered: Vec<Option<bool>> = std::iter::from_fn(|| effects.pop())
+        .map(|effect| match &effect {
+            Effect::Called(called) => {
+                disk.borrow_mut().perform(&effect).unwrap();
+                Some(called.is_answered)
+            }
+            _ => None,
+        })
+        .collect();
+    assert_eq!(answered, [Some(false), None, Some(true), Some(false)]);
+
+    effects.push(Effect::Sync { path: "d/absent".into() });
+    assert_eq!(handle.append("d/f", b"ten."), Err(DiskError::NotFound));
+    assert_eq!(handle.sync("d/f"), Err(DiskError::NotFound));
+    assert_eq!(effects.len(), 1, "a call that failed for another effect is not performed");
+}
+
+/// One operation of a program.
+#[derive(Clone, Debug)]
+enum Act {
+    Append(usize, Vec<u8>),
+    Write(usize, u64, Vec<u8>),
+    Truncate(usize, u64),
+    Sync(usize),
+    Rename(usize, usize),
+    Remove(usize),
+    SyncDir,
+    /// The node waits for what it asked for.
+    Wait,
+    /// Other faults are on from here.
+    Faults([u32; 5], Option<u64>),
+}
+
+const PATHS: [&str; 3] = ["d/a", "d/b", "d/c"];
+
+fn act() -> impl Strategy<Value = Act> {
+    let data = || vec(any::<u8>(), 0..12);
+    let rate = prop_oneof![3 => Just(0), 1 => 1..400_000_u32];
+    let rates = [rate.clone(), rate.clone(), rate.clone(), rate.clone(), rate];
+    prop_oneof![
+        4 => (0..3_usize, data()).prop_map(|(path, data)| Act::Append(path, data)),
+        3 => (0..3_usize, 0..40_u64, data()).prop_map(|(path, at, data)| Act::Write(path, at, data)),
+        1 => (0..3_usize, 0..40_u64).prop_map(|(path, len)| Act::Truncate(path, len)),
+        3 => (0..3_usize).prop_map(Act::Sync),
+        1 => (0..3_usize, 0..3_usize).prop_map(|(from, to)| Act::Rename(from, to)),
+        1 => (0..3_usize).prop_map(Act::Remove),
+        1 => Just(Act::SyncDir),
+        2 => Just(Act::Wait),
+        1 => (rates, proptest::option::of(0..60_u64)).prop_map(|(rates, room)| Act::Faults(rates, room)),
+    ]
+}
+
+fn call(handle: &DiskHandle, act: &Act) -> Result<(), DiskError> {
+    match act {
+        Act::Append(path, data) => handle.append(PATHS[*path], data),
+        Act::Write(path, at, data) => handle.write_at(PATHS[*path], *at, data),
+        Act::Truncate(path, len) => handle.truncate(PATHS[*path], *len),
+        Act::Sync(path) => handle.sync(PATHS[*path]),
+        Act::Rename(from, to) => handle.rename(PATHS[*from], PATHS[*to]),
+        Act::Remove(path) => handle.remove(PATHS[*path]),
+        Act::SyncDir => handle.sync_dir("d"),
+        Act::Wait | Act::Faults(..) => Ok(()),
+    }
+}
+
+fn files(handle: &DiskHandle) -> Vec<Option<Vec<u8>>> {
+    PATHS.map(|path| handle.read(path).expect("readings do not fail")).into()
+}
+
+proptest! {
+    /// Whatever a program does and whatever strikes it: the disk comes to hold what the program saw.
+    #[test]
+    fn the_disk_comes_to_hold_what_the_node_saw(acts in vec(act(), 1..60), seed in 0..1000_u64) {
+        let disk = disk(300_000, seed);
+        let effects = effects(&disk);
+        let handle = effects.disk();
+        for act in &acts {
+            if let Act::Faults([_, sync_drops, sync_keeps, lying_sync, misdirect], room) = *act {
+                disk.borrow_mut().clear_fault(7);
+                let io_error = 0;
+                let rates = Rates { io_error, sync_drops, sync_keeps, lying_sync, misdirect };
+                disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
+            }
+            if matches!(act, Act::Wait) {
+                let seen = files(&handle);
+                perform_all(&disk, &effects);
+                prop_assert_eq!(files(&handle), seen);
+            }
+            let _ = call(&handle, act);
+        }
+        let seen = files(&handle);
+        perform_all(&disk, &effects);
+        prop_assert_eq!(files(&handle), seen);
+    }
+}

@@ -1,0 +1,69 @@
+//! The queue against a sorted list.
+
+use proptest::prelude::*;
+use squall_sim::Queue;
+
+/// Pushes some items, takes some, and so on; answers what was taken, as (time, number of push).
+fn drive(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
+    let mut queue = Queue::default();
+    let mut taken = Vec::new();
+    for (number, &(after, pops)) in steps.iter().enumerate() {
+        queue.push(queue.now() + after, number as u64);
+        for _ in 0..pops {
+            let due = queue.peek_at();
+            let next = queue.pop();
+            assert_eq!(next.map(|(at, _)| at), due);
+            taken.extend(next);
+        }
+    }
+    while let Some(next) = queue.pop() {
+        assert_eq!(queue.now(), next.0);
+        taken.push(next);
+    }
+    assert!(queue.is_empty());
+    assert_eq!(queue.len(), 0);
+    taken
+}
+
+/// The same with a list that is sorted whenever something is taken.
+fn reference(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
+    let [mut waiting, mut taken] = [Vec::new(), Vec::new()];
+    let mut now = 0;
+    for (number, &(after, pops)) in steps.iter().enumerate() {
+        waiting.push((now + after, number as u64));
+        waiting.sort_unstable();
+        for next in waiting.drain(..pops.min(waiting.len())) {
+            now = next.0;
+            taken.push(next);
+        }
+    }
+    taken.extend(waiting);
+    taken
+}
+
+proptest! {
+    #[test]
+    fn items_are_taken_by_time_and_arrival(
+        steps in proptest::collection::vec((0_u64..6, 0_usize..3), 0..80),
+    ) {
+        prop_assert_eq!(drive(&steps), reference(&steps));
+    }
+
+    /// From one nanosecond to a second: within a bucket of the wheel, round it, and beyond it.
+    #[test]
+    fn near_and_far_items_keep_their_order(
+        steps in proptest::collection::vec((0_u64..64, 0..25, 0_usize..3), 0..400),
+    ) {
+        let steps: Vec<_> = steps.iter().map(|(n, shift, pops)| (n << shift, *pops)).collect();
+        prop_assert_eq!(drive(&steps), reference(&steps));
+    }
+}
+
+#[test]
+#[should_panic(expected = "due at 4, but it is 5 already")]
+fn nothing_is_due_in_the_past() {
+    let mut queue = Queue::default();
+    queue.push(5, "now");
+    queue.pop();
+    queue.push(4, "too late");
+}

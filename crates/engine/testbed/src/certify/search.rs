@@ -1,0 +1,254 @@
+//! Runs with a crash at each point, and which points need no run of their own.
+
+use std::ops::Range;
+
+use squall_scenario::{
+    Crash, CrashHow, CrashPoint, EffectClass, EffectStage, Fault, Plan, ScriptedFault, Target,
+};
+use squall_sim::{Chance, Stream, StreamName};
+use squall_system::{EffectKind, Nanos, NodeId};
+use squall_trace::{Kind, Verdict};
+
+use super::{Certificate, Extent};
+use crate::shrink::Run;
+
+/// The draws that choose pairs: no entry of a scenario has this number.
+const PAIRS: StreamName = StreamName::Draw(u64::MAX);
+
+/// Outcomes of which a pair draws one; a loss of power with fewer takes the rest of the number.
+const OUTCOMES_DRAWN: u64 = 1 << 16;
+
+/// Crashes a run at each of its effects. `go_on` is called after each run; false ends the search.
+pub fn certify(
+    plan: &Plan,
+    extent: Extent,
+    run: &mut Run<'_>,
+    go_on: &mut dyn FnMut(u64) -> bool,
+) -> Certificate {
+    let found = Certificate::default();
+    let mut search = Search { plan, extent, run, go_on, found };
+    let nodes = plan.scenario.cluster.nodes + plan.scenario.cluster.learners;
+    for node in 1..=nodes {
+        let effects = search.node(node);
+        search.found.effects.insert(node, effects);
+    }
+    search.pairs();
+    search.found
+}
+
+/// One way in which one node crashes.
+#[derive(Clone, Copy)]
+struct Point {
+    node: NodeId,
+    effect: u32,
+    place: EffectStage,
+    how: CrashHow,
+    outcome: u64,
+}
+
+struct Search<'a, 'b> {
+    plan: &'a Plan,
+    extent: Extent,
+    run: &'a mut Run<'b>,
+    go_on: &'a mut dyn FnMut(u64) -> bool,
+    found: Certificate,
+}
+
+/// A moment at which a node crashed.
+#[derive(Clone, Copy)]
+struct Moment {
+    /// The effect that begins then.
+    effect: EffectKind,
+    /// How many outcomes a loss of power has then.
+    outcomes: u64,
+}
+
+/// What a crash fell on.
+struct Fell {
+    /// The moment, seen as that before an effect.
+    before: Moment,
+    /// The same moment, seen as that before the next effect, if that begins then.
+    next: Option<Moment>,
+}
+
+impl Search<'_, '_> {
+    /// Covers the effects of a node, one after the other. Returns the number of the last one.
+    fn node(&mut self, node: NodeId) -> u64 {
+        let (mut effect, parts) = self.extent.part;
+        let mut known = None;
+        while !self.found.is_stopped {
+            let first = Point {
+                node,
+                effect: effect as u32,
+                place: EffectStage::Before,
+                how: CrashHow::Power,
+                outcome: 0,
+            };
+            let Some(next) = self.effect(first, known) else { break };
+            known = next.filter(|_| parts == 1);
+            effect += parts;
+        }
+        effect.saturating_sub(parts)
+    }
+
+    /// Covers one effect of a node. The moment before it may be `known`: then it was covered as that after the
+    /// effect before. Returns whether the next one is; `None` if the node has no such effect.
+    fn effect(&mut self, first: Point, known: Option<Moment>) -> Option<Option<Moment>> {
+        let before = match known {
+            Some(moment) => moment,
+            None => {
+                let before = self.crash(&[first])?.before;
+                self.others(first, 1..before.outcomes, before.outcomes);
+                before
+            }
+        };
+        let Moment { effect: kind, outcomes } = before;
+        let is_sync = matches!(kind, EffectKind::Sync | EffectKind::SyncDir);
+        let (mut points, mut next) = (self.taken(outcomes), None);
+        for place in places(kind) {
+            let point = Point { place: *place, ..first };
+            // What a crash inside a sync leaves, one before it may leave, too.
+            if *place == EffectStage::Inside && is_sync && outcomes <= self.extent.outcomes {
+                points += outcomes.max(1);
+                continue;
+            }
+            let (all, fell) = self.place(point, before);
+            points += self.taken(all);
+            next = fell.and_then(|fell| fell.next);
+        }
+        if kind.is_disk() {
+            self.crash(&[Point { place: EffectStage::Inside, how: CrashHow::Kill, ..first }]);
+            points += 1;
+        }
+        *self.found.points.entry(kind.name()).or_default() += points;
+        Some(next)
+    }
+
+    /// Covers a place inside or after an effect. Returns how many outcomes a loss of power has there.
+    ///
+    /// A write adds one change to those that are not durable, and that one decides last. So the outcomes in
+    /// which it vanishes are the first ones, and known: they are those before the write.
+    fn place(&mut self, point: Point, before: Moment) -> (u64, Option<Fell>) {
+        let is_write = matches!(before.effect, EffectKind::Append | EffectKind::Write);
+        let known = if is_write && 2 * before.outcomes <= self.extent.outcomes {
+            before.outcomes
+        } else {
+            0
+        };
+        let fell = self.crash(&[Point { outcome: known, ..point }]);
+        let all = fell.as_ref().map_or(0, |fell| fell.before.outcomes);
+        if known > 0 && all == 2 * known {
+            self.others(point, known + 1..all, all);
+        } else {
+            self.others(point, 0..known, all);
+            self.others(point, known + 1..all, all);
+        }
+        (all, fell)
+    }
+
+    /// How many of so many outcomes are taken.
+    fn taken(&mut self, all: u64) -> u64 {
+        let taken = all.clamp(1, self.extent.outcomes.max(1));
+        self.found.left_out += all.max(1) - taken;
+        taken
+    }
+
+    /// Covers these outcomes of a loss of power, as far as they are taken.
+    fn others(&mut self, point: Point, outcomes: Range<u64>, all: u64) {
+        let taken = all.clamp(1, self.extent.outcomes.max(1));
+        for number in 0..taken {
+            // A product of two numbers that may both be large.
+            let outcome = (u128::from(number) * u128::from(all) / u128::from(taken)) as u64;
+            if outcomes.contains(&outcome) {
+                self.crash(&[Point { outcome, ..point }]);
+            }
+        }
+    }
+
+    /// Runs with these crashes. Returns on what the first one fell.
+    fn crash(&mut self, points: &[Point]) -> Option<Fell> {
+        if self.found.is_stopped {
+            return None;
+        }
+        let mut plan = self.plan.clone();
+        let faults = (1..).zip(points).map(|(number, point)| point.fault(number, self.extent.down));
+        plan.faults.splice(0..0, faults);
+        let mut fell = None;
+        let report = (self.run)(&plan, &mut |event| {
+            // The first of all faults is the first of these crashes; the scenario may have its own.
+            if let Kind::Crash { during, fault: 1, .. } = event.kind {
+                fell = during;
+            }
+        });
+        match (&report.verdict, fell) {
+            (Verdict::Fail(_), _) => {
+                let signature = report.verdict.signature().unwrap_or_default();
+                self.found.failures.entry(signature).or_insert((0, plan)).0 += 1;
+            }
+            (Verdict::Unknown(why), Some(_)) => {
+                let (count, first) = &mut self.found.undecided;
+                *count += 1;
+                if first.is_empty() {
+                    first.clone_from(why);
+                }
+            }
+            _ => {}
+        }
+        self.found.is_stopped = !(self.go_on)(self.found.runs());
+        let moment = |effect| Moment { effect, outcomes: report.outcomes };
+        fell.map(|effect| Fell { before: moment(effect), next: report.next_effect.map(moment) })
+    }
+
+    /// Crashes two nodes in one run, at points that are drawn.
+    fn pairs(&mut self) {
+        let mut stream = Chance::new(self.plan.seed).stream(PAIRS);
+        let nodes: Vec<(NodeId, u64)> = self.found.effects.clone().into_iter().collect();
+        let nodes: Vec<_> = nodes.into_iter().filter(|(_, effects)| *effects > 0).collect();
+        let (part, parts) = self.extent.part;
+        for number in 0..self.extent.pairs {
+            if nodes.len() < 2 || self.found.is_stopped {
+                return;
+            }
+            let first = stream.below(nodes.len() as u64) as usize;
+            let second = (first + 1 + stream.below(nodes.len() as u64 - 1) as usize) % nodes.len();
+            let points = [first, second].map(|place| Point::drawn(nodes[place], &mut stream));
+            if number % parts == part - 1 {
+                self.crash(&points);
+                self.found.pairs += 1;
+            }
+        }
+    }
+}
+
+impl Point {
+    fn drawn((node, effects): (NodeId, u64), stream: &mut Stream) -> Self {
+        let effect = 1 + stream.below(effects) as u32;
+        let place = *stream.pick(&EffectStage::ALL);
+        let outcome = stream.below(OUTCOMES_DRAWN);
+        Point { node, effect, place, how: CrashHow::Power, outcome }
+    }
+
+    fn fault(self, number: u32, down: Nanos) -> ScriptedFault {
+        let Point { node, effect: n, place, how, outcome } = self;
+        let (of, outcome) = (EffectClass::Any, (how == CrashHow::Power).then_some(outcome));
+        let point = CrashPoint::Effect { n, of, place, outcome };
+        let fault = Fault::Crash(Crash { target: Target::Node(node), how, point });
+        ScriptedFault {
+            id: format!("crash{number}"),
+            at: 0,
+            lasts: down,
+            when: None,
+            optional: true,
+            fault,
+        }
+    }
+}
+
+/// Where a node crashes in an effect of this kind, but for before it.
+fn places(kind: EffectKind) -> &'static [EffectStage] {
+    match kind {
+        EffectKind::Send => &[EffectStage::After],
+        kind if kind.is_disk() => &[EffectStage::Inside, EffectStage::After],
+        _ => &[],
+    }
+}

@@ -1,0 +1,131 @@
+//! What a client makes of a reply, of a refusal, and of no reply.
+
+use squall_history::Outcome;
+use squall_system::{NodeId, Refusal, Reply, RequestId, Response};
+use squall_trace::Kind;
+
+use super::{Awaits, BACKOFF, Client, Operation};
+use crate::stage::Phase;
+use crate::world::{World, parts};
+
+/// In a cluster that has settled, an operation follows so many hints and then asks each node in turn. Nodes that were
+/// removed and do not know it may send a client round in a circle.
+const HINTS_MAX: u32 = 3;
+
+impl Client {
+    /// A reply reaches its client.
+    pub(crate) fn take_reply<M>(
+        &mut self,
+        world: &mut World<'_, M>,
+        id: RequestId,
+        from: NodeId,
+        reply: Reply,
+        cause: u64,
+    ) {
+        let (_, number, attempt) = parts(id);
+        let Some(operation) = &mut self.operation else { return };
+        if operation.id.number != number {
+            return;
+        }
+        let is_latest = operation.attempt == attempt && operation.awaits != Awaits::Retry;
+        match reply {
+            Reply::Ok { response: Response::Session(session), .. } => {
+                if operation.awaits == Awaits::Session {
+                    self.session = Some(session);
+                    self.seq = 0;
+                    self.attempt(world);
+                }
+            }
+            Reply::Ok { response: Response::Output(output), index: at, path } => {
+                if let Some(key) = operation.key {
+                    self.generator.saw(key, &operation.op, &output);
+                }
+                self.prefer = from;
+                self.end_operation(world, from, Outcome::Ok { output, path, index: at }, cause);
+            }
+            Reply::Ok { response: Response::Changed, .. } => {}
+            Reply::Failed(refusal) if is_latest => self.refused(world, from, refusal, cause),
+            Reply::Failed(_) => {}
+            Reply::Unknown(_) if is_latest => self.attempt_timed_out(world),
+            Reply::Unknown(_) => operation.ambiguous |= operation.awaits != Awaits::Session,
+        }
+    }
+
+    /// An attempt had no reply in time, or one that leaves its outcome open.
+    pub(super) fn attempt_timed_out<M>(&mut self, world: &mut World<'_, M>) {
+        let operation = self.operation();
+        if operation.awaits == Awaits::Reply {
+            operation.ambiguous = true;
+            if !operation.op.is_read() && operation.session.is_none() {
+                return self.give_up(world, "timeout");
+            }
+        }
+        self.ask_next(world, 0);
+        self.attempt(world);
+    }
+
+    fn refused<M>(&mut self, world: &mut World<'_, M>, from: NodeId, refusal: Refusal, cause: u64) {
+        let operation = self.operation.as_mut().expect("an operation is open");
+        let is_read = operation.op.is_read();
+        let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
+        match refusal {
+            Refusal::NotLeader { hint } => {
+                let has_settled = !matches!(world.stage().phase(), Phase::Storm | Phase::Settle);
+                operation.hints += u32::from(has_settled && hint != 0);
+                let is_trusted = operation.hints <= HINTS_MAX;
+                self.ask_next(world, if is_trusted { hint } else { 0 });
+            }
+            // A read may always be asked again.
+            Refusal::SessionExpired if !operation.ambiguous || is_read => {
+                self.session = None;
+                operation.session = None;
+            }
+            Refusal::SessionExpired | Refusal::Superseded => {
+                return self.give_up(world, refusal.name());
+            }
+            Refusal::TooLarge | Refusal::Unsupported => {
+                let outcome = Outcome::Failed(refusal.name().into());
+                return self.end_operation(world, from, outcome, cause);
+            }
+            _ => self.ask_next(world, 0),
+        }
+        if !is_safe {
+            return self.give_up(world, refusal.name());
+        }
+        let at = world.now() + BACKOFF;
+        let operation = self.operation();
+        operation.awaits = Awaits::Retry;
+        operation.cause = cause;
+        let at = at.min(operation.deadline);
+        self.sleep_until(world, at);
+    }
+
+    /// Ends the operation without a reply.
+    pub(super) fn give_up<M>(&mut self, world: &mut World<'_, M>, why: &'static str) {
+        let operation = self.operation();
+        let is_pending = operation.awaits == Awaits::Reply && operation.attempt > 0;
+        let outcome = match !operation.op.is_read() && (operation.ambiguous || is_pending) {
+            true => Outcome::Unknown(why.into()),
+            false => Outcome::Failed(why.into()),
+        };
+        let cause = operation.cause;
+        self.ask_next(world, 0);
+        self.end_operation(world, 0, outcome, cause);
+    }
+
+    fn end_operation<M>(
+        &mut self,
+        world: &mut World<'_, M>,
+        from: NodeId,
+        outcome: Outcome,
+        cause: u64,
+    ) {
+        let Operation { id, key, .. } = self.operation.take().expect("an operation is open");
+        if matches!(outcome, Outcome::Unknown(_)) {
+            self.session = None;
+        }
+        self.observe_end(world.stage().phase(), (id, key), &outcome);
+        world.record(cause, Kind::Return { id, outcome: Box::new(outcome), node: from });
+        self.rest(world);
+    }
+}

@@ -1,0 +1,177 @@
+//! When a client wakes, what it begins, and which node it asks.
+
+use squall_history::OpId;
+use squall_scenario::Pace;
+use squall_system::{Nanos, NodeId, Op, ReadMode, Request, SessionSeq};
+use squall_trace::{Event, Kind};
+
+use super::{Awaits, BACKOFF, Client, Operation};
+use crate::stage::Phase;
+use crate::workload::{key_name, look, own_key};
+use crate::world::{Due, World, request_id};
+
+impl Client {
+    pub(crate) fn begin<M>(&mut self, world: &mut World<'_, M>) {
+        self.prefer = 1 + (self.id - 1) % world.scenario().cluster.nodes;
+        self.rest(world);
+    }
+
+    /// Wakes the client at a time. One due per client suffices: it is armed again if it is early.
+    pub(super) fn sleep_until<M>(&mut self, world: &mut World<'_, M>, at: Nanos) {
+        self.wake_at = at;
+        if self.scheduled.is_none_or(|scheduled| scheduled > at) {
+            self.scheduled = Some(at);
+            world.schedule(at, Due::Client { client: self.id });
+        }
+    }
+
+    /// The pause before the next operation.
+    pub(super) fn rest<M>(&mut self, world: &mut World<'_, M>) {
+        let now = world.now();
+        let workload = &world.scenario().workload;
+        let at = match world.stage().phase() {
+            Phase::Storm => match (&self.script, workload.pace) {
+                (Some(script), _) => match script.front() {
+                    Some(next) => next.at.max(now),
+                    None => return,
+                },
+                (None, pace) => {
+                    let pause = self.generator.pause(workload, self.number + 1);
+                    let pause = self.order.map_or(pause, |order| order.pause(pause, pace));
+                    let at = match pace {
+                        Pace::Closed { .. } => now + pause,
+                        Pace::Open { .. } => {
+                            self.pace_at += pause;
+                            self.pace_at.max(now)
+                        }
+                    };
+                    at.max(self.order.map_or(0, |order| order.earliest()))
+                }
+            },
+            Phase::FinalWrites if self.owes_write && self.write_failed.is_some() => now + BACKOFF,
+            Phase::FinalWrites if self.owes_write => now,
+            Phase::FinalReads if !self.last_keys.is_empty() => now,
+            Phase::Autopsy if !self.last_keys.is_empty() => now + BACKOFF,
+            _ => return,
+        };
+        self.sleep_until(world, at);
+    }
+
+    /// A client may have something to do.
+    pub(crate) fn wake<M>(&mut self, world: &mut World<'_, M>) {
+        let now = world.now();
+        if self.scheduled != Some(now) {
+            return;
+        }
+        self.scheduled = None;
+        if now < self.wake_at {
+            let at = self.wake_at;
+            return self.sleep_until(world, at);
+        }
+        match &self.operation {
+            None => self.begin_operation(world),
+            Some(operation) if now >= operation.deadline => self.give_up(world, "timeout"),
+            Some(operation) if operation.awaits == Awaits::Retry => self.attempt(world),
+            Some(_) => self.attempt_timed_out(world),
+        }
+    }
+
+    /// What a client does next: the operation, the number of its key if it was drawn, and the node
+    /// to ask if that is not the one that answered last.
+    fn next_operation<M>(
+        &mut self,
+        world: &World<'_, M>,
+    ) -> Option<(Op, Option<usize>, Option<NodeId>)> {
+        let workload = &world.scenario().workload;
+        let nodes = world.nodes();
+        match world.stage().phase() {
+            Phase::Storm => match &mut self.script {
+                Some(script) => script.pop_front().map(|next| (next.op, None, next.to)),
+                None => {
+                    let drawn = self.generator.draw(workload, self.number + 1);
+                    let ordered = self.order.and_then(|order| order.to);
+                    let to = ordered.or(drawn.roams.map(|word| 1 + word % nodes));
+                    Some((drawn.op, Some(drawn.key), to))
+                }
+            },
+            Phase::FinalWrites if !self.owes_write => None,
+            Phase::FinalWrites => {
+                let write = self.generator.closing_write(workload, self.number + 1);
+                write.map(|op| (op, None, None))
+            }
+            _ => {
+                let number = self.last_keys.pop_front()?;
+                let key = match number.checked_sub(workload.keys) {
+                    Some(client) => own_key(client + 1),
+                    None => key_name(number, workload.key_bytes),
+                };
+                Some((look(workload, key), Some(number as usize), None))
+            }
+        }
+    }
+
+    fn begin_operation<M>(&mut self, world: &mut World<'_, M>) {
+        let deadline = world.now() + world.scenario().workload.op_timeout;
+        let Some((op, key, to)) = self.next_operation(world) else { return };
+        self.number += 1;
+        let id = OpId { client: self.id, number: self.number };
+        let cause = world.record(Event::NO_CAUSE, Kind::Invoke { id, op: Box::new(op.clone()) });
+        self.operation = Some(Operation {
+            op,
+            key,
+            id,
+            to,
+            deadline,
+            attempt: 0,
+            hints: 0,
+            ambiguous: false,
+            awaits: Awaits::Reply,
+            session: None,
+            cause,
+        });
+        self.attempt(world);
+    }
+
+    /// Sends the operation, or first the request for a session, to a node.
+    pub(super) fn attempt<M>(&mut self, world: &mut World<'_, M>) {
+        let workload = &world.scenario().workload;
+        let read = workload.read;
+        let operation = self.operation.as_mut().expect("an operation is open");
+        let to = operation.to.take().unwrap_or(self.prefer);
+        operation.attempt += 1;
+        let is_logged = !operation.op.is_read() || read == ReadMode::Log;
+        let needs_session = workload.sessions && is_logged;
+        let request = if needs_session && self.session.is_none() {
+            operation.awaits = Awaits::Session;
+            Request::OpenSession
+        } else {
+            if needs_session && operation.session.is_none() {
+                self.seq += 1;
+                let session = self.session.expect("a session is open");
+                operation.session = Some(SessionSeq { session, seq: self.seq });
+            }
+            operation.awaits = Awaits::Reply;
+            Request::Op { op: operation.op.clone(), read, session: operation.session }
+        };
+        let (id, attempt, cause) = (operation.id, operation.attempt, operation.cause);
+        let wake = (world.now() + workload.attempt_timeout).min(operation.deadline);
+        let cause = world.record(cause, Kind::Attempt { id, to, attempt });
+        let name = request_id(id.client, id.number, attempt);
+        world.send_request(id.client, to, name, request, cause);
+        self.sleep_until(world, wake);
+    }
+
+    /// Chooses the node to ask next: the hint, or the one after the last.
+    pub(super) fn ask_next<M>(&mut self, world: &World<'_, M>, hint: NodeId) {
+        let nodes = world.nodes();
+        let prefer = &mut self.prefer;
+        let is_news = hint > 0 && hint <= nodes && hint != *prefer;
+        *prefer = if is_news { hint } else { 1 + *prefer % nodes };
+        // After the storm nothing is demanded of nodes that stay broken.
+        for _ in 0..nodes {
+            if !world.stage().counts_on(*prefer) {
+                *prefer = 1 + *prefer % nodes;
+            }
+        }
+    }
+}

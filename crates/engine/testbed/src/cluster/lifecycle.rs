@@ -1,0 +1,141 @@
+//! How a node ends: it crashes, halts, panics, or is kept out.
+
+use squall_scenario::CrashHow;
+use squall_system::{DiskFault, EffectKind, Halt, HaltReason, Nanos, System};
+use squall_trace::{CrashKind, FaultId, Kind, PanicInfo};
+
+use super::slot::{Slot, Status, Stopping};
+use crate::world::{Due, World};
+
+/// How often it is checked whether a removed node must restart.
+pub(super) const RECALL: Nanos = 500_000_000;
+
+/// After so long a supervisor starts a node again, in nanoseconds.
+const SUPERVISOR: u64 = 500_000_000;
+
+impl<S: System> Slot<S> {
+    /// Ends a node as `how` says; after `down` it starts again.
+    pub(crate) fn take_down(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashHow,
+        number: FaultId,
+        down: Nanos,
+        cause: u64,
+    ) {
+        match how {
+            CrashHow::Power | CrashHow::Kill => self.crash(world, how, number, down),
+            CrashHow::Stop => self.ask_to_stop(world, Stopping { fault: number, down }, cause),
+        }
+    }
+
+    /// Ends a node from outside and lets it restart after `down`.
+    pub(crate) fn crash(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashHow,
+        fault: u32,
+        down: u64,
+    ) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+        let mut during = None;
+        {
+            let mut disk = self.disk.borrow_mut();
+            if let Some(effect) = &self.current {
+                during = Some(effect.kind());
+                disk.perform_inside(effect);
+            } else if let Some(effect) = self.submissions.current() {
+                during = Some(effect.kind());
+                disk.perform_inside(effect);
+            }
+        }
+        self.end(world, how, fault, during, None);
+        self.restart_after(world, down);
+    }
+
+    /// A node that is down restarts after so long.
+    pub(super) fn restart_after(&mut self, world: &mut World<'_, S::Message>, down: Nanos) {
+        let incarnation = self.incarnation;
+        world.schedule(world.now() + down, Due::Restart { node: self.id, incarnation });
+    }
+
+    /// Ends the program. Loss of power also takes what the disk had not made durable, with the `outcome`
+    /// that was chosen, if one was.
+    pub(super) fn end(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashHow,
+        fault: u32,
+        during: Option<EffectKind>,
+        outcome: Option<u64>,
+    ) {
+        self.clear();
+        self.status = Status::Down;
+        let (kind, loss) = match how {
+            CrashHow::Power => {
+                let mut disk = self.disk.borrow_mut();
+                let loss = match outcome {
+                    Some(outcome) => disk.power_loss_with(outcome),
+                    None => disk.power_loss(),
+                };
+                (CrashKind::Power, loss)
+            }
+            // A stop that falls on an effect leaves no time for good order.
+            CrashHow::Kill | CrashHow::Stop => (CrashKind::Kill, squall_sim::Loss::default()),
+        };
+        let cause = self.cause;
+        world.count_loss(&loss);
+        let cause = world.record(
+            cause,
+            Kind::Crash {
+                node: self.id,
+                how: kind,
+                fault,
+                during,
+                lost_bytes: loss.lost_bytes,
+                torn_writes: loss.torn_writes,
+            },
+        );
+        self.cause = cause;
+    }
+
+    /// A node ended itself.
+    pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, halt: Halt) {
+        let stopping = self.stopping;
+        self.clear();
+        self.status = Status::Halted;
+        let (cause, incarnation) = (self.cause, self.incarnation);
+        let detail = halt.detail.into_boxed_str();
+        let cause = world.record(cause, Kind::Halt { node: self.id, reason: halt.reason, detail });
+        match (halt.reason, stopping) {
+            (HaltReason::Stopped, Some(stopping)) => self.stopped(world, stopping, cause),
+            (HaltReason::DiskFailed, _) if world.scope().allows_restarts() => {
+                self.status = Status::Down;
+                self.restart_after(world, SUPERVISOR);
+            }
+            (HaltReason::Removed, _) if world.scope().allows_restarts() => {
+                self.status = Status::Removed;
+                world.schedule(world.now() + RECALL, Due::Recall { node: self.id, incarnation });
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes a node out of service for good.
+    pub(super) fn keep_out(&mut self, world: &mut World<'_, S::Message>) {
+        self.clear();
+        self.status = Status::Halted;
+        let cause = self.cause;
+        let path = String::new().into();
+        let what = DiskFault::KeptOut;
+        world.record(cause, Kind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
+    }
+
+    /// A node's code panicked: it is down for good, and the run has a finding.
+    pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: PanicInfo) {
+        self.clear();
+        self.status = Status::Halted;
+        let cause = self.cause;
+        world.record(cause, Kind::Panic { node: self.id, panic: Box::new(panic) });
+    }
+}

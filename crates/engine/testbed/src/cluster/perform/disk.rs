@@ -1,0 +1,110 @@
+//! File effects: what they cost, and what the node learns of those that fail.
+
+use squall_system::{DiskError, DiskFailure, DiskFault, Effect, Input, Nanos, System};
+use squall_trace::{FaultId, Kind};
+
+use super::Done;
+use crate::cluster::slot::{Slot, Waiting};
+use crate::world::World;
+
+impl<S: System> Slot<S> {
+    pub(super) fn perform_disk(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: Effect<S::Message>,
+    ) -> Done {
+        if !is_answered(&effect)
+            && let Some(failure) = self.submissions.failure().cloned()
+        {
+            self.drop_effects(failure);
+            return Done::Yes;
+        }
+        if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
+            self.compute(world, data.len() as u64);
+        }
+        let debt = self.debt;
+        let (latency, takes_time) = self.time_of(world, &effect, debt);
+        if takes_time && latency + self.debt > 0 {
+            self.current = Some(effect);
+            return self.wait(world, latency);
+        }
+        self.debt += latency;
+        self.complete_disk(world, &effect);
+        Done::Yes
+    }
+
+    /// A file effect has taken its time: now it changes the disk.
+    pub(super) fn complete_disk(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<S::Message>,
+    ) {
+        let cause = self.cause;
+        if let Err(error) = self.change_disk(world, effect, cause)
+            && !is_answered(effect)
+        {
+            self.drop_effects(DiskFailure::of(effect, error));
+        }
+    }
+
+    /// How long a file effect takes when `debt` is still to be waited for, and whether it changes the
+    /// disk only then.
+    pub(super) fn time_of<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<M>,
+        debt: Nanos,
+    ) -> (Nanos, bool) {
+        let now = world.now();
+        let latency = self.disk.borrow_mut().latency(effect);
+        let (until, fault) = self.stall;
+        let stalled = until.saturating_sub(now + debt);
+        if stalled > 0 {
+            let (cause, path, what) = (self.cause, effect.path().clone(), DiskFault::Stall);
+            world.record(cause, Kind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
+        }
+        (latency + stalled, stalled > 0 || effect.is_sync())
+    }
+
+    /// Changes the disk, and records the result.
+    pub(super) fn change_disk<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<M>,
+        cause: u64,
+    ) -> Result<(), DiskError> {
+        let result = self.disk.borrow_mut().perform(effect);
+        if !self.disk.borrow().is_quiet() {
+            self.record_struck(world, 0);
+        }
+        let (bytes, error) = (result.unwrap_or(0), result.err());
+        let path = effect.path().clone();
+        world.record(cause, Kind::Disk { node: self.id, act: effect.kind(), path, bytes, error });
+        result.map(|_| ())
+    }
+
+    /// Records what has struck a disk since this was called last. `number` is the fault where the
+    /// disk does not know it.
+    pub(crate) fn record_struck(&mut self, world: &mut World<'_, S::Message>, number: FaultId) {
+        let cause = self.cause;
+        let struck = self.disk.borrow_mut().take_injected();
+        for squall_sim::InjectedFault { what, fault, path, bytes } in struck {
+            let fault = if fault == 0 { number } else { fault };
+            world.record(cause, Kind::DiskFault { node: self.id, fault, what, path, bytes });
+        }
+    }
+
+    /// Effects after a failed one are not performed, and the node gets the failure.
+    fn drop_effects(&mut self, failure: DiskFailure) {
+        let dropped = self.effects.len();
+        self.effects.clear();
+        let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
+        let cause = self.cause;
+        self.mailbox.push_front(Waiting { input, cause });
+    }
+}
+
+/// Whether the node knows already how the effect ends.
+fn is_answered<M>(effect: &Effect<M>) -> bool {
+    matches!(effect, Effect::Called(called) if called.is_answered)
+}

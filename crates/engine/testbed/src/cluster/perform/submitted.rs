@@ -1,0 +1,101 @@
+//! File effects that a node has submitted: performed one after the other while it goes on.
+//!
+//! They take the time that they would take in the node's own list, and faults and crashes strike them
+//! alike. An effect of that list that touches a file waits for them.
+
+use squall_system::{DiskFailure, FileEffect, Input, System};
+
+use crate::cluster::slot::Slot;
+use crate::cluster::submissions::Submission;
+use crate::world::{NodeDue, World};
+
+impl<S: System> Slot<S> {
+    /// The node learns how a submission ended.
+    fn post_end(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
+        self.post(Input::Completed { token: submission.token, failure }, submission.cause);
+    }
+
+    /// An effect of the node's own list waits until all that was submitted has ended.
+    pub(super) fn await_submissions(&mut self) {
+        assert!(self.submissions.is_busy() && !self.busy, "n{} waits for nothing", self.id);
+        self.busy = true;
+        self.submissions.is_awaited = true;
+    }
+
+    /// The node hands file effects over.
+    pub(super) fn submit(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        token: u64,
+        effects: Vec<FileEffect>,
+    ) {
+        let submission = Submission { token, effects: effects.into(), cause: self.cause };
+        if let Some(failure) = self.submissions.failure.clone() {
+            let dropped = submission.effects.len();
+            return self.post_end(&submission, Some(DiskFailure { dropped, ..failure }));
+        }
+        let is_idle = !self.submissions.is_busy();
+        self.submissions.waiting.push_back(submission);
+        self.effects.set_submitting(true);
+        if is_idle {
+            self.work_off(world);
+        }
+    }
+
+    /// The time has passed that a submitted effect takes.
+    pub(super) fn submitted_done(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(effect) = self.submissions.current.take() {
+            self.complete_submitted(world, &effect);
+        }
+        self.work_off(world);
+        self.serve(world);
+    }
+
+    /// Performs what was submitted until something takes time.
+    fn work_off(&mut self, world: &mut World<'_, S::Message>) {
+        while let Some(first) = self.submissions.waiting.front_mut() {
+            let next = first.effects.pop_front();
+            let debt = self.submissions.debt;
+            if let Some(effect) = next {
+                if self.crash.is_some() && self.crashes_at(world, &effect) {
+                    return;
+                }
+                let (latency, takes_time) = self.time_of(world, &effect, debt);
+                let submissions = &mut self.submissions;
+                submissions.debt += latency;
+                if takes_time && submissions.debt > 0 {
+                    submissions.current = Some(effect);
+                    return self.pass_time(world);
+                }
+                self.complete_submitted(world, &effect);
+            } else if debt > 0 {
+                return self.pass_time(world);
+            } else {
+                let ended = self.submissions.waiting.pop_front().expect("one is under way");
+                self.post_end(&ended, None);
+            }
+        }
+        self.effects.set_submitting(false);
+        if std::mem::take(&mut self.submissions.is_awaited) {
+            self.busy = false;
+        }
+    }
+
+    fn pass_time(&mut self, world: &mut World<'_, S::Message>) {
+        let after = std::mem::take(&mut self.submissions.debt);
+        self.schedule(world, after, NodeDue::Submitted);
+    }
+
+    /// A submitted effect changes the disk. If it fails, nothing that was submitted after it is
+    /// performed.
+    fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
+        let cause = self.submissions.waiting.front().expect("it was submitted").cause;
+        let Err(error) = self.change_disk(world, effect, cause) else { return };
+        let failure = DiskFailure::of(effect, error);
+        for submission in std::mem::take(&mut self.submissions.waiting) {
+            let dropped = submission.effects.len();
+            self.post_end(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
+        }
+        self.submissions.failure = Some(failure);
+    }
+}

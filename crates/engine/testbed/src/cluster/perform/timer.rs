@@ -1,0 +1,46 @@
+//! A node sets a timer, and it fires.
+
+use squall_system::{Input, Nanos, System, Timer};
+use squall_trace::Event;
+
+use crate::cluster::Slot;
+use crate::world::{NodeDue, World};
+
+/// How often a timer that fires once is tried again while timers are stalled.
+const STALLED_RETRY: Nanos = 1_000_000;
+
+impl<S: System> Slot<S> {
+    pub(super) fn set_timer(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        timer: Timer,
+        after: Nanos,
+        is_periodic: bool,
+    ) {
+        let generation = self.timers.set(timer, is_periodic.then_some(after.max(1)));
+        self.schedule(world, self.clock.wait(after), NodeDue::Timer { generation });
+    }
+
+    /// A timer of a node is due.
+    pub(super) fn fire(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
+        let Some((timer, period)) = self.timers.find(generation) else { return };
+        let mut again = period.map(|period| self.clock.wait(period));
+        if let Some(after) = again
+            && self.stalled == 0
+            && self.is_idle()
+        {
+            self.schedule(world, after, NodeDue::Timer { generation });
+            return self.take_at_once(world, || Input::Timer(timer), Some(timer), Event::NO_CAUSE);
+        }
+        if self.stalled > 0 {
+            // A ticker that is starved drops its ticks; a single timer is late.
+            again = again.or(Some(STALLED_RETRY));
+        } else if self.timers.fire(generation) {
+            self.post(Input::Timer(timer), Event::NO_CAUSE);
+        }
+        if let Some(after) = again {
+            self.schedule(world, after, NodeDue::Timer { generation });
+        }
+        self.serve(world);
+    }
+}

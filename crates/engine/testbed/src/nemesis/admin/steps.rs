@@ -1,0 +1,205 @@
+//! How a change is asked for, step by step, and how it ends.
+
+use std::collections::VecDeque;
+
+use squall_history::OpId;
+use squall_system::{Admin, ConfChange, Nanos, NodeSet, Refusal, Reply, Request, System};
+use squall_trace::{Event, FaultId, Kind};
+
+use super::AdminOp;
+use crate::cluster::Status;
+use crate::finding::Finding;
+use crate::nemesis::members::{self, Roster};
+use crate::nemesis::missed::MissReason;
+use crate::nemesis::{self, Injector};
+use crate::signatures::Liveness;
+use crate::world::{Due, request_id};
+
+/// Between attempts.
+const RETRY: Nanos = 100_000_000;
+
+/// Attempts from which a change is demanded.
+const ATTEMPTS_MIN: u32 = 8;
+
+impl<S: System> Injector<'_, '_, S> {
+    /// Begins changes that follow each other. Together they have this long.
+    pub(crate) fn begin_admin(
+        &mut self,
+        steps: Vec<Admin>,
+        fault: FaultId,
+        lasts: Nanos,
+        cause: u64,
+    ) {
+        let deadline = self.world.now() + lasts.max(RETRY);
+        let roster = self.roster();
+        self.nemesis.admin.asked_for.extend(members::each_after(&steps, roster));
+        self.begin_step(steps.into(), fault, deadline, cause);
+    }
+
+    fn begin_step(
+        &mut self,
+        mut steps: VecDeque<Admin>,
+        fault: FaultId,
+        deadline: Nanos,
+        cause: u64,
+    ) {
+        let admin = steps.pop_front().expect("there is a step");
+        let index = self.nemesis.admin.operations.len();
+        let id = OpId { client: 0, number: index as u64 + 1 };
+        let cause =
+            self.world.record(cause, Kind::AdminInvoke { id, admin: Box::new(admin.clone()) });
+        self.nemesis.admin.operations.push(AdminOp {
+            admin,
+            next: steps,
+            fault,
+            begun: self.world.now(),
+            deadline,
+            attempt: 0,
+            done: false,
+            refused: None,
+            cause,
+            hint: 0,
+        });
+        self.wake_admin(index);
+    }
+
+    pub(crate) fn wake_admin(&mut self, index: usize) {
+        let now = self.world.now();
+        let leader = self.cluster.leader();
+        let op = &mut self.nemesis.admin.operations[index];
+        if op.done {
+            return;
+        }
+        if now >= op.deadline || !self.world.stage().is_storm() {
+            return self.end_admin(index, Some("gave up"), Event::NO_CAUSE);
+        }
+        let to = if op.hint > 0 { Some(std::mem::take(&mut op.hint)) } else { leader };
+        for node in joiners(&self.nemesis.admin.operations[index].admin).iter() {
+            if matches!(self.cluster[node].status(), Status::New | Status::Removed) {
+                self.cluster.start(self.world, node, self.nemesis.admin.operations[index].cause);
+            }
+        }
+        let op = &mut self.nemesis.admin.operations[index];
+        if let Some(to) = to.filter(|&to| to <= self.cluster.len()) {
+            op.attempt += 1;
+            let (attempt, admin, cause) = (op.attempt, op.admin.clone(), op.cause);
+            let number = index as u64 + 1;
+            let id = OpId { client: 0, number };
+            let cause = self.world.record(cause, Kind::Attempt { id, to, attempt });
+            self.world.send_request(
+                0,
+                to,
+                request_id(0, number, attempt),
+                Request::Admin(admin),
+                cause,
+            );
+        }
+        self.world.schedule(now + RETRY, Due::Admin { index });
+    }
+
+    pub(crate) fn take_admin_reply(&mut self, number: u64, reply: Reply, cause: u64) {
+        let index = number as usize - 1;
+        let op = &mut self.nemesis.admin.operations[index];
+        if op.done {
+            return;
+        }
+        match reply {
+            Reply::Ok { .. } => self.end_admin(index, None, cause),
+            Reply::Failed(refusal @ Refusal::NotLeader { hint }) => {
+                op.refused = Some(refusal.name());
+                op.hint = hint;
+            }
+            // An earlier attempt may have made the change: then asking again makes no sense.
+            Reply::Failed(refusal @ (Refusal::InvalidChange | Refusal::Unsupported)) => {
+                op.refused = Some(refusal.name());
+                self.end_admin(index, Some(refusal.name()), cause);
+            }
+            Reply::Failed(refusal) => op.refused = Some(refusal.name()),
+            Reply::Unknown(_) => {}
+        }
+    }
+
+    fn end_admin(&mut self, index: usize, error: Option<&'static str>, cause: u64) {
+        let op = &mut self.nemesis.admin.operations[index];
+        op.done = true;
+        let (fault, deadline, repeated) = (op.fault, op.deadline, op.attempt > 1);
+        let refused = op.refused;
+        let next = std::mem::take(&mut op.next);
+        let id = OpId { client: 0, number: index as u64 + 1 };
+        let kind = match error {
+            None => Kind::AdminDone { id },
+            Some(error) => Kind::AdminFailed { id, error: error.into() },
+        };
+        let cause = self.world.record(cause, kind);
+        let may_be_done =
+            error.is_none() || repeated && error == Some(Refusal::InvalidChange.name());
+        if may_be_done && !next.is_empty() {
+            return self.begin_step(next, fault, deadline, cause);
+        }
+        if !may_be_done {
+            self.world.misses_mut().note(fault, MissReason::NotDone(refused));
+        }
+        self.world.record(cause, Kind::FaultEnd { fault, name: "admin".into() });
+    }
+
+    /// A change that was asked for during the whole bound, that this quorum could have made, and that
+    /// is not done.
+    pub(crate) fn overdue_change(&self, quorum: NodeSet, bound: Nanos) -> Option<Finding> {
+        let roster = self.roster();
+        let mut operations = self.nemesis.admin.operations.iter().zip(1..);
+        let (op, number) = operations.find(|(op, _)| {
+            let is_overdue = !op.done && op.begun + bound <= self.world.now();
+            is_overdue && op.attempt >= ATTEMPTS_MIN && is_possible(&op.admin, quorum, roster)
+        })?;
+        let kind = match op.admin {
+            Admin::Transfer { .. } => Liveness::NoTransfer,
+            Admin::Reconfigure { .. } => Liveness::NoMemberChange,
+        };
+        let refused =
+            op.refused.map_or(String::new(), |why| format!("; the last answer was {why}"));
+        let (what, begun) = (nemesis::describe(&op.admin), squall_trace::text::time(op.begun));
+        let words = format!("\"{what}\" was asked for since {begun} and was not done{refused}");
+        Some(Finding::new(kind, words).since(Some(op.cause)).of_op(OpId { client: 0, number }))
+    }
+
+    /// The members as the leader sees them, or else the node that has applied most.
+    pub(crate) fn roster(&self) -> Roster {
+        let views = self.cluster.iter().filter_map(|slot| {
+            let view = slot.program()?.view();
+            Some((slot.is_leader(), view.term, view.applied, view))
+        });
+        let best = views.max_by_key(|&(leads, term, applied, _)| (leads, term, applied));
+        let view = best.map(|(.., view)| view).unwrap_or_default();
+        let members = view.voters.union(view.learners).union(view.outgoing);
+        // A node that was removed ends, even if it still runs now. To be a member again it must restart.
+        let restarts = self.world.scope().allows_restarts();
+        let may_join = |status| status == Status::New || restarts && status != Status::Halted;
+        Roster {
+            voters: view.voters,
+            learners: view.learners,
+            outsiders: self.cluster.ids(|slot| may_join(slot.status())).difference(members),
+            leader: self.cluster.leader().unwrap_or(0),
+        }
+    }
+}
+
+/// Whether a quorum can make a change of these members.
+fn is_possible(admin: &Admin, quorum: NodeSet, roster: Roster) -> bool {
+    match admin {
+        // A node that leads already cannot take over.
+        Admin::Transfer { to } => {
+            *to != roster.leader && roster.voters.contains(*to) && quorum.contains(*to)
+        }
+        Admin::Reconfigure { .. } => {
+            let mut after = members::each_after(std::slice::from_ref(admin), roster).into_iter();
+            after.all(|voters| voters.has_majority_in(quorum))
+        }
+    }
+}
+
+/// The nodes that a change makes members.
+fn joiners(admin: &Admin) -> NodeSet {
+    let Admin::Reconfigure { changes, .. } = admin else { return NodeSet::EMPTY };
+    let joins = changes.iter().filter(|change| !matches!(change, ConfChange::Remove(_)));
+    joins.map(|change| change.node()).collect()
+}

@@ -1,0 +1,59 @@
+//! Copies of disks that a fault puts back later: they are made before it begins.
+
+use std::collections::BTreeMap;
+
+use squall_scenario::{CrashHow, Disk, DiskFaultKind, DiskFaultOptions, Fault, Plan};
+use squall_sim::disk::DiskCopy;
+use squall_system::{Nanos, NodeId, System};
+use squall_trace::FaultId;
+
+use super::Injector;
+use crate::plan;
+
+/// The copies for each fault, by node: `n1` first.
+pub(super) type Backups = BTreeMap<FaultId, Vec<DiskCopy>>;
+
+/// When copies of all disks are made, for each fault that needs some.
+pub(crate) fn times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultId)> {
+    (1..).zip(&plan.faults).filter_map(|(number, planned)| match &planned.fault {
+        Fault::Disk(Disk { fault, .. })
+            if fault.kind == DiskFaultKind::Restore && fault.age > 0 =>
+        {
+            Some((planned.at.saturating_sub(fault.age), number))
+        }
+        _ => None,
+    })
+}
+
+impl<S: System> Injector<'_, '_, S> {
+    /// Copies all disks for a fault: whose it will need is not known yet.
+    pub(crate) fn back_up(&mut self, number: FaultId) {
+        assert!(
+            matches!(plan::fault(self.world.plan(), number).fault, Fault::Disk(_)),
+            "f{number} is of no disk"
+        );
+        let copies = self.cluster.iter().map(|slot| slot.disk().copy()).collect();
+        self.nemesis.backups.insert(number, copies);
+    }
+
+    /// The files of a node are replaced by a copy. One that runs is killed for that, and one that is
+    /// down finds them when it starts.
+    pub(super) fn restore_disk(
+        &mut self,
+        number: FaultId,
+        id: NodeId,
+        fault: &DiskFaultOptions,
+        down: Nanos,
+    ) {
+        if self.cluster[id].is_up() {
+            self.cluster[id].crash(self.world, CrashHow::Kill, number, down);
+        }
+        let from = fault.from.unwrap_or(id);
+        let copy = match self.nemesis.backups.get(&number) {
+            Some(copies) => copies[from as usize - 1].clone(),
+            None => self.cluster[from].disk().copy(),
+        };
+        self.cluster[id].disk_mut().restore(&copy);
+        self.cluster[id].record_struck(self.world, number);
+    }
+}

@@ -1,0 +1,85 @@
+//! How much more may be taken away? What a correct Raft survives is bounded, and a nemesis with a
+//! budget stays within it.
+
+use squall_sim::Stream;
+use squall_sim::partition::Pair;
+use squall_system::{NodeId, NodeSet, System};
+
+use super::Injector;
+use crate::cluster::{Slot, Status};
+
+impl<S: System> Injector<'_, '_, S> {
+    /// Those of the victims that the budget lets go, drawn if it is not all of them.
+    pub(super) fn afford(&self, victims: NodeSet, stream: &mut Stream) -> NodeSet {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
+        let gone = self.unavailable(&[]);
+        let mut left = budget.saturating_sub(gone.len() as u64);
+        let mut taken = victims.intersection(gone);
+        let mut free = victims.difference(gone);
+        while left > 0 && !free.is_empty() {
+            let at = stream.below(free.len() as u64) as usize;
+            let id = free.iter().nth(at).expect("the place is within the set");
+            free.remove(id);
+            taken.insert(id);
+            left -= 1;
+        }
+        // A node that is taken may have connected others.
+        if self.unavailable_without(taken, &[]).len() as u64 > budget.max(gone.len() as u64) {
+            return victims.intersection(gone);
+        }
+        taken
+    }
+
+    /// Whether the budget allows that these links are cut as well.
+    pub(super) fn affords_cut(&self, pairs: &[Pair]) -> bool {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return true };
+        let gone = self.unavailable(pairs).len() as u64;
+        gone <= budget || gone == self.unavailable(&[]).len() as u64
+    }
+
+    /// Members that are down, paused, about to crash or to stop, on a disk that fails or has failed, or
+    /// that do not hear and reach a majority. These links count as cut, besides those of faults.
+    pub(super) fn unavailable(&self, cut: &[Pair]) -> NodeSet {
+        self.unavailable_without(NodeSet::EMPTY, cut)
+    }
+
+    fn unavailable_without(&self, taken: NodeSet, cut: &[Pair]) -> NodeSet {
+        let is_member = |slot: &&Slot<S>| !matches!(slot.status(), Status::New | Status::Removed);
+        let members: NodeSet =
+            self.cluster.iter().filter(is_member).map(|slot| slot.id()).collect();
+        let now = self.world.now();
+        let works = |id: NodeId| self.cluster[id].is_available(now);
+        let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
+        unavailable(members, up, |pair| cut.contains(&pair) || self.nemesis.cuts.contain(pair))
+    }
+}
+
+/// Members that are not up, or that do not hear and reach a majority.
+pub fn unavailable(members: NodeSet, up: NodeSet, is_cut: impl Fn(Pair) -> bool) -> NodeSet {
+    let reaches = |id, other| id == other || !is_cut((id, other)) && !is_cut((other, id));
+    let works = |id: NodeId| {
+        let reached = up.iter().filter(|&other| reaches(id, other)).count();
+        up.contains(id) && reached >= members.majority()
+    };
+    members.iter().filter(|&id| !works(id)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_reaches_no_majority_is_not_available() {
+        let away = |members, up, cut: &[Pair]| unavailable(members, up, |pair| cut.contains(&pair));
+        let all = NodeSet::first(5);
+        let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
+        assert_eq!(away(all, all, &[]), NodeSet::EMPTY);
+        assert_eq!(away(all, set(&[1, 2, 3, 5]), &[]), set(&[4]));
+        let isolated = squall_sim::partition::isolate(2, all);
+        assert_eq!(away(all, all, &isolated), set(&[2]));
+        assert_eq!(away(all, set(&[1, 2, 3, 4]), &isolated), set(&[2, 5]));
+        assert_eq!(away(all, set(&[1, 2, 3]), &isolated), all);
+        // One direction is enough to break a conversation.
+        assert_eq!(away(set(&[1, 2]), set(&[1, 2]), &[(1, 2)]), set(&[1, 2]));
+    }
+}

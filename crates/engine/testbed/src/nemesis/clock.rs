@@ -1,0 +1,100 @@
+//! Faults of clocks: they drift, they jump, their ticks stall.
+
+use squall_scenario::{Direction, Drift, Jump, TickStall};
+use squall_system::System;
+use squall_trace::{FaultDetail, FaultId};
+
+use super::missed::MissReason;
+use super::{Inject, Injection, Injector};
+
+/// Each clock of the target gets a rate of its own.
+impl<S: System> Inject<S> for Drift {
+    const DISTURBS: bool = true;
+
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let stream = &mut run.stream;
+        let mut changes = Vec::new();
+        for id in injector.meant(self.target, stream)?.iter() {
+            let amount = stream.between(self.rate.0.into(), self.rate.1.into());
+            changes.push((id, signed(amount, *stream.pick(&self.directions))));
+        }
+        let mut detail = FaultDetail::default();
+        let now = injector.world.now();
+        for &(id, rate) in &changes {
+            injector.cluster[id].clock_mut().drift(now, rate, run.number);
+            detail = detail.with(format!("n{id}_ppm"), rate);
+            detail.nodes.insert(id);
+        }
+        injector.fault_started(run.number, "drift", detail);
+        Ok(())
+    }
+
+    /// The clocks whose rate this fault changed run true again; what they have gained stays.
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        let now = injector.world.now();
+        let clocks = injector.cluster.iter_mut().map(|slot| slot.clock_mut());
+        for clock in clocks.filter(|clock| clock.fault == number) {
+            clock.drift(now, 0, 0);
+        }
+    }
+}
+
+/// Each clock of the target jumps by an amount of its own.
+impl<S: System> Inject<S> for Jump {
+    const DISTURBS: bool = true;
+
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let stream = &mut run.stream;
+        let now = injector.world.now();
+        let mut detail = FaultDetail::default();
+        for id in injector.meant(self.target, stream)?.iter() {
+            let amount = stream.between(self.by.0, self.by.1);
+            let by = signed(amount, *stream.pick(&self.directions));
+            injector.cluster[id].clock_mut().jump(now, by);
+            detail = detail.with(format!("n{id}_ns"), by);
+            detail.nodes.insert(id);
+        }
+        injector.fault_started(run.number, "jump", detail);
+        Ok(())
+    }
+
+    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
+}
+
+/// The timers of the target stop firing.
+impl<S: System> Inject<S> for TickStall {
+    const DISTURBS: bool = true;
+
+    fn begin(
+        &self,
+        injector: &mut Injector<'_, '_, S>,
+        run: &mut Injection,
+    ) -> Result<(), MissReason> {
+        let victims = injector.meant(self.target, &mut run.stream)?;
+        for id in victims.iter() {
+            injector.cluster[id].stall_timers(run.number);
+        }
+        injector.fault_started(run.number, "tick-stall", FaultDetail::of_nodes("", victims));
+        Ok(())
+    }
+
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.cluster.iter_mut().for_each(|slot| slot.resume_timers(number));
+    }
+}
+
+fn signed(amount: u64, direction: Direction) -> i64 {
+    let amount = i64::try_from(amount).expect("no clock is that wrong");
+    match direction {
+        Direction::Ahead => amount,
+        Direction::Behind => -amount,
+    }
+}

@@ -1,0 +1,91 @@
+//! Which links does a shape mean at this moment, given the nodes that there are?
+
+use squall_scenario::{Shape, Target};
+use squall_sim::partition::Pair;
+use squall_sim::{Stream, partition};
+use squall_system::{MessageKind, NodeId, NodeSet};
+use squall_trace::FaultDetail;
+
+/// The directed links that a shape cuts among these nodes, and the shape as data. `victim` finds
+/// the node of a target; where it finds none, one is drawn.
+///
+/// # Panics
+///
+/// If there are fewer than two nodes and the shape names a pair.
+pub fn resolve(
+    shape: &Shape,
+    all: NodeSet,
+    victim: impl Fn(Target, &mut Stream) -> Option<NodeId>,
+    stream: &mut Stream,
+) -> (Vec<Pair>, FaultDetail) {
+    let mut order: Vec<NodeId> = all.iter().collect();
+    for i in (1..order.len()).rev() {
+        order.swap(i, stream.below(i as u64 + 1) as usize);
+    }
+    let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
+    let victim = |target, stream: &mut Stream| victim(target, stream).unwrap_or(order[0]);
+    let separate = |groups: Vec<NodeSet>| FaultDetail { groups, ..FaultDetail::default() };
+    let strike = |how, nodes: &[NodeId]| FaultDetail::of_nodes(how, set(nodes));
+    let (pairs, detail) = match shape {
+        Shape::Groups(groups) => (partition::groups(groups, all), separate(groups.clone())),
+        Shape::Halves => {
+            let small = 1 + stream.below((order.len() as u64 / 2).max(1)) as usize;
+            let groups = [set(&order[..small]), set(&order[small..])];
+            (partition::groups(&groups, all), separate(groups.into()))
+        }
+        Shape::Isolate(target) => {
+            let node = victim(*target, stream);
+            (partition::isolate(node, all), strike("isolation", &[node]))
+        }
+        Shape::Mute(target) => {
+            let node = victim(*target, stream);
+            (partition::mute(node, all), strike("muteness", &[node]))
+        }
+        Shape::Deaf(target) => {
+            let node = victim(*target, stream);
+            (partition::deaf(node, all), strike("deafness", &[node]))
+        }
+        Shape::Pair => {
+            let (a, b) = (order[0], order[order.len() - 1]);
+            (partition::pair(a, b), strike("pair", &[a, b]))
+        }
+        Shape::OneWay => {
+            let (from, to) = (order[0], order[order.len() - 1]);
+            (partition::one_way(from, to), FaultDetail::new("one-way"))
+        }
+        Shape::Bridge => {
+            let middle = order.len() / 2;
+            let (left, right) = (set(&order[..middle]), set(&order[middle + 1..]));
+            let detail = strike("bridge", &[order[middle]]);
+            let detail = FaultDetail { groups: vec![left, right], ..detail };
+            (partition::bridge(order[middle], left, right), detail)
+        }
+        Shape::Pairs(named) => {
+            let pairs = named.iter().flat_map(|&(a, b)| partition::pair(a, b)).collect();
+            let ends = named.iter().flat_map(|&(a, b)| [a, b]).collect::<Vec<_>>();
+            (pairs, strike("pair", &ends))
+        }
+        Shape::FromTo(from, to) => {
+            let mut ends = |targets: &[Target]| {
+                let of = |&target: &Target| match target {
+                    Target::All => all,
+                    one => set(&[victim(one, stream)]),
+                };
+                targets.iter().map(of).fold(NodeSet::EMPTY, NodeSet::union)
+            };
+            let (from, to) = (ends(from), ends(to));
+            (partition::from_to(from, to), FaultDetail::new("one-way"))
+        }
+        Shape::MajorityRing => (partition::majority_ring(&order), strike("ring", &order)),
+    };
+    let links = pairs.clone();
+    (pairs, FaultDetail { links, ..detail })
+}
+
+/// Kinds of message as the network knows them; all if there are none.
+pub(crate) fn kinds(kinds: &[MessageKind]) -> u64 {
+    match kinds {
+        [] => u64::MAX,
+        some => some.iter().fold(0, |bits, &kind| bits | 1 << kind as u64),
+    }
+}

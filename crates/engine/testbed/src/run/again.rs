@@ -1,0 +1,40 @@
+//! A long run that its judge cannot confirm is played again, with a judge that keeps everything.
+//!
+//! **Invariant:** the caller cannot tell. Its observer sees each event once, and the report is that of a run
+//! which never folded.
+
+use squall_system::System;
+use squall_trace::{Event, RunHash, Verdict};
+
+use super::play;
+use crate::record::Prefix;
+use crate::scope::Scope;
+use crate::world::{Report, World};
+
+/// Plays a run again. `observer` has seen the events `shown`; `first` is the verdict of the first play.
+pub(super) fn play_again<S: System>(
+    scope: &Scope<'_>,
+    config: &S::Config,
+    (first, shown): (Verdict, Prefix),
+    observer: &mut dyn FnMut(&Event),
+) -> Report {
+    let mut hash = RunHash::new();
+    let mut rest = |event: &Event| match event.seq < shown.events {
+        true => hash.event(event),
+        false => observer(event),
+    };
+    let mut world = World::new(scope, &mut rest);
+    world.keep_everything();
+    let (mut report, _) = play::<S>(world, config);
+    // Another run that passes says nothing about the first one.
+    if hash.value() != shown.hash && !matches!(report.verdict, Verdict::Fail(_)) {
+        report.verdict = match first {
+            Verdict::Unknown(why) => Verdict::Unknown(format!(
+                "{why}, and had other events when it was played again: the system is not deterministic"
+            )),
+            first => first,
+        };
+        assert_ne!(report.verdict, Verdict::Pass, "a run that was confirmed was played again");
+    }
+    report
+}

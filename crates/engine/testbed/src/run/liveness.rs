@@ -1,0 +1,129 @@
+//! What is demanded of a cluster during the storm. If it is not done, the message says what each node
+//! waited for.
+
+use squall_system::{Nanos, NodeId, NodeSet, Role, System, Table, TableBound, View};
+use squall_trace::FaultId;
+
+use super::Run;
+use crate::finding::Finding;
+use crate::nemesis::Injector;
+use crate::plan;
+use crate::signatures::Liveness;
+use crate::world::Due;
+
+/// How often the liveness of the cluster is checked.
+const CHECK_EVERY: Nanos = 50_000_000;
+
+impl<S: System> Run<'_, S> {
+    /// Checks which nodes could decide, and whether they did.
+    pub(super) fn check_liveness(&mut self) {
+        if !self.world.stage().is_storm() {
+            return;
+        }
+        self.watch_links();
+        self.watch_nodes();
+        let now = self.world.now();
+        let watch = self.world.watch();
+        if let Some((quorum, bound)) = watch.due_quorum(now, |id| self.cluster.view(id)) {
+            self.world.counters_mut().demands += 1;
+            if let Some(mut finding) = self.missing(quorum, bound) {
+                finding.message = self.stuck(&finding.message, quorum, bound);
+                return self.world.not_live(finding.of_nodes(quorum.iter()));
+            }
+        }
+        if let Some(finding) = self.overfull() {
+            return self.world.not_live(finding);
+        }
+        self.world.schedule(now + CHECK_EVERY, Due::Watch);
+        self.world.fold();
+    }
+
+    /// What this quorum could have done within the bound, and did not.
+    fn missing(&mut self, quorum: NodeSet, bound: Nanos) -> Option<Finding> {
+        let (now, watch) = (self.world.now(), self.world.watch());
+        if !watch.has_answered(now, bound) {
+            let finding = Finding::new(Liveness::NoProgress, "no client got an answer".to_owned());
+            return Some(finding.since(watch.answered.still));
+        }
+        watch.demand.unmet(now, bound).or_else(|| self.injector().overdue_change(quorum, bound))
+    }
+
+    /// Updates how far each node is.
+    pub(super) fn watch_nodes(&mut self) {
+        let (now, events) = (self.world.now(), self.world.events());
+        self.world.watch_mut().check_answers(now, events);
+        for slot in self.cluster.iter() {
+            if let Some(program) = slot.program() {
+                self.world.watch_mut().check_node(now, events, slot.id(), &program.view());
+            }
+        }
+    }
+
+    /// Updates which nodes hear each other.
+    pub(super) fn watch_links(&mut self) {
+        self.world.watch_links(|id| self.cluster.view(id));
+    }
+
+    /// A fault has begun or ended.
+    pub(super) fn watch_fault(&mut self, number: FaultId) {
+        if self.world.scope().rules_out(number).is_some() {
+            return;
+        }
+        let fault = plan::fault(self.world.plan(), number);
+        let ends = (fault.at + fault.lasts).max(self.world.now());
+        self.world.watch_mut().disturb(ends, !Injector::<S>::disturbs(&fault.fault));
+        self.watch_links();
+    }
+
+    /// A node that keeps more of something than it declares.
+    fn overfull(&self) -> Option<Finding> {
+        self.cluster.iter().find_map(|slot| {
+            let tables = slot.program()?.tables();
+            let most = |table: &Table| match table.most {
+                TableBound::Size(most) => most,
+                TableBound::Requests => slot.unanswered().len() as u64,
+            };
+            let table = tables.into_iter().find(|table| table.size > most(table))?;
+            let why = match table.most {
+                TableBound::Size(most) => format!("it declares at most {most}"),
+                TableBound::Requests => {
+                    format!("only {} requests wait for its answer", slot.unanswered().len())
+                }
+            };
+            let message = format!("n{} keeps {} {}, and {why}", slot.id(), table.size, table.name);
+            let since = self.world.watch().node(slot.id()).commit.still;
+            Some(Finding::new(Liveness::Backlog, message).since(since).of_nodes([slot.id()]))
+        })
+    }
+
+    /// What did not happen, and since when each node waits for what.
+    fn stuck(&self, what: &str, quorum: NodeSet, bound: Nanos) -> String {
+        let waits = self.cluster.iter().filter_map(|slot| {
+            let view = slot.program()?.view();
+            let since = self.world.watch().node(slot.id()).commit.at;
+            Some(format!("n{} {}", slot.id(), waiting(slot.id(), &view, since)))
+        });
+        let waits: Vec<String> = waits.collect();
+        let bound = squall_trace::text::time(bound);
+        format!(
+            "{what} for {bound}, in which {quorum} were up and heard each other: {}",
+            waits.join("; ")
+        )
+    }
+}
+
+/// What a node waits for, by its own view. Its commit index has not changed since then.
+fn waiting(id: NodeId, view: &View, since: Nanos) -> String {
+    let View { term, commit, last_index, leader, .. } = view;
+    let since = squall_trace::text::time(since);
+    let log = format!("has committed {commit} of {last_index}, no more since {since}");
+    match view.role {
+        Role::Leader => format!("leads term {term} and {log}"),
+        Role::Candidate => format!("asks for votes in term {term} and {log}"),
+        Role::PreCandidate => format!("asks whether it could win after term {term} and {log}"),
+        Role::Follower | Role::Learner if *leader == 0 || *leader == id => {
+            format!("waits for a leader in term {term} and {log}")
+        }
+        Role::Follower | Role::Learner => format!("follows n{leader} in term {term} and {log}"),
+    }
+}

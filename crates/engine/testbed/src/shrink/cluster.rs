@@ -1,0 +1,137 @@
+//! The cluster gets smaller: nodes and clients are removed, and the others take their names.
+
+use serde_json::Value;
+use squall_scenario::parse_scenario;
+
+use super::candidate::Candidate;
+use super::search::Search;
+
+/// Removes one node after the other, the last ones first. Nodes after it move up, also where faults
+/// and operations name them.
+pub(super) fn fewer_nodes(search: &mut Search<'_>) {
+    search.begin("nodes");
+    let mut node = search.size().nodes;
+    while node > 0 && !search.is_stopped() {
+        if let Some(smaller) = without_node(search.best(), node) {
+            search.attempt_seeds(&smaller);
+        }
+        node -= 1;
+    }
+}
+
+/// Removes clients without operations, or those of a drawn workload.
+pub(super) fn fewer_clients(search: &mut Search<'_>) {
+    search.begin("clients");
+    if search.best().scenario.workload.script.is_empty() {
+        for clients in 1..search.best().scenario.cluster.clients {
+            if search.attempt_change(|scenario| scenario.cluster.clients = clients) {
+                return;
+            }
+        }
+        return;
+    }
+    search.attempt_change(|scenario| {
+        let script = &mut scenario.workload.script;
+        let mut clients: Vec<u64> = script.iter().map(|op| op.client).collect();
+        clients.sort_unstable();
+        clients.dedup();
+        for op in script {
+            op.client = clients.partition_point(|client| *client < op.client) as u64 + 1;
+        }
+        scenario.cluster.clients = clients.len() as u64;
+    });
+}
+
+/// The candidate without a node; `None` if no cluster is left.
+pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
+    let cluster = &best.scenario.cluster;
+    let mut smaller = best.scenario.clone();
+    if gone <= cluster.nodes {
+        smaller.cluster.nodes = cluster.nodes.checked_sub(1).filter(|nodes| *nodes > 0)?;
+        // A minority that may lose its data must not become a majority: no Raft survives that.
+        if smaller.budget.data_loss <= cluster.nodes / 2 {
+            smaller.budget.data_loss = smaller.budget.data_loss.min(smaller.cluster.nodes / 2);
+        }
+    } else if gone <= cluster.nodes + cluster.learners {
+        smaller.cluster.learners -= 1;
+    } else {
+        smaller.cluster.spares -= 1;
+    }
+    let mut document = smaller.to_document();
+    for list in ["fault", "op"] {
+        let entries = document[list].as_array_mut()?;
+        entries.retain_mut(|entry| {
+            if list == "fault" {
+                return rename(entry, gone);
+            }
+            // Keys and values of operations may look like names of nodes.
+            if entry.get_mut("to").is_some_and(|to| !rename(to, gone)) {
+                entry.as_object_mut().map(|entry| entry.remove("to"));
+            }
+            true
+        });
+    }
+    let scenario = parse_scenario(&smaller.name, &document.to_string(), &[]).ok()?;
+    Some(Candidate { scenario, seed: best.seed })
+}
+
+/// Gives the nodes after `gone` the names of those before them. False if the value is about the node
+/// that is gone; in a list only its entry goes.
+fn rename(value: &mut Value, gone: u64) -> bool {
+    match value {
+        Value::String(text) => {
+            let number = text.strip_prefix('n').and_then(|number| number.parse::<u64>().ok());
+            if let Some(number) = number.filter(|number| *number > gone) {
+                *text = format!("n{}", number - 1);
+            }
+            number != Some(gone)
+        }
+        Value::Array(entries) => {
+            let before = entries.len();
+            entries.retain_mut(|entry| rename(entry, gone));
+            before == 0 || !entries.is_empty()
+        }
+        Value::Object(fields) => fields.values_mut().all(|field| rename(field, gone)),
+        _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_majority_loses_its_data_only_if_it_did_before() {
+        for (nodes, before, after) in [(2, 1, 0), (4, 2, 1), (5, 1, 1), (3, 2, 2)] {
+            let text = format!("about = 'x'\ncluster.nodes = {nodes}\nbudget.data-loss = {before}");
+            let scenario = parse_scenario("s.toml", &text, &[]).expect("a scenario");
+            let smaller = without_node(&Candidate { scenario, seed: 1 }, 1).expect("a cluster");
+            assert_eq!(smaller.scenario.budget.data_loss, after);
+        }
+    }
+
+    #[test]
+    fn the_other_nodes_move_up() {
+        let text = r#"
+            about = "x"
+            cluster = { nodes = 4 }
+            op = [{ client = 1, at = "1s", to = "n2", put = { key = "n2", value = "n4" } }]
+            fault = [
+              { crash = { at = "1s", for = "1s", node = "n2" } },
+              { crash = { at = "2s", for = "1s", node = "n3" } },
+              { partition = { at = "3s", for = "1s", groups = [["n1", "n2"], ["n3", "n4"]] } },
+            ]
+        "#;
+        let scenario = parse_scenario("s.toml", text, &[]).expect("a scenario");
+        let smaller = without_node(&Candidate { scenario, seed: 1 }, 2).expect("three nodes");
+        let document = smaller.scenario.to_document();
+        assert_eq!(document["cluster"]["nodes"], 3);
+        let faults = document["fault"].as_array().expect("a list");
+        assert_eq!(faults.len(), 2, "the fault of the node that is gone goes with it");
+        assert_eq!(faults[0]["crash"]["node"], "n2");
+        let groups = serde_json::json!([["n1"], ["n2", "n3"]]);
+        assert_eq!(faults[1]["partition"]["groups"], groups);
+        let op = &document["op"][0];
+        assert_eq!((op.get("to"), &op["put"]["value"]), (None, &Value::from("n4")));
+    }
+}

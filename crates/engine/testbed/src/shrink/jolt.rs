@@ -1,0 +1,112 @@
+//! What cannot go alone may go if something else moves: times that fit each other by chance hold a small
+//! run together. So one entry is removed, the times of the others are drawn again around what they were,
+//! and often the seed, too.
+
+use squall_scenario::{Crash, CrashPoint, Fault, Scenario};
+use squall_sim::{Chance, Stream, StreamName};
+use squall_system::Nanos;
+use squall_system::options::MILLI;
+
+use super::candidate::Candidate;
+use super::search::Search;
+
+/// A run with more events takes too long for this.
+const EVENTS: u64 = 2_000;
+
+/// So few faults and operations are few enough.
+const ENTRIES: u64 = 2;
+
+/// After so many tries in vain no more are made.
+const TRIES: u64 = 800;
+
+/// How far a time moves, at most.
+const REACH: Nanos = 60 * MILLI;
+
+/// Removes faults and operations of a small run that hold each other.
+pub(super) fn remove(search: &mut Search<'_>) {
+    search.begin("chance");
+    let mut in_vain = 0;
+    for number in search.steps_of_all().. {
+        let size = search.size();
+        let is_small = size.faults + size.operations <= ENTRIES;
+        if is_small || in_vain == TRIES || search.is_stopped() || size.events > EVENTS {
+            return;
+        }
+        let mut draw = Chance::new(number).stream(StreamName::Other(number));
+        let candidate = jolted(search.best(), &mut draw);
+        let is_less = candidate.is_some_and(|candidate| search.attempt(candidate));
+        in_vain = if is_less { 0 } else { in_vain + 1 };
+    }
+}
+
+/// A run with one entry less, and with other times. `None` if nothing is listed that could go.
+fn jolted(best: &Candidate, draw: &mut Stream) -> Option<Candidate> {
+    let mut candidate = best.clone();
+    if draw.below(2) == 0 {
+        candidate.seed = draw.next_u64() >> 32;
+    }
+    let Scenario { faults, workload, limits, .. } = &mut candidate.scenario;
+    let operations = &mut workload.script;
+    // An empty list would mean operations that are drawn.
+    let removable = operations.len().saturating_sub(1);
+    let entries = faults.len() + removable;
+    if entries == 0 {
+        return None;
+    }
+    match draw.below(entries as u64) as usize {
+        place if place < removable => drop(operations.remove(place)),
+        place => drop(faults.remove(place - removable)),
+    }
+    let mut busy = 0;
+    for operation in operations {
+        operation.at = moved(operation.at, draw);
+        busy = busy.max(operation.at);
+    }
+    for fault in faults {
+        fault.at = moved(fault.at, draw);
+        fault.lasts = (fault.lasts * (1 + draw.below(3))).max(MILLI);
+        busy = busy.max(fault.at);
+        if let Fault::Crash(Crash { point: CrashPoint::Effect { n: number, .. }, .. }) =
+            &mut fault.fault
+        {
+            *number = 1 + draw.below(u64::from(*number)) as u32;
+        }
+    }
+    limits.storm = limits.storm.max(busy) + draw.below(5) * 50 * MILLI;
+    Some(candidate)
+}
+
+/// A time that is near, in whole milliseconds; half of them stay.
+fn moved(at: Nanos, draw: &mut Stream) -> Nanos {
+    if draw.below(2) == 0 {
+        return at;
+    }
+    let nearest = at.saturating_sub(REACH);
+    (nearest + draw.below(2 * REACH)).next_multiple_of(MILLI)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_entry_goes_and_the_rest_moves() {
+        let text = "name = 'x'\nabout = 'x'\n[cluster]\nclients = 2\n\
+                    [[op]]\nclient = 1\nat = '1s'\nget = { key = 'a' }\n\
+                    [[op]]\nclient = 2\nat = '2s'\nget = { key = 'a' }\n\
+                    [[fault]]\ncrash = { node = 'n1', at = '1s', for = '1s', effect = 9, how = 'kill' }\n";
+        let scenario = squall_scenario::parse_scenario("x.toml", text, &[]).expect("a scenario");
+        let best = Candidate { scenario, seed: 1 };
+        let mut draw = Chance::new(1).stream(StreamName::Other(1));
+        let (mut moved, mut gone) = (0, [0; 2]);
+        for _ in 0..100 {
+            let scenario = jolted(&best, &mut draw).expect("three entries").scenario;
+            let operations = scenario.workload.script;
+            assert_eq!(operations.len() + scenario.faults.len(), 2);
+            assert!(!operations.is_empty(), "clients would draw some");
+            gone[usize::from(scenario.faults.is_empty())] += 1;
+            moved += usize::from(!operations[0].at.is_multiple_of(1_000 * MILLI));
+        }
+        assert!(moved > 20 && gone.iter().all(|gone| *gone > 20), "{moved} {gone:?}");
+    }
+}

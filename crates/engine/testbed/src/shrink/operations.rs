@@ -1,0 +1,133 @@
+//! The workload becomes a list: what clients drew is written down, operation by operation, so that
+//! single ones can be removed.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use squall_history::OpId;
+use squall_scenario::{Pace, ScriptedOp};
+use squall_system::options::MILLI;
+use squall_system::{NodeId, Op};
+use squall_trace::{Event, Kind};
+
+use super::search::Search;
+
+/// A workload with fewer operations need not be thinned out.
+const FEW: u64 = 20;
+
+/// Pauses between the operations of a client, the longest first.
+const PAUSES: [u64; 4] = [1_000, 200, 50, 20];
+
+/// Lets fewer clients do less, as long as operations are drawn: one run may save hundreds of them.
+pub(super) fn thin_out(search: &mut Search<'_>) {
+    search.begin("workload");
+    if !search.best().scenario.workload.script.is_empty() {
+        return;
+    }
+    for clients in [1, 2, 3] {
+        if search.size().operations > FEW && search.best().scenario.cluster.clients > clients {
+            search.attempt_change(|scenario| scenario.cluster.clients = clients);
+        }
+    }
+    for pause in PAUSES {
+        let pace = Pace::Closed { think: pause * MILLI };
+        let is_slower = match search.best().scenario.workload.pace {
+            Pace::Closed { think } => think < pause * MILLI,
+            Pace::Open { .. } => true,
+        };
+        if is_slower && search.size().operations > FEW {
+            search.attempt_change(|scenario| scenario.workload.pace = pace);
+        }
+    }
+}
+
+/// Writes down what clients did in the best run.
+pub(super) fn write_down(search: &mut Search<'_>) {
+    search.begin("workload");
+    if search.best().scenario.workload.script.is_empty() {
+        let script = storm_operations(|observer| search.observe(observer));
+        search.attempt_change(|scenario| scenario.workload.script = script);
+    }
+}
+
+/// Gives operations that are written down short keys and values.
+pub(super) fn rename(search: &mut Search<'_>) {
+    let (keys, script) = renamed(&search.best().scenario.workload.script);
+    if !script.is_empty() {
+        search.attempt_change(|scenario| {
+            scenario.workload.keys = keys;
+            scenario.workload.script = script;
+        });
+    }
+}
+
+/// Lists operations in the order in which they begin.
+pub(super) fn sort(search: &mut Search<'_>) {
+    search.attempt_change(|scenario| scenario.workload.script.sort_by_key(|op| op.at));
+}
+
+/// The operations of the storm of a run, each with the node that was asked first.
+pub(crate) fn storm_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -> Vec<ScriptedOp> {
+    let mut script: Vec<(OpId, ScriptedOp)> = Vec::new();
+    let mut asked: BTreeMap<OpId, NodeId> = BTreeMap::new();
+    let mut is_storm = true;
+    run(&mut |event| match &event.kind {
+        Kind::Phase { name } => is_storm = *name == squall_trace::Phase::Storm,
+        Kind::Invoke { id, op } if is_storm => {
+            let op = ScriptedOp { client: id.client, at: event.at, to: None, op: (**op).clone() };
+            script.push((*id, op));
+        }
+        Kind::Attempt { id, to, .. } => {
+            asked.entry(*id).or_insert(*to);
+        }
+        _ => {}
+    });
+    let with_node = |(id, op): (OpId, ScriptedOp)| ScriptedOp { to: asked.get(&id).copied(), ..op };
+    script.into_iter().map(with_node).collect()
+}
+
+/// The operations with the keys `k0`, `k1` and so on, and the values `1`, `2` and so on, in the order in
+/// which they appear; and how many keys there are.
+fn renamed(script: &[ScriptedOp]) -> (u64, Vec<ScriptedOp>) {
+    let (mut keys, mut values) = (Vec::new(), Vec::new());
+    let place = |of: &mut Vec<Bytes>, name: &Bytes| {
+        let known = of.iter().position(|known| known == name);
+        known.unwrap_or_else(|| {
+            of.push(name.clone());
+            of.len() - 1
+        })
+    };
+    let renamed = script.iter().map(|scripted| {
+        let key = crate::key_name(place(&mut keys, scripted.op.key()) as u64, 0);
+        let mut value = |old: &Bytes| Bytes::from((place(&mut values, old) + 1).to_string());
+        let values = [scripted.op.expect().flatten(), scripted.op.value()];
+        let [expect, new] = values.map(|old| old.map(&mut value));
+        let new = match &scripted.op {
+            Op::Call { call, .. } => call.clone(),
+            _ => new.unwrap_or_default(),
+        };
+        let op = scripted.op.kind().op(key, expect, new);
+        ScriptedOp { op, ..scripted.clone() }
+    });
+    let renamed: Vec<_> = renamed.collect();
+    (keys.len().max(1) as u64, renamed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_names_stay_equal() {
+        let put = |client, key: &'static str, value: &'static str| ScriptedOp {
+            client,
+            at: 0,
+            to: None,
+            op: Op::Put { key: key.into(), value: value.into() },
+        };
+        let (keys, script) =
+            renamed(&[put(1, "k7", "1.4"), put(2, "k9", "2.1"), put(1, "k7", "2.1")]);
+        let expected = [put(1, "k0", "1"), put(2, "k1", "2"), put(1, "k0", "2")];
+        assert_eq!((keys, script.as_slice()), (2, expected.as_slice()));
+    }
+}

@@ -1,0 +1,79 @@
+//! What may vary: other values of a small failing run that fail, too. They tell what the failure is
+//! about, and what is chance.
+
+use squall_scenario::Scenario;
+use squall_system::Nanos;
+use squall_system::options::MILLI;
+use squall_trace::text::exact_time;
+
+use super::candidate::Candidate;
+use super::search::Search;
+
+/// Other seeds that are asked.
+const SEEDS: u64 = 20;
+
+/// Times are looked for up to so many times the one that is known.
+const FACTOR_MAX: Nanos = 8;
+
+/// A sentence for each fault, and one for the seeds. Each is tried with everything else as it is; a search
+/// that is stopped has none for what it did not try.
+pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
+    search.begin("what may vary");
+    let best = search.best().clone();
+    let mut sentences = Vec::new();
+    for (place, fault) in best.scenario.faults.iter().enumerate() {
+        let name = format!("f{} {}", place + 1, fault.fault.kind());
+        let begins = |scenario: &mut Scenario, at| scenario.faults[place].at = at;
+        let begins = sentence(&name, "begin at", range(search, fault.at, begins));
+        let lasts = |scenario: &mut Scenario, lasts| scenario.faults[place].lasts = lasts;
+        let lasts =
+            (fault.lasts > 0).then(|| sentence(&name, "last", range(search, fault.lasts, lasts)));
+        if search.is_stopped() {
+            return sentences;
+        }
+        sentences.extend([begins].into_iter().chain(lasts));
+    }
+    let seeds = (1..=SEEDS).filter(|&other| {
+        let seed = best.seed.wrapping_add(other);
+        search.still_fails(&Candidate { seed, ..best.clone() })
+    });
+    let seeds = seeds.count();
+    if !search.is_stopped() {
+        sentences.push(format!("{seeds} of {SEEDS} other seeds fail in the same way"));
+    }
+    sentences
+}
+
+fn sentence(name: &str, verb: &str, (least, most): (Nanos, Nanos)) -> String {
+    match least == most {
+        true => format!("{name} must {verb} {}", exact_time(least)),
+        false => format!("{name} may {verb} {} to {}", exact_time(least), exact_time(most)),
+    }
+}
+
+/// The smallest and the largest time around a known one that still fail, as far as halving and doubling
+/// the distance finds them.
+fn range(
+    search: &mut Search<'_>,
+    known: Nanos,
+    set: impl Fn(&mut Scenario, Nanos),
+) -> (Nanos, Nanos) {
+    let best = search.best().clone();
+    let mut fails = |time: Nanos| {
+        let mut candidate = best.clone();
+        set(&mut candidate.scenario, time);
+        search.still_fails(&candidate)
+    };
+    let (mut least, mut most) = (known, known);
+    let mut step = known.div_ceil(MILLI).next_power_of_two() * MILLI;
+    while step >= MILLI {
+        if least >= step && fails(least - step) {
+            least -= step;
+        }
+        if most + step <= known.max(MILLI) * FACTOR_MAX && fails(most + step) {
+            most += step;
+        }
+        step /= 2;
+    }
+    (least, most)
+}

@@ -1,0 +1,91 @@
+//! Options get simpler: their defaults first, then constant times and fewer ticks.
+
+use serde_json::Value;
+use squall_scenario::{Scenario, parse_scenario};
+use squall_system::options::{Delay, MICRO, MILLI};
+
+use super::candidate::Candidate;
+use super::search::Search;
+
+/// The sections whose options are tried at their defaults.
+const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
+
+/// Sets an option to a value, if it has not its default.
+type Set = fn(&mut Scenario, u64) -> bool;
+
+/// Options that failures may need, and values with which they come sooner.
+const SOONER: &[(Set, &[u64])] = &[
+    (|s, v| sooner(&mut s.node.snapshot_every, 500, v), &[1, 2, 5, 10]),
+    (|s, v| sooner(&mut s.node.catch_up_entries, 50, v), &[1, 5]),
+    (|s, v| sooner(&mut s.net.corrupt, 0, v as u32), &[1_000_000, 500_000, 100_000]),
+    (|s, v| sooner(&mut s.net.duplicate, 0, v as u32), &[1_000_000, 500_000]),
+    (|s, v| sooner(&mut s.net.reorder, 0, v as u32), &[500_000]),
+    (|s, v| sooner(&mut s.net.loss, 0, v as u32), &[500_000, 200_000]),
+];
+
+fn sooner<T: Copy + PartialEq>(option: &mut T, usual: T, value: T) -> bool {
+    let changes = *option != usual && *option != value;
+    if changes {
+        *option = value;
+    }
+    changes
+}
+
+/// Tries every section, then every option, at its default, and what is simpler than that.
+pub(super) fn simplify(search: &mut Search<'_>) {
+    search.begin("options");
+    let defaults = Scenario::default().to_document();
+    for section in SECTIONS {
+        let whole = |document: &mut Value| document[section] = defaults[section].clone();
+        if attempt(search, whole) {
+            continue;
+        }
+        for (key, value) in defaults[section].as_object().into_iter().flatten() {
+            attempt(search, |document| document[section][key] = value.clone());
+        }
+    }
+    hurry(search);
+    let steady = |scenario: &mut Scenario| {
+        scenario.net.delay = Delay::Fixed(5 * MILLI);
+        scenario.disk.sync = Delay::Fixed(MILLI);
+        scenario.disk.write = Delay::Fixed(20 * MICRO);
+    };
+    search.attempt_change(steady);
+    // The same election timeout in fewer ticks: a tick of each node is an event.
+    let mut calm = search.best().clone();
+    let node = &mut calm.scenario.node;
+    let election = node.tick * u64::from(node.election_ticks);
+    (node.heartbeat_ticks, node.election_ticks) = (1, 3);
+    node.tick = (election / 3).next_multiple_of(MILLI);
+    if calm != *search.best() {
+        search.attempt_shorter(calm);
+    }
+}
+
+/// Gives options that the failure may need values with which it needs less of everything else.
+pub(super) fn hurry(search: &mut Search<'_>) {
+    for (set, values) in SOONER {
+        for value in *values {
+            let mut candidate = search.best().clone();
+            if set(&mut candidate.scenario, *value) && search.attempt(candidate) {
+                break;
+            }
+        }
+    }
+}
+
+/// Tries the best scenario with its document changed. What cannot be read is no scenario.
+fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
+    let best = search.best();
+    let mut document = best.scenario.to_document();
+    let before = document.clone();
+    change(&mut document);
+    if document == before {
+        return false;
+    }
+    let name = &best.scenario.name;
+    match parse_scenario(name, &document.to_string(), &[]) {
+        Ok(scenario) => search.attempt(Candidate { scenario, seed: search.best().seed }),
+        Err(_) => false,
+    }
+}

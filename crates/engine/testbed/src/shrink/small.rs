@@ -1,0 +1,121 @@
+//! Small runs of the same kind. A long run is one of many that fail in the same way, and most of what
+//! happens in it has nothing to do with that. To remove it piece by piece takes as many long runs as it
+//! has pieces. In the same time hundreds of short ones can be drawn that have only a few of its faults.
+
+use squall_scenario::{Pace, ScriptedFault};
+use squall_sim::{Chance, Stream, StreamName};
+use squall_system::Nanos;
+use squall_system::options::MILLI;
+
+use super::candidate::Candidate;
+use super::cluster::without_node;
+use super::search::Search;
+
+/// A run with fewer events is small enough to begin with.
+const EVENTS: u64 = 1_500;
+
+/// Steps that all small runs may take together: some seconds.
+const STEPS: u64 = 5_000_000;
+
+/// How many faults of the long run a small one has, at most.
+const FAULTS: u64 = 3;
+
+/// Looks for a small run that fails in the same way.
+pub(super) fn runs(search: &mut Search<'_>) {
+    search.begin("small runs");
+    let (long, end) = (search.best().clone(), search.end());
+    let steps_max = search.steps_of_all() + STEPS;
+    // The next call draws others.
+    for number in search.steps_of_all().. {
+        let is_spent = search.steps_of_all() > steps_max || search.is_stopped();
+        if search.size().events <= EVENTS || is_spent {
+            return;
+        }
+        let mut draw = Chance::new(long.seed).stream(StreamName::Other(number));
+        let small = small(&long, end, number, &mut draw);
+        search.attempt_sooner(with_fewer_nodes(small, &mut draw));
+    }
+}
+
+/// A small run with the options of a long one, which ended at `end`, and some of its faults.
+fn small(long: &Candidate, end: Nanos, number: u64, draw: &mut Stream) -> Candidate {
+    let mut scenario = long.scenario.clone();
+    scenario.faults = match number % 2 {
+        0 => last(&long.scenario.faults, end, draw),
+        _ => some(&long.scenario.faults, draw),
+    };
+    let busy = scenario.faults.iter().map(|fault| fault.at + fault.lasts).max().unwrap_or(0);
+    scenario.limits.storm = busy + draw.between(300 * MILLI, 1_000 * MILLI);
+    if scenario.workload.script.is_empty() {
+        let clients = 1 + draw.below(3);
+        scenario.cluster.clients = scenario.cluster.clients.min(clients);
+        scenario.workload.keys = scenario.workload.keys.min(2);
+        scenario.workload.pace = Pace::Closed { think: *draw.pick(&[1, 10, 50]) * MILLI };
+    }
+    if scenario.node.snapshot_every > 0 {
+        let every = scenario.node.snapshot_every;
+        scenario.node.snapshot_every = every.min(*draw.pick(&[every, 20, 5]));
+    }
+    Candidate { scenario, seed: draw.next_u64() >> 32 }
+}
+
+/// Some of the last nodes leave, if the faults allow it.
+fn with_fewer_nodes(mut small: Candidate, draw: &mut Stream) -> Candidate {
+    let cluster = &small.scenario.cluster;
+    let nodes = cluster.nodes + cluster.learners + cluster.spares;
+    for gone in (1 + draw.below(nodes)..=nodes).rev() {
+        match without_node(&small, gone) {
+            Some(smaller) => small = smaller,
+            None => return small,
+        }
+    }
+    small
+}
+
+/// The faults that began shortly before the end, with the same time between them.
+fn last(faults: &[ScriptedFault], end: Nanos, draw: &mut Stream) -> Vec<ScriptedFault> {
+    let start = end.saturating_sub(draw.between(100 * MILLI, 1_500 * MILLI));
+    let first = draw.between(150 * MILLI, 500 * MILLI);
+    let recent = faults.iter().filter(|fault| (start..=end).contains(&fault.at));
+    recent.map(|fault| ScriptedFault { at: fault.at - start + first, ..fault.clone() }).collect()
+}
+
+/// Up to [`FAULTS`] of the faults, each at any time.
+fn some(faults: &[ScriptedFault], draw: &mut Stream) -> Vec<ScriptedFault> {
+    let mut faults = faults.to_vec();
+    let count = draw.below(FAULTS + 1) as usize;
+    while faults.len() > count {
+        faults.remove(draw.below(faults.len() as u64) as usize);
+    }
+    for fault in &mut faults {
+        fault.at = draw.between(150 * MILLI, 1_500 * MILLI).next_multiple_of(MILLI);
+        fault.lasts = fault.lasts.min(draw.between(50 * MILLI, 800 * MILLI));
+    }
+    faults
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_runs_have_few_faults_or_those_before_the_end() {
+        let text = include_str!("../../../../../scenarios/swarm.toml");
+        let scenario = squall_scenario::parse_scenario("swarm", text, &[]).expect("a scenario");
+        let long = Candidate::of(&crate::plan(&scenario, 1));
+        let end = 3_000 * MILLI;
+        let mut draw = Chance::new(1).stream(StreamName::Other(1));
+        for _ in 0..20 {
+            assert!(some(&long.scenario.faults, &mut draw).len() <= FAULTS as usize);
+            for fault in last(&long.scenario.faults, end, &mut draw) {
+                let same = |long: &&ScriptedFault| long.id == fault.id;
+                let before = long.scenario.faults.iter().find(same).expect("one of them").at;
+                assert!(before <= end && before + 1_500 * MILLI >= end, "{}", fault.id);
+            }
+        }
+        let counts: Vec<usize> = (0..20)
+            .map(|number| small(&long, end, number, &mut draw).scenario.faults.len())
+            .collect();
+        assert!(counts.contains(&0) && counts.iter().any(|count| *count > 0), "{counts:?}");
+    }
+}

@@ -1,0 +1,111 @@
+//! When something is demanded of a quorum, and what puts that off.
+
+use squall_history::OpId;
+use squall_system::{Op, Output};
+
+use super::*;
+
+const SECOND: Nanos = 1_000_000_000;
+
+/// The end of the tale. The bound is 3 s.
+const END: Nanos = 5 * SECOND;
+
+fn record(watch: &mut Watch, at: Nanos, kind: Kind) {
+    watch.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind });
+}
+
+fn start(watch: &mut Watch, at: Nanos, node: NodeId) {
+    record(watch, at, Kind::Start { node, incarnation: 0 });
+}
+
+/// Three voters that are up, hear each other and are asked every 100 ms.
+fn three() -> Watch {
+    let text = "about = \"a test\"\n[cluster]\nnodes = 3\nclients = 1\n";
+    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).expect("it is sound");
+    let mut watch = Watch::new(&crate::plan(&scenario, 1), NodeSet::first(3), true);
+    (1..=3).for_each(|node| start(&mut watch, 0, node));
+    watch
+}
+
+/// Whether something is demanded at the end, if `happens` is called every 100 ms on the way.
+/// Clients ask each time that it returns true.
+fn is_due(happens: impl Fn(&mut Watch, Nanos) -> bool) -> bool {
+    let mut watch = three();
+    for at in (0..=END).step_by(100_000_000) {
+        if happens(&mut watch, at) {
+            let id = OpId { client: 1, number: 1 };
+            record(&mut watch, at, Kind::Attempt { id, to: 1, attempt: 1 });
+        }
+    }
+    let voters = watch.configuration().0;
+    let view = |_| View { voters, ..View::default() };
+    watch.due_quorum(END, view).is_some()
+}
+
+/// As [`is_due`], if this happens three seconds before the end, and clients ask all the time.
+fn is_due_after(happens: impl Fn(&mut Watch, Nanos)) -> bool {
+    is_due(|watch, at| {
+        if at == 3 * SECOND {
+            happens(watch, at);
+        }
+        true
+    })
+}
+
+#[test]
+fn a_quorum_has_its_time_anew_after_a_disturbance() {
+    assert!(is_due_after(|_, _| {}));
+    assert!(!is_due_after(|watch, at| watch.disturb(at, false)), "another fault was on");
+    assert!(is_due_after(|watch, at| watch.disturb(at, true)), "the quorum prevails");
+    let disturbs = |watch: &mut Watch, at| {
+        watch.undisturbed = false;
+        watch.disturb(at, true);
+    };
+    assert!(!is_due_after(disturbs), "this system has no pre-vote");
+    assert!(is_due_after(|watch, at| start(watch, at, 2)), "the others are a majority");
+    assert!(!is_due_after(|watch, at| (2..=3).for_each(|node| start(watch, at, node))));
+    let heals = |lonely: NodeId| {
+        is_due(|watch, at| {
+            let view = |_| View { voters: NodeSet::first(3), ..View::default() };
+            let is_cut =
+                |from, to| at < 3 * SECOND && (from == lonely || to == lonely || from == 3);
+            watch.check_links(at, 3, is_cut, view);
+            true
+        })
+    };
+    assert!(heals(3), "the two others heard each other all the time");
+    assert!(!heals(2), "nobody heard anybody until then");
+}
+
+#[test]
+fn nothing_is_demanded_of_whom_nobody_asks() {
+    assert!(!is_due(|_, at| at < 4 * SECOND), "nobody asks any more");
+    assert!(!is_due(|_, at| !(3 * SECOND..4 * SECOND).contains(&at)), "nobody asked for a while");
+}
+
+#[test]
+fn a_quorum_is_one_of_each_configuration_of_its_time() {
+    let leaves = |count| {
+        is_due_after(|watch, at| {
+            let (voters, none) = (NodeSet::first(count), NodeSet::EMPTY);
+            let note = Note::Conf { index: 9, voters, outgoing: none, learners: none };
+            record(watch, at, Kind::Note { node: 1, note });
+        })
+    };
+    assert!(leaves(2), "two of three could decide before");
+    assert!(!leaves(1), "one of three could not");
+}
+
+#[test]
+fn an_answer_that_needs_no_quorum_is_none() {
+    let answered_by = |path| {
+        let mut watch = three();
+        let id = OpId { client: 1, number: 1 };
+        record(&mut watch, 0, Kind::Invoke { id, op: Box::new(Op::Get { key: "k".into() }) });
+        let outcome = Box::new(Outcome::Ok { output: Output::Value(None), path, index: 1 });
+        record(&mut watch, 4 * SECOND, Kind::Return { id, outcome, node: 1 });
+        watch.has_answered(END, 3 * SECOND)
+    };
+    assert!(answered_by(ReadPath::ReadIndex) && answered_by(ReadPath::Log));
+    assert!(!answered_by(ReadPath::Local) && !answered_by(ReadPath::Lease));
+}

@@ -1,0 +1,99 @@
+//! What ends a run early: a limit of the scenario, a violation, or a livelock.
+
+use squall_history::linearizability::Limits;
+use squall_history::{OpId, Violation};
+use squall_sim::StreamName;
+use squall_system::Nanos;
+use squall_trace::{Event, Kind};
+
+use super::World;
+use crate::finding::Finding;
+use crate::signatures::Liveness;
+use crate::stage::Phase;
+
+/// Steps within one instant of virtual time; a node that takes more is in a livelock.
+const INSTANT_STEPS_MAX: u64 = 1_000_000;
+
+/// How many steps a run has taken.
+#[derive(Default)]
+pub(super) struct Steps {
+    pub(super) total: u64,
+    /// The moment of the last step, and how many were taken in it.
+    instant: Nanos,
+    within_instant: u64,
+}
+
+impl Steps {
+    /// Counts a step.
+    pub(super) fn take(&mut self, now: Nanos) {
+        self.total += 1;
+        self.within_instant = if now == self.instant { self.within_instant + 1 } else { 0 };
+        self.instant = now;
+    }
+}
+
+impl<M> World<'_, M> {
+    /// Whether the run may go on. A limit that is reached is no finding: it ends the run without a
+    /// verdict. A livelock is a finding.
+    pub(crate) fn is_within_limits(&mut self) -> bool {
+        let limits = &self.plan.scenario.limits;
+        if limits.stop_on_violation && self.recorder.is_broken(limits.check_max) {
+            return self.cut_off(None);
+        }
+        let now = || squall_trace::text::time(self.queue.now());
+        if self.steps.within_instant > INSTANT_STEPS_MAX {
+            let message =
+                format!("{INSTANT_STEPS_MAX} steps were taken at {}, and no time passed", now());
+            let newest = self.recorder.events() - 1;
+            self.not_live(Finding::new(Liveness::Livelock, message).since(Some(newest)));
+            return false;
+        }
+        let (what, max) = if self.recorder.events() > limits.events_max {
+            ("events", limits.events_max)
+        } else if self.steps.total > limits.steps_max {
+            ("steps", limits.steps_max)
+        } else {
+            return true;
+        };
+        let why = format!(
+            "{max} {what} were spent by {}, before the end; raise limits.{what}-max",
+            now()
+        );
+        self.cut_off(Some(why))
+    }
+
+    /// Ends the run here. Always false.
+    fn cut_off(&mut self, why: Option<String>) -> bool {
+        self.cut_off = why;
+        self.recorder.judge.stop();
+        self.stage.enter(Phase::Over);
+        false
+    }
+
+    /// Records that the cluster did not do in time what it must, and ends the run. What proves it is
+    /// the first event at which it made no progress, or the invocation of the operation concerned, or
+    /// else the beginning of the phase.
+    pub(crate) fn not_live(&mut self, finding: Finding) {
+        if self.recorder.judge.has_folded() {
+            // The invocation that proves it may have been dropped.
+            self.recorder.events.abandon();
+        }
+        let Finding { kind, message, since, nodes, ops } = finding;
+        let invoked = |id: &OpId| Some(self.recorder.history.find(*id)?.invoked_seq);
+        let since = since.or_else(|| ops.first().and_then(invoked));
+        let core = vec![since.unwrap_or(self.stage.since())];
+        let at = self.now();
+        let violation = Violation { at, ops, nodes, core, ..Violation::new(kind, message) };
+        self.record(Event::NO_CAUSE, Kind::Violation { found: Box::new(violation.clone()) });
+        self.liveness.get_or_insert(violation);
+        self.stage.enter(Phase::Over);
+    }
+
+    /// What the check of the clients' history may cost, and whether this seed lets it use the order
+    /// of the log.
+    pub(super) fn check_limits(&self) -> Limits {
+        let limits = &self.plan.scenario.limits;
+        let witness = self.chances.first().stream(StreamName::Witness).chance(limits.witness);
+        Limits { witness, ..Limits::new(limits.check_max) }
+    }
+}

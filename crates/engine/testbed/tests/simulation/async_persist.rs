@@ -1,0 +1,93 @@
+//! The node that goes on while it saves, under everything that a disk and a crash can do to what it has
+//! submitted. Of nodes that do not wait for the end, see the flaw `send-before-completion`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use squall_scenario::Scenario;
+use squall_system::EffectKind;
+use squall_trace::{Event, Kind, Verdict};
+
+#[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
+fn scenario(name: &str) -> Scenario {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
+    let text = std::fs::read_to_string(root.join(name)).expect("the scenario is there");
+    let mut scenario = squall_scenario::parse_scenario(name, &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    scenario.node.async_persist = true;
+    scenario
+}
+
+#[test]
+fn no_storm_finds_a_broken_promise_and_crashes_strike_submitted_effects() {
+    let mut struck = BTreeSet::new();
+    for name in ["swarm.toml", "crashes.toml", "disk-storm.toml", "membership-storm.toml"] {
+        let storm = scenario(name);
+        for seed in 0..25 {
+            let mut observer = |event: &Event| {
+                if let Kind::Crash { during: Some(effect), .. } = event.kind {
+                    struck.insert(effect.name());
+                }
+            };
+            let report = squall_testbed::run(&squall_testbed::plan(&storm, seed), &mut observer);
+            assert_eq!(report.verdict, Verdict::Pass, "{name} seed {seed}");
+        }
+    }
+    for effect in [EffectKind::Append, EffectKind::Sync, EffectKind::SyncDir] {
+        assert!(struck.contains(effect.name()), "no crash at {}: {struck:?}", effect.name());
+    }
+}
+
+/// Three nodes, the disk of one of which fails for a second.
+fn with_fault(target: &str, what: &str, is_async: bool) -> Scenario {
+    let text = format!(
+        r#"
+        name = "one"
+        about = "A disk that fails for a second."
+        cluster = {{ nodes = 3 }}
+        limits = {{ storm = "4s" }}
+        node = {{ async-persist = {is_async} }}
+        fault = [{{ disk = {{ at = "1s", for = "1s", {target}, what = "{what}" }} }}]
+        "#
+    );
+    squall_scenario::parse_scenario("one.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)))
+}
+
+#[test]
+fn a_submission_that_fails_ends_the_node_as_any_other_effect_does() {
+    for what in ["io-error", "sync-drops", "sync-keeps", "full"] {
+        let ends = [false, true].map(|is_async| {
+            let plan = squall_testbed::plan(&with_fault("node = \"n2\"", what, is_async), 1);
+            let mut halts = Vec::new();
+            let report = squall_testbed::run(&plan, &mut |event| {
+                if let Kind::Halt { node: 2, reason, .. } = event.kind {
+                    halts.push(reason.name());
+                }
+            });
+            assert_eq!(report.verdict, Verdict::Pass, "{what}");
+            halts.into_iter().next()
+        });
+        assert_eq!(ends, [Some("disk-failed"); 2], "{what}");
+    }
+}
+
+#[test]
+fn a_slow_disk_keeps_a_leader_from_nothing_but_its_own_vote_for_an_entry() {
+    // With a stall of a second, a leader that waits is deposed; one that goes on commits by the others.
+    let leads_on = [false, true].map(|is_async| {
+        let plan = squall_testbed::plan(&with_fault("target = \"leader\"", "stall", is_async), 1);
+        let mut elections = 0;
+        squall_testbed::run(&plan, &mut |event| {
+            if let Kind::Note {
+                note: squall_system::Note::Role { role: squall_system::Role::Leader, .. },
+                ..
+            } = event.kind
+            {
+                elections += 1;
+            }
+        });
+        elections
+    });
+    assert_eq!(leads_on, [2, 1]);
+}

@@ -1,0 +1,121 @@
+//! A store that works on its disk by calls, as programs do: an append, a sync, ranged reads, and errors
+//! that come back from the call. It is struck by every fault of a disk and by crashes at its calls, and
+//! must not lose or invent anything.
+
+use std::collections::BTreeMap;
+
+use super::shelf::{Engine, Trouble, corrupt, disk_failed};
+use squall_system::{Digest, DiskError, DiskHandle, Halt, Key, Value};
+
+const LOG: &str = "data/log";
+/// The log as it is written anew at each start.
+const NEXT: &str = "data/next";
+/// Before each record: a hash of the rest, the lengths of key and value.
+const HEAD: usize = 16;
+/// Stands for the length of an absent value.
+const ABSENT: u32 = u32::MAX;
+
+/// A log of changes, and where in it the value of each key is.
+struct Log {
+    disk: DiskHandle,
+    places: BTreeMap<Key, (u64, usize)>,
+    len: u64,
+}
+
+impl Engine for Log {
+    /// Writes all that is there into a new log. So nothing rests on what an earlier sync may have
+    /// lost, and a record that was cut off is gone.
+    fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt> {
+        let old = disk.read(LOG).map_err(disk_failed)?;
+        if old.is_none() && has_lived {
+            return Err(corrupt("the log is gone"));
+        }
+        let mut store = BTreeMap::new();
+        let mut rest = &old.unwrap_or_default()[..];
+        while let Some((key, value, after)) = record(rest) {
+            store.insert(key, value);
+            rest = after;
+        }
+        // The last record may be cut off, for it was not synced. Nothing can be behind it.
+        if (1..rest.len()).any(|from| record(&rest[from..]).is_some()) {
+            return Err(corrupt("a record is damaged"));
+        }
+        let mut log = Log { disk, places: BTreeMap::new(), len: 0 };
+        log.renew(store).map_err(disk_failed)?;
+        Ok(log)
+    }
+
+    fn get(&self, key: &Key) -> Result<Option<Value>, Trouble> {
+        let Some(&(at, len)) = self.places.get(key) else { return Ok(None) };
+        let mut bytes = vec![0; len];
+        match self.disk.read_at(LOG, at, &mut bytes) {
+            Ok(read) => assert_eq!(read, Some(len), "the log is shorter than it was"),
+            Err(_) => return Err(Trouble::Refused),
+        }
+        match record(&bytes) {
+            Some((found, value, _)) if found == *key => Ok(value),
+            _ => Err(Trouble::Broken(corrupt("a value is damaged"))),
+        }
+    }
+
+    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble> {
+        let bytes = encoded(key, value);
+        if self.disk.append(LOG, &bytes).is_err() {
+            // What is there of it is taken back, so it has not happened.
+            let undone = self.disk.truncate(LOG, self.len);
+            return Err(
+                undone.map_or_else(|e| Trouble::Broken(disk_failed(e)), |()| Trouble::Refused)
+            );
+        }
+        self.disk.sync(LOG).map_err(|error| Trouble::Broken(disk_failed(error)))?;
+        self.places.insert(key.clone(), (self.len, bytes.len()));
+        self.len += bytes.len() as u64;
+        Ok(())
+    }
+}
+
+impl Log {
+    fn renew(&mut self, store: BTreeMap<Key, Option<Value>>) -> Result<(), DiskError> {
+        self.disk.remove(NEXT)?;
+        self.disk.append(NEXT, &[])?;
+        for (key, value) in store {
+            let bytes = encoded(&key, value.as_ref());
+            self.disk.append(NEXT, &bytes)?;
+            self.places.insert(key, (self.len, bytes.len()));
+            self.len += bytes.len() as u64;
+        }
+        self.disk.sync(NEXT)?;
+        self.disk.rename(NEXT, LOG)?;
+        self.disk.sync_dir("data")
+    }
+}
+
+fn encoded(key: &Key, value: Option<&Value>) -> Vec<u8> {
+    let len = value.map_or(ABSENT, |value| value.len() as u32);
+    let mut bytes = vec![0; 8];
+    bytes.extend((key.len() as u32).to_le_bytes());
+    bytes.extend(len.to_le_bytes());
+    bytes.extend([&key[..], value.map_or(&[], |value| value)].concat());
+    let hash = Digest::new().bytes(&bytes[8..]).finish();
+    bytes[..8].copy_from_slice(&hash.to_le_bytes());
+    bytes
+}
+
+/// The first record, and what comes after it; `None` if it is not whole.
+fn record(bytes: &[u8]) -> Option<(Key, Option<Value>, &[u8])> {
+    let (head, rest) = bytes.split_at_checked(HEAD)?;
+    let number = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("four bytes"));
+    let (key_len, value_len) = (number(8) as usize, number(12));
+    let value_bytes = if value_len == ABSENT { 0 } else { value_len as usize };
+    let (key, rest) = rest.split_at_checked(key_len)?;
+    let (value, rest) = rest.split_at_checked(value_bytes)?;
+    let content = &bytes[8..HEAD + key_len + value_bytes];
+    let is_whole = head[..8] == Digest::new().bytes(content).finish().to_le_bytes();
+    let value = (value_len != ABSENT).then(|| Value::copy_from_slice(value));
+    is_whole.then(|| (Key::copy_from_slice(key), value, rest))
+}
+
+#[test]
+fn every_fault_and_crash_strikes_a_call_and_no_answer_is_wrong() {
+    super::shelf::storms::<Log>(0..60, (4, 700), &[]);
+}

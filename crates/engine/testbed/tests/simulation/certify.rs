@@ -1,0 +1,98 @@
+//! A short run is crashed at each of its effects: a sound node passes everywhere, and a mistake that needs
+//! one crash at one moment is found without luck.
+#![allow(clippy::disallowed_methods, reason = "this test reads a scenario")]
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use squall_scenario::Plan;
+use squall_testbed::certify::{Certificate, Extent, Unfit, certify, script};
+
+/// The short run of `scenarios/crash-points.toml`, with these overrides.
+fn short(operations: usize, overrides: &[(&str, &str)]) -> Result<Plan, Unfit> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
+    let text = std::fs::read_to_string(root.join("crash-points.toml")).expect("it is there");
+    let overrides: Vec<_> =
+        overrides.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let scenario = squall_scenario::parse_scenario("crash-points.toml", &text, &overrides)
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    script(&squall_testbed::plan(&scenario, 1), operations, &mut squall_bugs::run)
+}
+
+fn covered(plan: &Plan, extent: Extent) -> Certificate {
+    certify(plan, extent, &mut squall_bugs::run, &mut |_| true)
+}
+
+const EXTENT: Extent = Extent { outcomes: 4, pairs: 0, down: 50_000_000, part: (1, 1) };
+
+#[test]
+fn a_sound_node_passes_wherever_it_crashes() {
+    let plan = short(24, &[]).expect("it passes");
+    let found = covered(&plan, Extent { pairs: 500, ..EXTENT });
+    assert!(found.failures.is_empty(), "{:?}", found.failures.keys());
+    assert_eq!(found.undecided, (0, String::new()));
+    assert!(found.runs() >= 5_000 && found.pairs == 500, "{found:?}");
+    let kinds: Vec<_> = found.points.keys().copied().collect();
+    let expected = ["append", "remove", "rename", "reply", "send", "set-timer", "sync", "sync-dir"];
+    assert_eq!(kinds, expected);
+}
+
+/// A crash of the scenario's own is not taken for the one that is tried, which would never end.
+#[test]
+fn a_scenario_may_crash_nodes_itself() {
+    let own =
+        "[{ crash = { at = '250ms', node = 'n1', effect = 1, place = 'before', for = '20ms' } }]";
+    let plan = short(12, &[("fault", own)]).expect("it passes");
+    let mut runs = 0;
+    let go_on = &mut |_| {
+        runs += 1;
+        runs < 20_000
+    };
+    let extent = Extent { outcomes: 1, ..EXTENT };
+    assert!(!certify(&plan, extent, &mut squall_bugs::run, go_on).is_stopped);
+}
+
+#[test]
+fn parts_cover_the_whole() {
+    let plan = short(3, &[]).expect("it passes");
+    let whole = covered(&plan, EXTENT);
+    let parts = [1, 2, 3].map(|part| covered(&plan, Extent { part: (part, 3), ..EXTENT }));
+    assert!(whole.runs() > 100);
+    assert_eq!(parts.iter().map(Certificate::runs).sum::<u64>(), whole.runs());
+    let effects = |node| parts.iter().map(|part| part.effects[&node]).max();
+    assert!(whole.effects.iter().all(|(node, all)| effects(*node) == Some(*all)));
+}
+
+/// Each flaw does harm only if a node crashes at the right moment.
+#[test]
+fn mistakes_that_one_crash_reveals_are_found_without_luck() {
+    let no_leader = "vote-kept/forgotten";
+    for (id, signature) in [
+        ("send-before-persist-votes", no_leader),
+        ("vote-not-persisted", no_leader),
+        ("torn-tail-fatal", "sut/halt#corrupt"),
+        ("release-before-sync", "sut/halt#corrupt"),
+        ("wal-mark-before-snap-file", "sut/halt#corrupt"),
+        ("hardstate-before-snapshot", "sut/halt#corrupt"),
+        ("restore-after-replay", "state-machine-safety/apply-mismatch"),
+    ] {
+        let plan = short(24, &[("flaw", id)]).unwrap_or_else(|unfit| panic!("{id}: {unfit:?}"));
+        let mut found = BTreeSet::new();
+        // The first failure is enough.
+        for part in 1..=16 {
+            let part = covered(&plan, Extent { outcomes: 2, part: (part, 16), ..EXTENT });
+            found.extend(part.failures.into_keys());
+            if found.contains(signature) {
+                break;
+            }
+        }
+        assert!(found.contains(signature), "{id}: {found:?}");
+    }
+}
+
+#[test]
+fn what_fails_anyway_is_not_certified() {
+    let fails = short(24, &[("flaw", "no-fsync")]);
+    assert!(matches!(fails, Err(Unfit::Fails(_))), "{fails:?}");
+    assert_eq!(short(0, &[]), Err(Unfit::Idle));
+}

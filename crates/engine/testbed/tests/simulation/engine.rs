@@ -1,0 +1,129 @@
+//! redb, a storage engine that nobody here wrote, on the simulated disk: [`squall_kit::fs`] takes the place of
+//! [`std::fs`] under it, and the engine itself is as it comes from the registry.
+
+use std::io;
+
+use redb::{
+    BackendError, Database, Durability, ReadableDatabase, ReadableTable, StorageBackend,
+    TableDefinition,
+};
+use squall_kit::fs::{Disk, File, FileExt, OpenOptions};
+use squall_scenario::DiskFaultKind;
+use squall_system::{DiskHandle, Halt, Key, Value};
+
+use super::shelf::{Engine, Trouble, corrupt, disk_failed, storm, storms};
+
+const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
+
+/// The file of a database, as the engine's own backend for [`std::fs::File`] does it.
+#[derive(Debug)]
+struct Backend(File);
+
+impl StorageBackend for Backend {
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read_exact_at(out, offset)?)
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(len)?)
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync_data()?)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_all_at(data, offset)?)
+    }
+}
+
+/// A store in a database.
+struct Redb {
+    disk: Disk,
+    database: Database,
+}
+
+fn broken(error: impl Into<redb::Error>) -> Halt {
+    match error.into() {
+        redb::Error::Corrupted(what) => corrupt(what),
+        other => disk_failed(other),
+    }
+}
+
+impl Engine for Redb {
+    fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt> {
+        let disk = Disk::new(disk);
+        let database = disk.enter(|| {
+            let open = || -> io::Result<(File, bool)> {
+                let file = OpenOptions::new()
+                    .read(true)
+                    .write(true)
+                    .create(true)
+                    .open("data/store.redb")?;
+                let is_new = file.metadata()?.len() == 0;
+                File::open("data")?.sync_all()?;
+                Ok((file, is_new))
+            };
+            let (file, is_new) = open().map_err(disk_failed)?;
+            if is_new && has_lived {
+                return Err(corrupt("the database is gone"));
+            }
+            Database::builder().create_with_backend(Backend(file)).map_err(broken)
+        })?;
+        Ok(Redb { disk, database })
+    }
+
+    fn get(&self, key: &Key) -> Result<Option<Value>, Trouble> {
+        let read = || -> Result<Option<Value>, redb::Error> {
+            match self.database.begin_read()?.open_table(PAIRS) {
+                Ok(table) => {
+                    Ok(table.get(&key[..])?.map(|held| Value::copy_from_slice(held.value())))
+                }
+                Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
+                Err(error) => Err(error.into()),
+            }
+        };
+        self.disk.enter(read).map_err(|error| Trouble::Broken(broken(error)))
+    }
+
+    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble> {
+        let write = || -> Result<(), redb::Error> {
+            let mut transaction = self.database.begin_write()?;
+            transaction.set_durability(Durability::Immediate)?;
+            {
+                let mut table = transaction.open_table(PAIRS)?;
+                match value {
+                    Some(value) => drop(table.insert(&key[..], &value[..])?),
+                    None => drop(table.remove(&key[..])?),
+                }
+            }
+            transaction.commit()?;
+            Ok(())
+        };
+        self.disk.enter(write).map_err(|error| Trouble::Broken(broken(error)))
+    }
+}
+
+/// What it does not bear is outside of what it assumes of a disk ("Assumptions about underlying media" in its
+/// `docs/design.md`):
+///
+/// * After a sync that failed and dropped pages, a new start finds them in the cache and builds on them. A
+///   loss of power then takes every root.
+/// * A read checks no checksum, so a flipped bit, or a page that was written elsewhere, is an answer.
+#[test]
+fn an_engine_runs_unmodified_and_is_struck_by_every_fault() {
+    let not_borne = [DiskFaultKind::SyncDrops, DiskFaultKind::BitRot, DiskFaultKind::Misdirect];
+    storms::<Redb>(0..20, (64, 12_000), &not_borne);
+}
+
+/// Its file grows in large steps, so a full disk is rarely noticed unless there are many keys.
+#[test]
+fn a_full_disk_loses_nothing() {
+    let outcome = storm::<Redb>(DiskFaultKind::Full, 0..20, (400, 12_000));
+    assert!(outcome.failures.is_empty(), "{:#?}", outcome.failures);
+    assert!(outcome.struck > 5, "{} struck", outcome.struck);
+}

@@ -1,0 +1,69 @@
+//! Branches of a failing run: they share its beginning, and say when it was decided.
+
+use squall_scenario::{Plan, RandomSource, Reseed, parse_scenario};
+use squall_testbed::explore::explore;
+
+/// A follower answers a read from its own map before it has applied the write: a failure that hangs on
+/// the delay of one message.
+const STALE_READ: &str = r#"
+    name = "stale"
+    about = "x"
+    profile = "raftexample"
+    fault = []
+    cluster = { nodes = 3, clients = 2 }
+    workload = { read = "local", sessions = false, keys = 1 }
+    op = [
+      { client = 1, at = "500ms", to = "n1", put = { key = "k0", value = "1" } },
+      { client = 2, at = "520ms", to = "n2", get = { key = "k0" } },
+    ]
+"#;
+
+fn events(plan: &Plan) -> Vec<(u64, String)> {
+    let mut events = Vec::new();
+    squall_testbed::run(plan, &mut |event| events.push((event.at, format!("{:?}", event.kind))));
+    events
+}
+
+#[test]
+fn a_branch_is_the_same_run_up_to_its_moment() {
+    let text = include_str!("../../../../../scenarios/chaos.toml");
+    let storm = ("limits.storm".to_owned(), "2s".to_owned());
+    let scenario = parse_scenario("chaos.toml", text, &[storm]).expect("a stock scenario");
+    let plan = squall_testbed::plan(&scenario, 7);
+    let run = events(&plan);
+    let at = 1_000_000_000;
+    let sources = RandomSource::ALL.map(|(source, _)| Some(source));
+    for only in sources.into_iter().chain([None]) {
+        let branch = events(&Plan { reseed: Some(Reseed { at, seed: 99, only }), ..plan.clone() });
+        let first = run.iter().zip(&branch).position(|(a, b)| a != b);
+        // No fault may have anything left to draw.
+        let may_be_equal = only == Some(RandomSource::Nemesis);
+        assert!(first.is_some() || may_be_equal, "{only:?} changes nothing");
+        assert!(first.is_none_or(|first| run[first].0 >= at), "{only:?} differs too early");
+    }
+    // The same seed again is the same luck, but for streams that begin anew.
+    assert_eq!(run, events(&plan));
+}
+
+#[test]
+fn a_failure_becomes_certain() {
+    let scenario = parse_scenario("stale.toml", STALE_READ, &[]).expect("a scenario");
+    let fails = |seed: &u64| {
+        let report = squall_testbed::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
+        report.verdict.signature().as_deref() == Some("linearizable/stale-read")
+    };
+    let seed = (0..200).find(fails).expect("a read overtakes the commit");
+    let plan = squall_testbed::plan(&scenario, seed);
+    let signature = "linearizable/stale-read";
+    let found =
+        explore(&plan, signature, 40, &mut squall_testbed::run, &mut |_| true).expect("it fails");
+    let [first, last] = [found.moments[0].1, found.moments[found.moments.len() - 1].1];
+    assert!(first.percent() < 90 && last.percent() == 100, "{found:?}");
+    assert!(found.moments.is_sorted_by_key(|(at, _)| *at), "{found:?}");
+    // No disk, client or fault decides it: there is nothing to draw.
+    let part = |name| found.parts.iter().find(|(part, _)| *part == name).expect("a part").1;
+    assert_eq!([part("clients").percent(), part("nemesis").percent()], [100, 100], "{found:?}");
+    assert!(part("links").percent() < 100, "{found:?}");
+    let gone = explore(&plan, "liveness/no-leader", 4, &mut squall_testbed::run, &mut |_| true);
+    assert_eq!(gone, Err(signature.to_owned()));
+}

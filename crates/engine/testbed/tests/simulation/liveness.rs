@@ -1,0 +1,407 @@
+//! Liveness: what is demanded of a cluster in the storm and behind it, by nodes that do not live
+//! up to it, and by those that do.
+
+use std::collections::BTreeMap;
+
+use squall_bugs::{Effect, Plant};
+use squall_history::Violation;
+use squall_node::RaftNode;
+use squall_scenario::Scenario;
+use squall_system::{MessageKind, NodeSet, ReadPath, Refusal, Reply, Response, System};
+use squall_trace::{Event, Kind, Verdict};
+
+/// Messages of this kind never leave.
+fn drop_messages(effects: &mut Vec<Effect>, kind: MessageKind) {
+    effects.retain(|effect| match effect {
+        Effect::Send { message, .. } => RaftNode::summary(message).kind != kind,
+        _ => true,
+    });
+}
+
+/// Replies like this never leave.
+fn drop_replies(effects: &mut Vec<Effect>, is_like_this: impl Fn(&Reply) -> bool) {
+    effects.retain(|effect| !matches!(effect, Effect::Reply { reply, .. } if is_like_this(reply)));
+}
+
+/// Outputs that were found in one of these ways never reach a client.
+fn drop_outputs(effects: &mut Vec<Effect>, paths: &[ReadPath]) {
+    drop_replies(effects, |reply| match reply {
+        Reply::Ok { response: Response::Output(_), path, .. } => paths.contains(path),
+        _ => false,
+    });
+}
+
+/// No candidate hears that it has a vote.
+const NO_VOTES: Option<Plant> =
+    Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::VoteResponse)));
+
+/// No leader hears that an entry was appended.
+const NO_ACKNOWLEDGEMENTS: Option<Plant> =
+    Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::AppendResponse)));
+
+/// No node hears that it is to take over.
+const NO_TRANSFERS: Option<Plant> =
+    Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::TimeoutNow)));
+
+/// Writes are never answered, reads are.
+const NO_WRITES: Option<Plant> = Some(Plant::Effects(|_, effects| {
+    drop_outputs(effects, &[ReadPath::Log, ReadPath::Session]);
+}));
+
+/// Reads are never answered, writes are.
+const NO_READS: Option<Plant> = Some(Plant::Effects(|_, effects| {
+    drop_outputs(effects, &[ReadPath::ReadIndex, ReadPath::FollowerReadIndex]);
+}));
+
+/// Changes of the cluster are never answered.
+const NO_CHANGES: Option<Plant> = Some(Plant::Effects(|_, effects| {
+    drop_replies(effects, |reply| {
+        matches!(
+            reply,
+            Reply::Ok { response: Response::Changed, .. }
+                | Reply::Failed(Refusal::InvalidChange | Refusal::ChangePending)
+        )
+    });
+}));
+
+/// A node that does not lead never says so.
+const NO_HINTS: Option<Plant> = Some(Plant::Effects(|_, effects| {
+    drop_replies(effects, |reply| matches!(reply, Reply::Failed(Refusal::NotLeader { .. })));
+}));
+
+/// Node n3 is sent no entry after the 20th, and no snapshot; it still hears its leader.
+const STARVED_N3: Option<Plant> = Some(Plant::Effects(|_, effects| {
+    effects.retain_mut(|effect| {
+        let Effect::Send { message, .. } = effect else { return true };
+        if message.to == 3 {
+            let index = message.index;
+            message.entries.retain(|entry| entry.index <= 20 && index < 20);
+        }
+        message.to != 3 || RaftNode::summary(message).kind != MessageKind::Snapshot
+    });
+}));
+
+/// The ordinary node.
+const NOTHING: Option<Plant> = None;
+
+fn scenario(text: &str) -> Scenario {
+    let text = format!("about = \"a test\"\n{text}");
+    squall_scenario::parse_scenario("test.toml", &text, &[])
+        .unwrap_or_else(|p| panic!("{}", p.render(false)))
+}
+
+fn run(
+    plant: Option<Plant>,
+    scenario: &Scenario,
+    seed: u64,
+    observer: &mut dyn FnMut(&Event),
+) -> Verdict {
+    let plan = squall_testbed::plan(scenario, seed);
+    match plant {
+        None => squall_testbed::run(&plan, observer),
+        Some(plant) => squall_bugs::run_with(plant, &plan, observer),
+    }
+    .verdict
+}
+
+fn verdict(plant: Option<Plant>, scenario: &Scenario, seed: u64) -> Verdict {
+    run(plant, scenario, seed, &mut |_| {})
+}
+
+/// The only violation, as signature and message.
+fn found(verdict: Verdict) -> (String, String) {
+    match verdict {
+        Verdict::Fail(found) if found.len() == 1 => {
+            (found[0].signature(), found[0].message.clone())
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_quorum_that_elects_nobody_is_found_in_the_storm() {
+    let quiet = scenario("[limits]\nstorm = \"8s\"");
+    let (signature, message) = found(verdict(NO_VOTES, &quiet, 1));
+    assert_eq!(signature, "liveness/no-progress");
+    assert!(message.contains("{n1 n2 n3 n4 n5} were up"), "{message}");
+    assert!(message.contains("asks for votes in term"), "{message}");
+    assert_eq!(verdict(NOTHING, &quiet, 1), Verdict::Pass);
+}
+
+#[test]
+fn a_quorum_that_commits_nothing_is_found_in_the_storm() {
+    let quiet = scenario("[limits]\nstorm = \"8s\"");
+    let (signature, message) = found(verdict(NO_ACKNOWLEDGEMENTS, &quiet, 1));
+    assert_eq!(signature, "liveness/no-progress");
+    assert!(message.contains("and has committed 0 of"), "{message}");
+}
+
+#[test]
+fn each_kind_of_operation_must_make_progress() {
+    // An answer of the other kind is no answer, nor do hints that are not followed excuse anybody.
+    for forward in ["true", "false"] {
+        let quiet = scenario(&format!(
+            "[cluster]\nclients = 8\n[node]\nforward = {forward}\n[limits]\nstorm = \"8s\""
+        ));
+        assert_eq!(verdict(NOTHING, &quiet, 1), Verdict::Pass);
+        let (signature, message) = found(verdict(NO_WRITES, &quiet, 1));
+        assert_eq!(signature, "liveness/no-write");
+        assert!(message.starts_with("no client completed a write from the beginning"), "{message}");
+        assert!(message.contains("{n1 n2 n3 n4 n5} were up"), "{message}");
+        let (signature, message) = found(verdict(NO_READS, &quiet, 1));
+        assert_eq!(signature, "liveness/no-read");
+        assert!(message.contains("was the last to end without an answer"), "{message}");
+    }
+}
+
+#[test]
+fn a_change_of_the_cluster_that_is_never_done_is_found() {
+    let with = |fault: &str| {
+        scenario(&format!(
+            "[cluster]\nspares = 1\n[[fault]]\n{fault}\noptional = true\n[limits]\nstorm = \"9s\""
+        ))
+    };
+    let change = with("reconfigure = { at = \"1s\", for = \"7s\", learner = [\"n6\"] }");
+    assert_eq!(verdict(NOTHING, &change, 1), Verdict::Pass);
+    let (signature, message) = found(verdict(NO_CHANGES, &change, 1));
+    assert_eq!(signature, "liveness/no-member-change");
+    let begins = "\"add learner n6\" was asked for since 1.000s and was not done";
+    assert!(message.starts_with(begins), "{message}");
+
+    let transfer = with("transfer = { at = \"1s\", for = \"7s\", to = \"n2\" }");
+    assert_eq!(verdict(NOTHING, &transfer, 1), Verdict::Pass);
+    let (signature, message) = found(verdict(NO_TRANSFERS, &transfer, 1));
+    assert_eq!(signature, "liveness/no-transfer");
+    assert!(message.contains("the last answer was transfer-failed"), "{message}");
+    // One who is away cannot be demanded to take over.
+    let away = "transfer = { at = \"1s\", for = \"7s\", to = \"n2\" }\n\
+                [[fault]]\ncrash = { at = \"900ms\", for = \"8s\", node = \"n2\" }";
+    assert_eq!(verdict(NO_TRANSFERS, &with(away), 1).name(), "unknown");
+}
+
+#[test]
+fn every_client_completes_a_write_when_all_is_healed() {
+    // In the storm nothing is demanded.
+    let text = "[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
+    let silent = scenario(text);
+    assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
+    let (signature, message) = found(verdict(NO_WRITES, &silent, 1));
+    assert_eq!(signature, "liveness/no-write");
+    assert!(message.starts_with("c1 has completed no write (c1."), "{message}");
+    assert!(message.ends_with("after all was healed"), "{message}");
+    // Whose workload has no writes writes nothing.
+    let readers = scenario(&format!("[workload]\nmix = {{ get = 1 }}\n{text}"));
+    assert_eq!(verdict(NO_WRITES, &readers, 1), Verdict::Pass);
+}
+
+#[test]
+fn every_key_can_be_read_when_all_is_healed() {
+    let silent = scenario("[limits]\nstorm = \"2s\"\navailable-within = \"0s\"");
+    let (signature, message) = found(verdict(NO_READS, &silent, 1));
+    assert_eq!(signature, "liveness/no-read");
+    assert!(message.ends_with("could not read a key at the end"), "{message}");
+}
+
+#[test]
+fn every_request_is_answered_in_the_end() {
+    let text = "[node]\nforward = false\n[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
+    let silent = scenario(text);
+    assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
+    let (signature, message) = found(verdict(NO_HINTS, &silent, 1));
+    assert_eq!(signature, "liveness/no-answer");
+    assert!(message.ends_with("runs, and never answered it"), "{message}");
+}
+
+#[test]
+fn a_violation_points_to_the_moment_from_which_nothing_moved() {
+    let quiet = scenario("[limits]\nstorm = \"4s\"");
+    let mut times = Vec::new();
+    let verdict = run(STARVED_N3, &quiet, 1, &mut |event| times.push(event.at));
+    let Verdict::Fail(found) = verdict else { panic!("{verdict:?}") };
+    let [seq] = found[0].core[..] else { panic!("{:?}", found[0]) };
+    assert!(times[seq as usize] < 1_000_000_000, "{} ns", times[seq as usize]);
+    assert_eq!(found[0].nodes, [3]);
+}
+
+/// Checks that a run fails with one violation of liveness, and that an event proves it.
+fn proven(plant: Option<Plant>, text: &str) -> Violation {
+    let Verdict::Fail(found) = verdict(plant, &scenario(text), 1) else { panic!("{text}") };
+    let found = found.into_iter().find(|found| found.check == "liveness").expect("not live");
+    assert_eq!(found.core.len(), 1, "{found:?}");
+    found
+}
+
+#[test]
+fn a_violation_names_the_nodes_and_operations_concerned() {
+    let soon = "[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
+    assert_eq!(proven(NO_VOTES, soon).nodes, [1, 2, 3, 4, 5]);
+    assert_eq!(proven(NO_WRITES, soon).ops.len(), 1);
+    assert_eq!(proven(NO_READS, soon).ops.len(), 1);
+    let found = proven(NO_HINTS, &format!("[node]\nforward = false\n{soon}"));
+    assert_eq!((found.nodes.len(), found.ops.len()), (1, 1));
+}
+
+#[test]
+fn a_node_that_stands_still_is_named_with_the_moment_from_which_it_does() {
+    let quiet = scenario("[limits]\nstorm = \"4s\"");
+    let (signature, message) = found(verdict(STARVED_N3, &quiet, 1));
+    assert_eq!(signature, "liveness/not-converged");
+    // It makes no progress long before the end of the storm.
+    assert!(message.starts_with("n3 has applied 20 of "), "{message}");
+    assert!(message.contains(", no more since 0."), "{message}");
+}
+
+#[test]
+fn nothing_is_demanded_of_half_a_cluster() {
+    let with = |groups: &str| {
+        let fault = format!("partition = {{ at = \"0s\", for = \"8s\", groups = {groups} }}");
+        scenario(&format!("[cluster]\nnodes = 4\n[[fault]]\n{fault}\n[limits]\nstorm = \"8s\"\n"))
+    };
+    // Nobody has a quorum until the end of the storm; then all is well.
+    let halves = with("[[\"n1\", \"n2\"], [\"n3\", \"n4\"]]");
+    assert_eq!(verdict(NOTHING, &halves, 1), Verdict::Pass);
+    let three = with("[[\"n1\", \"n2\", \"n3\"], [\"n4\"]]");
+    assert_eq!(verdict(NOTHING, &three, 1), Verdict::Pass);
+    let (signature, message) = found(verdict(NO_VOTES, &three, 1));
+    assert_eq!(signature, "liveness/no-progress");
+    assert!(message.contains("{n1 n2 n3} were up"), "{message}");
+}
+
+#[test]
+fn a_demand_can_be_taken_back() {
+    let none = scenario("[limits]\nstorm = \"8s\"\navailable-within = \"0s\"");
+    let (signature, _) = found(verdict(NO_VOTES, &none, 1));
+    assert_eq!(signature, "liveness/no-leader");
+}
+
+#[test]
+fn a_healed_quorum_must_elect() {
+    let short = scenario("[limits]\nstorm = \"1s\"\nheal = \"quorum\"");
+    let (signature, message) = found(verdict(NO_VOTES, &short, 1));
+    assert_eq!(signature, "liveness/no-leader");
+    assert!(message.contains("were healed"), "{message}");
+    assert_eq!(verdict(NOTHING, &short, 1), Verdict::Pass);
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
+fn what_is_not_healed_stays_broken() {
+    let text = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../scenarios/quorum-only.toml"
+    ));
+    let text = text.expect("the scenario is there");
+    let scenario =
+        squall_scenario::parse_scenario("quorum-only.toml", &text, &[]).expect("it is sound");
+    let (mut ever_down, mut ever_cut) = (0, 0);
+    for seed in 0..20 {
+        let mut broken: Option<NodeSet> = None;
+        let mut up: BTreeMap<u64, bool> = BTreeMap::new();
+        let report =
+            squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
+                .kind
+            {
+                Kind::FaultStart { name, detail, .. } if name == "broken" => {
+                    broken = Some(detail.nodes);
+                }
+                Kind::Start { node, .. } => {
+                    up.insert(*node, true);
+                    let stays = broken.is_some_and(|broken| broken.contains(*node));
+                    assert!(!stays, "seed {seed}: n{node} starts, and should stay broken");
+                }
+                Kind::Crash { node, .. } | Kind::Halt { node, .. } => {
+                    up.insert(*node, false);
+                }
+                Kind::Receive { message, .. } => {
+                    let cut = broken.is_some_and(|broken| broken.contains(message.to));
+                    assert!(!cut, "seed {seed}: n{} hears, and should not", message.to);
+                }
+                _ => {}
+            });
+        assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
+        for node in broken.unwrap_or_default().iter() {
+            match up.get(&node) {
+                Some(true) => ever_cut += 1,
+                Some(false) => ever_down += 1,
+                None => {}
+            }
+        }
+    }
+    assert!(ever_down > 0 && ever_cut > 0, "{ever_down} stayed down, {ever_cut} cut");
+}
+
+#[test]
+fn recoveries_are_measured() {
+    let crashes = "[[swarm]]\ncrash = { on = 1, every = \"1s\", for = [\"100ms\", \"300ms\"], \
+                   target = \"all\" }\n[limits]\nstorm = \"8s\"";
+    let scenario = scenario(crashes);
+    let mut all = squall_trace::Histogram::default();
+    for seed in 0..5 {
+        all.join(
+            &squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries,
+        );
+    }
+    // The start, and each time that the lights went on again.
+    assert!(all.count() > 20, "{} recoveries", all.count());
+    let median = all.at_most(500).expect("there are some");
+    // No faster than an election timeout, no slower than a few.
+    assert!((100_000_000..2_000_000_000).contains(&median), "the median takes {median} ns");
+}
+
+#[test]
+fn a_leader_that_takes_more_than_it_was_told_to_is_found() {
+    let text = "[node]\nuncommitted-bytes-max = 2048\n[cluster]\nclients = 12\n\
+                [workload]\nkeys = 12\nvalue-bytes = 500\nmix = { put = 1 }\n[limits]\nstorm = \"2s\"";
+    let sound = scenario(text);
+    assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
+    let flaw = squall_bugs::named("unbounded-uncommitted").expect("it is listed");
+    let (signature, message) = found(verdict(Some(flaw.plant), &sound, 1));
+    assert_eq!(signature, "liveness/backlog");
+    assert!(message.contains("bytes of open proposals, and it declares at most 2048"), "{message}");
+}
+
+/// Members of this test leave their fate to two nodes, one of which has lost its disk before.
+const STRANDED: &str = "[budget]\nunavailable = 5\ndata-loss = 1\n\
+                        [[fault]]\ndisk = { at = \"1s\", for = \"50ms\", node = \"n3\", what = \"wipe\" }\n\
+                        [[fault]]\nreconfigure = { at = \"2s\", for = \"2s\", remove = [\"n1\"] }\n\
+                        [[fault]]\nreconfigure = { at = \"4s\", for = \"2s\", remove = [\"n2\"] }\n\
+                        [[fault]]\nreconfigure = { at = \"6s\", for = \"2s\", remove = [\"n5\"] }\n";
+
+#[test]
+fn nothing_is_demanded_of_members_that_cannot_decide() {
+    let stranded = scenario(STRANDED);
+    for seed in 0..5 {
+        assert_eq!(verdict(NOTHING, &stranded, seed), Verdict::Pass, "seed {seed}");
+    }
+    // The same nodes, all on their disks, must decide.
+    let sound = scenario(&STRANDED.replace("what = \"wipe\"", "what = \"stall\""));
+    assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
+    let (signature, _) = found(verdict(NO_ACKNOWLEDGEMENTS, &sound, 1));
+    assert_eq!(signature, "liveness/no-progress");
+}
+
+#[test]
+fn an_operator_does_not_rely_on_nodes_that_lost_their_disks() {
+    let text = "[cluster]\nspares = 1\n[budget]\ndata-loss = 1\n\
+                [[fault]]\noptional = true\ndisk = { at = \"500ms\", for = \"50ms\", node = \"n3\", what = \"wipe\" }\n\
+                [[swarm]]\nmembership = { on = 1, every = \"300ms\", for = \"300ms\", kind = [\"demote\", \"remove\", \"add\"], voters = [1, 6] }\n\
+                [limits]\nstorm = \"6s\"";
+    let scenario = scenario(text);
+    for seed in 0..30 {
+        let mut last = (0, NodeSet::EMPTY);
+        let report =
+            squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
+                .kind
+            {
+                Kind::Note { note: squall_system::Note::Conf { index, voters, .. }, .. }
+                    if *index > last.0 =>
+                {
+                    last = (*index, *voters);
+                }
+                _ => {}
+            });
+        assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
+        let fit: NodeSet = NodeSet::first(6).iter().filter(|&id| id != 3).collect();
+        assert!(last.0 == 0 || last.1.has_majority_in(fit), "seed {seed}: {}", last.1);
+    }
+}

@@ -1,0 +1,27 @@
+//! Whole runs in the simulation. They are one program, because linking one takes longer than running most
+//! of them.
+
+mod async_persist;
+mod calls;
+mod certify;
+mod contract;
+mod disks;
+mod engine;
+mod exercised;
+mod explore;
+mod forward;
+#[path = "../../../../tools/squall/examples/keeper/keeper.rs"]
+mod keeper;
+mod livelock;
+mod liveness;
+mod long;
+mod missed;
+mod pictures;
+mod releases;
+mod reported;
+mod runs;
+mod shelf;
+mod shrink;
+mod storm;
+mod stranger;
+mod walogs;

@@ -1,0 +1,117 @@
+//! Two releases in one cluster: an upgrade, node by node, is harmless if they understand each other, and
+//! found out if they do not.
+
+use squall_kit::releases::{ReleaseConfig, Releases};
+use squall_node::RaftNode;
+use squall_system::{
+    Boot, Contract, Effects, EntryMark, Halt, Input, Nanos, Setup, Summary, System, View,
+};
+use squall_testbed::Report;
+use squall_trace::{Event, Kind, Verdict};
+
+/// The node with another wire form: each byte is inverted.
+struct Other(RaftNode);
+
+type Message = <RaftNode as System>::Message;
+
+impl System for Other {
+    type Config = squall_node::Config;
+    type Message = Message;
+
+    fn contract(config: &squall_node::Config) -> Contract {
+        RaftNode::contract(config)
+    }
+
+    fn configured(config: &squall_node::Config, setup: &Setup) -> squall_node::Config {
+        RaftNode::configured(config, setup)
+    }
+
+    fn boot(
+        config: &squall_node::Config,
+        boot: Boot,
+        effects: &Effects<Message>,
+    ) -> Result<Self, Halt> {
+        RaftNode::boot(config, boot, effects).map(Other)
+    }
+
+    fn handle(&mut self, now: Nanos, input: Input<Message>, effects: &Effects<Message>) {
+        self.0.handle(now, input, effects);
+    }
+
+    fn flush(&mut self, now: Nanos, effects: &Effects<Message>) {
+        self.0.flush(now, effects);
+    }
+
+    fn view(&self) -> View {
+        self.0.view()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryMark> {
+        self.0.entry(index)
+    }
+
+    fn summary(message: &Message) -> Summary {
+        RaftNode::summary(message)
+    }
+
+    fn encode(message: &Message, out: &mut Vec<u8>) {
+        let start = out.len();
+        RaftNode::encode(message, out);
+        out[start..].iter_mut().for_each(|byte| *byte = !*byte);
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Message, String> {
+        RaftNode::decode(&bytes.iter().map(|byte| !byte).collect::<Vec<u8>>())
+    }
+}
+
+/// Nodes get the new release one after the other, and `n1` goes back to the old one.
+fn upgraded<N: System<Config = squall_node::Config>>() -> (Report, Vec<Event>) {
+    let restart = |at: &str, node: &str, release: u64| {
+        format!(
+            "[[fault]]\nrestart = {{ at = '{at}', for = '100ms', node = '{node}', how = 'stop', \
+             setup = {{ release = {release} }} }}\n"
+        )
+    };
+    let faults = [("1s", "n1", 2), ("2s", "n2", 2), ("3s", "n3", 2), ("4s", "n1", 1)];
+    let faults = faults.map(|(at, node, release)| restart(at, node, release)).concat();
+    let text = format!("about = 'upgraded'\ncluster.nodes = 3\nlimits.storm = '6s'\n{faults}");
+    let scenario = squall_scenario::parse_scenario("upgraded.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let node = squall_testbed::node_config(&scenario);
+    let config = ReleaseConfig { old: node, new: node, is_new: false };
+    let mut events = Vec::new();
+    let plan = squall_testbed::plan(&scenario, 1);
+    let report =
+        squall_testbed::run_system::<Releases<RaftNode, N>>(&plan, &config, &mut |event| {
+            events.push(event.clone());
+        });
+    (report, events)
+}
+
+#[test]
+fn releases_that_understand_each_other_are_upgraded_node_by_node() {
+    let (report, events) = upgraded::<RaftNode>();
+    assert_eq!((&report.verdict, &report.missed[..]), (&Verdict::Pass, &[][..]));
+    let restarts = events.iter().filter(|event| {
+        matches!(&event.kind, Kind::FaultStart { detail, .. } if detail.to_string().contains("release"))
+    });
+    assert_eq!(restarts.count(), 4);
+}
+
+#[test]
+fn releases_that_do_not_understand_each_other_are_found() {
+    let (report, _) = upgraded::<Other>();
+    let found = report.verdict.signature();
+    assert!(found.as_ref().is_some_and(|found| found.starts_with("liveness/")), "{found:?}");
+}
+
+#[test]
+fn a_program_with_one_release_is_asked_for_no_other() {
+    let text = "about = 'one'\ncluster.nodes = 3\nlimits.storm = '2s'\n[[fault]]\n\
+                restart = { at = '1s', for = '100ms', node = 'n1', setup = { release = 2 } }";
+    let scenario = squall_scenario::parse_scenario("one.toml", text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let report = squall_testbed::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
+    assert_eq!(report.missed[0].why, "not applicable to this system: it has one release");
+}

@@ -1,0 +1,60 @@
+//! What people met in public reports, as scenarios. Each file in `reported/` says in its first lines what
+//! its run must show, and what it must not, as filters of events.
+#![allow(clippy::disallowed_methods, reason = "this test reads scenarios")]
+
+use std::fs;
+use std::path::Path;
+
+use squall_scenario::parse_scenario;
+use squall_trace::{Query, text};
+
+/// The filters behind `# shows:` or `# never:`.
+fn filters(file: &str, mark: &str) -> Vec<Query> {
+    let lines = file.lines().filter_map(|line| line.strip_prefix(mark));
+    lines
+        .map(|line| Query::parse(line.trim()).unwrap_or_else(|problem| panic!("{problem}")))
+        .collect()
+}
+
+/// What a scenario did not do.
+fn problems(name: &str, file: &str) -> Vec<String> {
+    let scenario = match parse_scenario(name, file, &[]) {
+        Ok(scenario) => scenario,
+        Err(problems) => return vec![problems.render(false)],
+    };
+    let [mut wanted, never] = ["# shows:", "# never:"].map(|mark| filters(file, mark));
+    let mut problems = Vec::new();
+    if wanted.is_empty() {
+        problems.push(format!("{name} does not say what it shows"));
+    }
+    let report = squall_testbed::run(&squall_testbed::plan(&scenario, 1), &mut |event| {
+        wanted.retain(|query| !query.matches(event));
+        for query in never.iter().filter(|query| query.matches(event)) {
+            problems.push(format!(
+                "{name}: {} though never {}",
+                text::event_line(event),
+                query.text()
+            ));
+        }
+    });
+    problems.extend(wanted.iter().map(|query| format!("{name} does not show {}", query.text())));
+    let missed = report.missed.iter().filter(|fault| !fault.optional);
+    problems.extend(missed.map(|fault| format!("{name}: {}", fault.sentence())));
+    problems
+}
+
+#[test]
+fn every_report_can_be_said_and_happens() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reported");
+    let files = fs::read_dir(directory).expect("the directory is there");
+    let mut paths: Vec<_> = files.map(|file| file.expect("it can be read").path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
+    paths.sort();
+    assert!(paths.len() > 15, "{} scenarios", paths.len());
+    let found = paths.iter().flat_map(|path| {
+        let name = path.file_name().expect("a file has a name").to_string_lossy();
+        problems(&name, &fs::read_to_string(path).expect("it can be read"))
+    });
+    let found: Vec<String> = found.collect();
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}

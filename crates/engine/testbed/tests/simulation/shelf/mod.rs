@@ -1,0 +1,196 @@
+//! A system of one node, which keeps the store in an engine that works on its disk by calls. What the
+//! engine is, is the test's business.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use squall_scenario::{DiskFaultKind, Scenario};
+use squall_system::{
+    Boot, Capabilities, Contract, DiskHandle, Effects, Halt, HaltReason, Input, Key, LinkContract,
+    MessageKind, Nanos, Note, Op, Output, ReadPath, Refusal, Reply, Request, Response,
+    RestartContract, Role, Summary, System, Value, View,
+};
+use squall_trace::{Event, Kind, Verdict};
+
+/// Keys and values that survive a loss of power.
+pub(crate) trait Engine: Sized {
+    /// Opens what the disk holds. It holds something, if the node has lived.
+    fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt>;
+
+    /// The value of a key.
+    fn get(&self, key: &Key) -> Result<Option<Value>, Trouble>;
+
+    /// Sets a key, or removes it. That is durable when the call returns.
+    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble>;
+}
+
+/// An operation that did not succeed.
+#[derive(Debug)]
+pub(crate) enum Trouble {
+    /// Nothing has happened, and the engine goes on.
+    Refused,
+    /// It is not known what has happened: the engine must be opened again, if it can.
+    Broken(Halt),
+}
+
+/// An error of the disk: a new start finds out what it did.
+pub(crate) fn disk_failed(detail: impl ToString) -> Halt {
+    Halt { reason: HaltReason::DiskFailed, detail: detail.to_string() }
+}
+
+/// Damage that no start repairs.
+pub(crate) fn corrupt(detail: impl ToString) -> Halt {
+    Halt { reason: HaltReason::Corrupt, detail: detail.to_string() }
+}
+
+/// The node.
+pub(crate) struct Shelf<E> {
+    engine: E,
+    term: u64,
+}
+
+impl<E: Engine> Shelf<E> {
+    fn apply(&mut self, op: &Op) -> Result<Output, Trouble> {
+        let held = self.engine.get(op.key())?;
+        let (value, output) = op.apply(held.as_ref());
+        if value != held {
+            self.engine.set(op.key(), value.as_ref())?;
+        }
+        Ok(output)
+    }
+}
+
+impl<E: Engine> System for Shelf<E> {
+    type Config = ();
+    type Message = ();
+
+    fn contract((): &()) -> Contract {
+        Contract {
+            link: LinkContract::DATAGRAMS,
+            restart: RestartContract::Durable,
+            capabilities: Capabilities {
+                delete: true,
+                cas: true,
+                append: true,
+                answers: true,
+                ..Capabilities::NONE
+            },
+            ..Contract::LEAST
+        }
+    }
+
+    fn boot((): &(), boot: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
+        let term = boot.incarnation + 1;
+        let engine = E::open(effects.disk(), boot.has_lived)?;
+        effects.note(Note::Role { role: Role::Leader, term, leader: boot.id });
+        Ok(Shelf { engine, term })
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<()>, effects: &Effects<()>) {
+        let Input::Request { id, request } = input else { return };
+        let Request::Op { op, .. } = request else {
+            return effects.reply(id, Reply::Failed(Refusal::Unsupported));
+        };
+        match self.apply(&op) {
+            Ok(output) => {
+                let response = Response::Output(output);
+                effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Local });
+            }
+            Err(Trouble::Refused) => effects.reply(id, Reply::Failed(Refusal::Dropped)),
+            Err(Trouble::Broken(halt)) => effects.halt(halt),
+        }
+    }
+
+    fn view(&self) -> View {
+        let voters = [1].into_iter().collect();
+        View { role: Role::Leader, term: self.term, leader: 1, voters, ..View::default() }
+    }
+
+    fn summary((): &()) -> Summary {
+        Summary {
+            kind: MessageKind::Other,
+            reject: false,
+            entries: 0,
+            bytes: 0,
+            term: 0,
+            index: 0,
+            log_term: 0,
+            commit: 0,
+        }
+    }
+
+    fn encode((): &(), _: &mut Vec<u8>) {}
+
+    fn decode(_: &[u8]) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// What the clients write: keys, and bytes of a value. A full disk strikes only an engine whose files grow.
+pub(crate) type Load = (u64, u64);
+
+/// Every kind of fault of a disk, with crashes at calls, over these seeds. No answer is wrong, and a node
+/// that has its data answers, but for the kinds that the engine does not bear: each of them is noticed.
+pub(crate) fn storms<E: Engine>(seeds: Range<u64>, load: Load, not_borne: &[DiskFaultKind]) {
+    // No engine bears the files of another time.
+    let kinds = DiskFaultKind::ALL.into_iter().filter(|kind| *kind != DiskFaultKind::Restore);
+    for kind in kinds {
+        let Outcome { failures, struck, crashed, answered } = storm::<E>(kind, seeds.clone(), load);
+        let is_borne = !not_borne.contains(&kind);
+        assert_eq!(failures.is_empty(), is_borne, "{}: {failures:#?}", kind.name());
+        let is_common = answered > 100 * (seeds.end - seeds.start);
+        assert!(struck > 0 && is_common, "{}: {struck} struck, {answered} answers", kind.name());
+        assert!(crashed.contains("sync"), "{}: crashes in {crashed:?}", kind.name());
+    }
+}
+
+/// The results of many runs.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// The seeds in which the engine broke a promise, and how.
+    pub(crate) failures: Vec<(u64, Verdict)>,
+    /// How often the fault struck.
+    pub(crate) struck: u64,
+    crashed: BTreeSet<&'static str>,
+    answered: u64,
+}
+
+/// One kind of fault of a disk, with crashes at calls, over these seeds.
+pub(crate) fn storm<E: Engine>(kind: DiskFaultKind, seeds: Range<u64>, load: Load) -> Outcome {
+    let mut outcome = Outcome::default();
+    for seed in seeds {
+        let plan = squall_testbed::plan(&scenario(kind, load), seed);
+        let mut observer = |event: &Event| match &event.kind {
+            Kind::DiskFault { what, .. } if what.name() == kind.name() => outcome.struck += 1,
+            Kind::Crash { during: Some(effect), .. } => drop(outcome.crashed.insert(effect.name())),
+            _ => {}
+        };
+        let report = squall_testbed::run_system::<Shelf<E>>(&plan, &(), &mut observer);
+        outcome.answered += report.counters.ok;
+        if report.verdict != Verdict::Pass {
+            outcome.failures.push((seed, report.verdict));
+        }
+    }
+    outcome
+}
+
+/// A node whose disk fails in one way and which crashes at its calls.
+fn scenario(kind: DiskFaultKind, (keys, value_bytes): Load) -> Scenario {
+    let text = format!(
+        r#"
+        name = "shelf"
+        about = "One node, one kind of fault of its disk."
+        cluster = {{ nodes = 1, clients = 4 }}
+        workload = {{ keys = {keys}, value-bytes = {value_bytes}, sessions = false }}
+        limits = {{ storm = "5s" }}
+        budget = {{ data-loss = 1 }}
+        swarm = [
+          {{ crash = {{ on = 1, every = "400ms", for = ["10ms", "100ms"], how = ["power", "kill"], at-effect = 0.9, of = ["write", "sync", "name", "send"] }} }},
+          {{ disk = {{ on = 1, every = "1s", for = ["50ms", "500ms"], what = "{}" }} }},
+        ]
+        "#,
+        kind.name()
+    );
+    squall_scenario::parse_scenario("shelf.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)))
+}

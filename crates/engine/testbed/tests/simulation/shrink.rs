@@ -1,0 +1,121 @@
+//! Failures get small: planted flaws of several families, from a storm to a few lines.
+
+use squall_scenario::{Plan, Scenario, parse_scenario};
+use squall_testbed::shrink::{Progress, Shrunk, shrink};
+
+/// The storm that every flaw is looked for in: the stock scenario.
+fn swarm(flaw: &str) -> Scenario {
+    let text = include_str!("../../../../../scenarios/swarm.toml");
+    let flaw = ("flaw".to_owned(), flaw.to_owned());
+    parse_scenario("swarm.toml", text, &[flaw]).expect("a stock scenario")
+}
+
+/// The first seed that fails, and how.
+fn failing(scenario: &Scenario) -> (Plan, String) {
+    let fails = |seed| {
+        let plan = squall_testbed::plan(scenario, seed);
+        let signature = squall_bugs::run(&plan, &mut |_| {}).verdict.signature()?;
+        Some((plan, signature))
+    };
+    (0..50).find_map(fails).expect("one of 50 seeds fails")
+}
+
+fn shrunk(plan: &Plan, signature: &str, go_on: &mut dyn FnMut(&Progress<'_>) -> bool) -> Shrunk {
+    shrink(plan, signature, &mut squall_bugs::run, go_on).expect("the run fails")
+}
+
+#[test]
+fn a_storm_becomes_a_few_lines() {
+    // Flaw, and the most faults, operations, nodes and events that are left.
+    let cases = [
+        ("send-before-persist", [0, 1, 2, 150]),
+        ("blank-disk-accepted", [3, 2, 3, 300]),
+        ("read-before-applied", [2, 4, 7, 900]),
+        ("retry-without-session", [1, 30, 5, 500]),
+        ("joiner-knows-nobody", [2, 1, 3, 200]),
+    ];
+    for (flaw, [faults, operations, nodes, events]) in cases {
+        let (plan, signature) = failing(&swarm(flaw));
+        let small = shrunk(&plan, &signature, &mut |_| true);
+        let size = small.size[1];
+        assert!(size.faults <= faults && size.operations <= operations, "{flaw}: {size:?}");
+        assert!(size.nodes <= nodes && size.events <= events, "{flaw}: {size:?}");
+        // It fails in the same way again. Without any one fault it does not, or takes longer.
+        let run = |scenario: &Scenario| {
+            let report =
+                squall_bugs::run(&squall_testbed::plan(scenario, small.best.seed), &mut |_| {});
+            report.verdict.signature().filter(|_| report.events <= size.events)
+        };
+        assert_eq!(run(&small.best.scenario), Some(signature.clone()), "{flaw}");
+        for fault in 0..small.best.scenario.faults.len() {
+            let mut without = small.best.scenario.clone();
+            without.faults.remove(fault);
+            assert_ne!(run(&without), Some(signature.clone()), "{flaw} without fault {fault}");
+        }
+    }
+}
+
+/// Runs with less of a cluster or of a network than any Raft needs are neither results nor side findings.
+#[test]
+fn what_is_found_does_not_fail_without_the_flaw() {
+    let (plan, signature) = failing(&swarm("read-never-retried"));
+    assert!(signature.starts_with("liveness/"), "{signature}");
+    let small = shrunk(&plan, &signature, &mut |_| true);
+    for (signature, found) in small.slipped.into_iter().chain([(signature, small.best)]) {
+        let sound = squall_testbed::plan(&Scenario { flaw: None, ..found.scenario }, found.seed);
+        assert_eq!(
+            squall_testbed::run(&sound, &mut |_| {}).verdict.signature(),
+            None,
+            "{signature}"
+        );
+    }
+}
+
+#[test]
+fn a_failure_without_a_name_gets_one() {
+    let text = include_str!("../../../../../scenarios/single-node.toml");
+    let flaw = ("flaw".to_owned(), "single-voter-early-ack".to_owned());
+    let scenario = parse_scenario("single-node.toml", text, &[flaw]).expect("a stock scenario");
+    let unnamed = "linearizable/not-linearizable";
+    let fails = |seed: &u64| {
+        let report = squall_bugs::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
+        report.verdict.signature().as_deref() == Some(unnamed)
+    };
+    let seed = (0..50).find(fails).expect("one of 50 seeds shows no anomaly with a name");
+    let plan = squall_testbed::plan(&scenario, seed);
+    let small = shrunk(&plan, unnamed, &mut |progress| progress.runs < 2_000);
+    assert_ne!(small.signature, unnamed);
+    assert!(small.signature.starts_with("linearizable/"), "{}", small.signature);
+    assert!(small.size[1].operations <= 6, "{:?}", small.size);
+}
+
+#[test]
+fn who_stops_the_search_has_the_smallest_run_so_far() {
+    let (plan, signature) = failing(&swarm("send-before-persist"));
+    let mut runs = 0;
+    let mut best = None;
+    let small = shrunk(&plan, &signature, &mut |progress| {
+        runs = progress.runs;
+        best = Some(progress.best.clone());
+        runs < 5
+    });
+    assert_eq!((runs, small.is_minimal), (5, false));
+    assert_eq!(Some(small.best), best);
+}
+
+#[test]
+fn shrinking_is_a_function_of_the_run() {
+    let (plan, signature) = failing(&swarm("retry-without-session"));
+    let once = || {
+        let small = shrunk(&plan, &signature, &mut |progress| progress.runs < 200);
+        (small.best, small.runs, small.size)
+    };
+    assert_eq!(once(), once());
+}
+
+#[test]
+fn another_failure_is_not_taken_for_this_one() {
+    let (plan, _) = failing(&swarm("send-before-persist"));
+    let refused = shrink(&plan, "liveness/no-leader", &mut squall_bugs::run, &mut |_| true);
+    assert!(refused.is_err_and(|now| now.contains('/')), "it fails with another signature");
+}

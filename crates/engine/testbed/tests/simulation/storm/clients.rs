@@ -1,0 +1,43 @@
+//! Clients that pause, hurry, or ask one node.
+
+use squall_trace::{Event, Kind};
+
+const MS: u64 = 1_000_000;
+
+/// Whom clients ask first between 1 s and 1.5 s, the time of this fault, and how many operations come
+/// after it.
+fn asked(load: &str) -> (Vec<u64>, usize) {
+    let text = format!(
+        "about = 'asked'\ncluster.nodes = 3\nlimits.storm = '2s'\n[[fault]]\n\
+         load = {{ at = '1s', for = '500ms', {load} }}"
+    );
+    let scenario = squall_scenario::parse_scenario("asked.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let mut first = Vec::new();
+    squall_testbed::run(&squall_testbed::plan(&scenario, 1), &mut |event: &Event| {
+        if let Kind::Attempt { to, attempt: 1, .. } = event.kind {
+            first.push((event.at, to));
+        }
+    });
+    let during = first.iter().filter(|(at, _)| (1_020 * MS..1_480 * MS).contains(at));
+    let after = first.iter().filter(|(at, _)| (1_500 * MS..2_000 * MS).contains(at)).count();
+    (during.map(|(_, to)| *to).collect(), after)
+}
+
+#[test]
+fn a_lull_is_quiet_and_a_rush_is_not() {
+    let usual = asked("to = 'n1'").0.len();
+    let (lull, after) = asked("pace = 'none'");
+    assert!(lull.is_empty() && after > 0, "{lull:?} in the lull, {after} after it");
+    let rush = asked("pace = { closed = { think = '0s' } }").0.len();
+    let calm = asked("pace = { closed = { think = '200ms' } }").0.len();
+    assert!(3 * calm < usual && usual < rush, "{calm}, {usual}, {rush} operations");
+}
+
+#[test]
+fn clients_ask_the_node_that_they_are_given() {
+    let (all, _) = asked("to = 'n3'");
+    assert!(!all.is_empty() && all.iter().all(|to| *to == 3), "{all:?}");
+    let (some, _) = asked("clients = ['c1', 'c2'], to = 'n3'");
+    assert!(some.contains(&3) && some.iter().any(|to| *to != 3), "{some:?}");
+}

@@ -1,0 +1,47 @@
+//! What bytes cost: on links, on disks and in the nodes themselves.
+
+use squall_trace::{DropReason, Event, Kind};
+
+fn run(lines: &str) -> Vec<Event> {
+    let text = format!(
+        "about = 'heavy'\ncluster.nodes = 3\nlimits.storm = '3s'\n{lines}\n[workload]\nkeys = 3\n\
+         value-bytes = 10000\nmix = {{ put = 1 }}"
+    );
+    let scenario = squall_scenario::parse_scenario("heavy.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let mut events = Vec::new();
+    squall_testbed::run(&squall_testbed::plan(&scenario, 3), &mut |event| {
+        events.push(event.clone())
+    });
+    events
+}
+
+fn answers(events: &[Event]) -> usize {
+    events.iter().filter(|event| matches!(event.kind, Kind::Return { .. })).count()
+}
+
+#[test]
+fn bytes_cost_time_on_disks_and_in_nodes() {
+    let free = answers(&run(""));
+    for slow in ["disk.bandwidth = 1000000", "cluster.cpu-bandwidth = 1000000"] {
+        let answers = answers(&run(slow));
+        assert!(
+            0 < answers && 3 * answers < 2 * free,
+            "{slow}: {answers} answers instead of {free}"
+        );
+    }
+}
+
+#[test]
+fn a_message_that_is_too_large_is_refused() {
+    let events = run("net.message-bytes-max = 9000");
+    let [mut refused, mut sent] = [0, 0];
+    for event in &events {
+        match &event.kind {
+            Kind::Send { summary, .. } if summary.bytes > 9_000 => sent += 1,
+            Kind::Drop { why: DropReason::Size, .. } => refused += 1,
+            _ => {}
+        }
+    }
+    assert!(refused > 0 && refused == sent, "{refused} of {sent} are refused");
+}

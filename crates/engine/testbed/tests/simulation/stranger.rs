@@ -1,0 +1,33 @@
+//! The seam needs no Raft library, a run is a function of its plan, and the double run catches a
+//! system that is not. The system is that of the example of `cli`.
+
+use super::keeper::{Keeper, Options};
+use squall_scenario::{Pace, Scenario};
+use squall_trace::Kind;
+
+fn scenario() -> Scenario {
+    let text = "about = 'a stranger'\n[cluster]\nnodes = 3\nclients = 3\n[limits]\nstorm = '1s'";
+    let mut scenario = squall_scenario::parse_scenario("stranger.toml", text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    scenario.workload.sessions = false;
+    scenario.workload.pace = Pace::Closed { think: 10_000_000 };
+    scenario
+}
+
+#[test]
+fn a_system_without_raft_runs_and_is_judged() {
+    let plan = squall_testbed::plan(&scenario(), 7);
+    let report = squall_testbed::twice::<Keeper>(&plan, &Options::default()).expect("same bytes");
+    assert_eq!(report.verdict, squall_trace::Verdict::Pass, "{:?}", report.counters);
+    assert!(report.counters.ok > 50, "{:?}", report.counters);
+}
+
+#[test]
+fn randomness_from_outside_of_the_seed_is_caught_with_its_first_event() {
+    let plan = squall_testbed::plan(&scenario(), 7);
+    let divergence =
+        squall_testbed::twice::<Keeper>(&plan, &Options { leak: true, forget: false }).unwrap_err();
+    let (first, second) = (divergence.first.unwrap(), divergence.second.unwrap());
+    assert_eq!(first.seq, second.seq);
+    assert!(matches!(first.kind, Kind::Send { message, .. } if message.from == 1), "{first:?}");
+}

@@ -1,0 +1,37 @@
+//! Takes the source of walogs as it was published, and changes nothing but an import: [`std::fs`] becomes
+//! `squall_kit::fs`.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::{env, fs};
+
+/// From here. Its lock file chooses what is built.
+const WORKSPACE: &str = "../../../../../Cargo.toml";
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
+    let sources = published().with_file_name("src");
+    for entry in fs::read_dir(sources).expect("a crate has sources") {
+        let path = entry.expect("an entry").path();
+        let text = fs::read_to_string(&path).expect("a source is text");
+        // `include!` accepts no docs of the file itself.
+        let lines = text.lines().filter(|line| !line.starts_with("//!"));
+        let text: String =
+            lines.map(|line| line.replace("std::fs", "squall_kit::fs") + "\n").collect();
+        fs::write(out.join(path.file_name().expect("a name")), text).expect("a copy");
+    }
+}
+
+/// The manifest of walogs, where cargo has put it.
+fn published() -> PathBuf {
+    let mut cargo = Command::new(env::var_os("CARGO").expect("cargo sets it"));
+    cargo.args(["metadata", "--format-version", "1", "--manifest-path", WORKSPACE]);
+    cargo.arg("--filter-platform").arg(env::var_os("HOST").expect("cargo sets it"));
+    let output = cargo.output().expect("cargo runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut words = text.split('"');
+    let is_it = |word: &&str| word.contains("/walogs-0") && word.ends_with("/Cargo.toml");
+    let found = words.find(is_it).map(PathBuf::from);
+    found.unwrap_or_else(|| panic!("no walogs: {}", String::from_utf8_lossy(&output.stderr)))
+}

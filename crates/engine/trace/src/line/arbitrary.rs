@@ -1,0 +1,176 @@
+//! Arbitrary events, for tests: every kind and every variant, for each type of field has its values.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
+use proptest::sample::select;
+use squall_history::{OpId, Outcome, Violation, Word};
+use squall_system::{
+    Admin, ConfChange, DiskError, DiskFault, EffectKind, EntryKind, HaltReason, MessageKind,
+    NodeSet, Note, Op, OpKind, Output, ReadPath, Role, Summary, Transition,
+};
+
+use crate::event::{CrashKind, DropReason, Event, Kind, Phase};
+use crate::fault::Setting;
+use crate::form::DISK;
+use crate::id::MessageId;
+
+/// What has arbitrary values.
+pub(crate) trait Any: Sized {
+    /// Any of them.
+    fn any() -> BoxedStrategy<Self>;
+}
+
+/// Values in nested pairs, because tuples have at most twelve: a strategy, or its pattern.
+macro_rules! all {
+    ($last:ident) => { $last };
+    ($first:ident, $($rest:ident),*) => {
+        ($first, $crate::line::arbitrary::all!($($rest),*))
+    };
+}
+
+pub(crate) use all;
+
+macro_rules! any {
+    ($($Type:ty: $values:expr;)*) => {
+        $(impl Any for $Type {
+            fn any() -> BoxedStrategy<Self> {
+                $values.boxed()
+            }
+        })*
+    };
+}
+
+any! {
+    u64: prop_oneof![1..64_u64, any::<u64>()];
+    u32: any::<u32>();
+    bool: any::<bool>();
+    NodeSet: any::<u64>().prop_map(NodeSet::from_bits);
+    String: prop_oneof!["[ -~]{0,12}", ".{0,6}", Just("\u{0}\u{1f}\u{7f}\"\\\n\u{2028}😀".to_string())];
+    Option<String>: option::of(String::any());
+    Word: String::any().prop_map(Word::from);
+    Box<str>: String::any().prop_map(Into::into);
+    Arc<str>: String::any().prop_map(Into::into);
+    bytes::Bytes: prop_oneof![
+        vec(any::<u8>(), 0..6).prop_map(Into::into),
+        String::any().prop_map(Into::into),
+    ];
+    Vec<(u64, u64)>: vec(any::<(u64, u64)>(), 0..4);
+    Vec<NodeSet>: vec(NodeSet::any(), 0..3);
+    Vec<(Word, Setting)>: vec((Word::any(), Setting::any()), 0..3);
+    Setting: prop_oneof![
+        any::<i64>().prop_map(Setting::Number),
+        Word::any().prop_map(Setting::Word),
+    ];
+    BTreeMap<String, u64>: proptest::collection::btree_map("[a-z.]{1,8}", any::<u64>(), 0..3);
+    Role: select(Role::ALL.to_vec());
+    EntryKind: select(EntryKind::ALL.to_vec());
+    ReadPath: select(ReadPath::ALL.to_vec());
+    MessageKind: select(MessageKind::ALL.to_vec());
+    HaltReason: select(HaltReason::ALL.to_vec());
+    Option<DiskError>: option::of(select(DiskError::ALL.to_vec()));
+    DiskFault: select(DiskFault::ALL.to_vec());
+    EffectKind: select(DISK.map(|(_, act)| act).to_vec());
+    Option<EffectKind>: option::of(select(EffectKind::ALL.to_vec()));
+    CrashKind: select(CrashKind::ALL.to_vec());
+    DropReason: select(DropReason::ALL.to_vec());
+    Phase: select(Phase::ALL.to_vec());
+    MessageId: any::<[u32; 3]>().prop_map(|[from, to, number]| MessageId {
+        from: from.into(),
+        to: to.into(),
+        number: number.into(),
+    });
+    OpId: any::<[u64; 2]>().prop_map(|[client, number]| OpId { client, number });
+    Box<Op>: op().prop_map(Box::new);
+    Box<Outcome>: outcome().prop_map(Box::new);
+    Box<Admin>: admin().prop_map(Box::new);
+    Box<Violation>: violation().prop_map(Box::new);
+    Summary: summary();
+}
+
+fn op() -> BoxedStrategy<Op> {
+    let bytes = bytes::Bytes::any;
+    (select(&OpKind::ALL[..]), bytes(), option::of(bytes()), bytes())
+        .prop_map(|(kind, key, expect, value)| kind.op(key, expect, value))
+        .boxed()
+}
+
+fn outcome() -> BoxedStrategy<Outcome> {
+    let output = prop_oneof![
+        option::of(bytes::Bytes::any()).prop_map(Output::Value),
+        Just(Output::Done),
+        any::<bool>().prop_map(Output::Swapped),
+    ];
+    prop_oneof![
+        (output, ReadPath::any(), any::<u64>()).prop_map(|(output, path, index)| Outcome::Ok {
+            output,
+            path,
+            index
+        }),
+        Word::any().prop_map(Outcome::Failed),
+        Word::any().prop_map(Outcome::Unknown),
+    ]
+    .boxed()
+}
+
+fn admin() -> BoxedStrategy<Admin> {
+    let node = || 1..=NodeSet::MAX;
+    let change = prop_oneof![
+        node().prop_map(ConfChange::AddVoter),
+        node().prop_map(ConfChange::AddLearner),
+        node().prop_map(ConfChange::Remove),
+    ];
+    let transition = select(vec![Transition::Auto, Transition::Joint]);
+    prop_oneof![
+        node().prop_map(|to| Admin::Transfer { to }),
+        (vec(change, 0..4), transition)
+            .prop_map(|(changes, transition)| Admin::Reconfigure { changes, transition }),
+    ]
+    .boxed()
+}
+
+fn summary() -> BoxedStrategy<Summary> {
+    let head = (MessageKind::any(), any::<bool>(), any::<u32>(), any::<u32>());
+    (head, any::<[u64; 4]>())
+        .prop_map(|((kind, reject, entries, bytes), [term, index, log_term, commit])| Summary {
+            kind,
+            reject,
+            entries,
+            bytes,
+            term,
+            index,
+            log_term,
+            commit,
+        })
+        .boxed()
+}
+
+fn violation() -> BoxedStrategy<Violation> {
+    let numbers = || vec(any::<u64>(), 0..3);
+    let lists = (vec(OpId::any(), 0..3), vec(u64::any(), 0..3), numbers(), numbers());
+    (Word::any(), String::any(), String::any(), any::<u64>(), lists)
+        .prop_map(|(check, kind, message, at, (ops, nodes, indexes, core))| Violation {
+            check,
+            kind,
+            message,
+            at,
+            ops,
+            nodes,
+            indexes,
+            core,
+        })
+        .boxed()
+}
+
+/// Any event, of each kind as often as of the others.
+pub(crate) fn event() -> BoxedStrategy<Event> {
+    let noted = (u64::any(), Note::any()).prop_map(|(node, note)| Kind::Note { node, note });
+    let kind = prop_oneof![Kind::any(), noted];
+    let cause = prop_oneof![Just(Event::NO_CAUSE), any::<u64>()];
+    (any::<u64>(), any::<u64>(), cause, kind)
+        .prop_map(|(seq, at, cause, kind)| Event { seq, at, cause, kind })
+        .boxed()
+}

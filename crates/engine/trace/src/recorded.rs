@@ -1,0 +1,55 @@
+//! What did the clients of a recorded run see? The history in a trace.
+
+use squall_history::HistoryBuilder;
+use squall_history::foreign::{self, Foreign, Format, FormatHints, HistoryProblem, Model};
+use squall_system::Value;
+
+use crate::event::{Event, Kind};
+use crate::read::{TraceProblem, reader};
+
+/// Takes one event into a history; all but invocations and returns are passed over.
+pub fn observe(history: &mut HistoryBuilder, event: &Event) {
+    match &event.kind {
+        Kind::Invoke { id, op } => history.invoke(*id, op, event.seq, event.at),
+        Kind::Return { id, outcome, .. } => history.end(*id, outcome, event.seq, event.at),
+        _ => {}
+    }
+}
+
+/// Reads a history of any format that is known, traces included.
+///
+/// # Errors
+///
+/// The first thing that is wrong, with its line.
+pub fn read_history(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
+    let plain = foreign::without_mark(bytes);
+    match hints.format.map_or_else(|| foreign::detect(plain), Ok)? {
+        Format::Trace => of_trace(plain, hints)?.checked(hints),
+        _ => foreign::read(bytes, hints),
+    }
+}
+
+fn of_trace(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
+    let wrong = |problem: TraceProblem| {
+        let column = problem.column.map_or(String::new(), |column| format!("column {column}: "));
+        HistoryProblem::new(problem.line, format!("{column}{}", problem.message))
+    };
+    let mut reader = reader(bytes).map_err(wrong)?;
+    let mut builder = HistoryBuilder::new();
+    let mut lines = 1;
+    for line in &mut reader {
+        let line = line.map_err(wrong)?;
+        lines = line.number;
+        if let Some(event) = line.event {
+            observe(&mut builder, &event);
+        }
+    }
+    if reader.truncated() {
+        let missing = "the trace is cut after this line: its last line, the end, is missing";
+        return Err(HistoryProblem::new(lines, missing.to_owned()));
+    }
+    let mut history = builder.finish();
+    history.initial = hints.initial.clone().map(Value::from);
+    let model = Model::of(&history);
+    Ok(Foreign { history, format: Format::Trace, model, timed: true, keyed: true })
+}

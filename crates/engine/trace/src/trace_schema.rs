@@ -1,0 +1,157 @@
+//! What may a line of a trace contain? A JSON Schema, for programs in other languages.
+//! It names what every line of this version has; readers must allow more.
+
+use serde_json::{Map, Value, json};
+use squall_system::{MessageKind, ReadPath};
+
+use crate::checkpoint::Checkpoint;
+use crate::event::Kind;
+use crate::form::{FieldSchema, field};
+use crate::header::TRACE_VERSION;
+use crate::line::{KindSchema, KindTable as _};
+
+/// The schema of a line: of the header, of an event, of a checkpoint, or of the footer.
+#[must_use]
+pub fn trace_schema() -> Value {
+    let mut lines = vec![json!({"$ref": "#/$defs/header"})];
+    lines.extend(Checkpoint::kinds().into_iter().map(|kind| line(kind, Vec::new())));
+    lines.extend(Kind::kinds().into_iter().map(event));
+    json!({
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "title": format!("One line of a squall.trace {TRACE_VERSION} file"),
+        "oneOf": lines,
+        "$defs": definitions(),
+    })
+}
+
+/// The line of a kind of event.
+fn event(kind: KindSchema) -> Value {
+    let common = vec![
+        field("seq", "number", "The event's place in the total order of the run, from 0."),
+        field("t", "number", "When it happened, in virtual nanoseconds."),
+        field("cause", "number?", "The `seq` of the event that caused it."),
+    ];
+    line(kind, common)
+}
+
+fn line(kind: KindSchema, mut fields: Vec<FieldSchema>) -> Value {
+    let schema = json!({"const": kind.name});
+    let name = FieldSchema { key: "k", about: "The kind of the line.", schema, is_required: true };
+    fields.insert(0, name);
+    fields.extend(kind.fields);
+    let mut line = object(fields);
+    line["description"] = plain(kind.about);
+    line
+}
+
+fn object(fields: Vec<FieldSchema>) -> Value {
+    let (mut properties, mut required) = (Map::new(), Vec::new());
+    for FieldSchema { key, about, mut schema, is_required } in fields {
+        schema["description"] = plain(about);
+        properties.insert(key.into(), schema);
+        if is_required {
+            required.push(key);
+        }
+    }
+    json!({"type": "object", "properties": properties, "required": required})
+}
+
+/// A doc comment without its links.
+fn plain(about: &str) -> Value {
+    about.trim().replace("[`", "`").replace("`]", "`").into()
+}
+
+fn definitions() -> Value {
+    let pattern = |pattern: &str| json!({"type": "string", "pattern": pattern});
+    let names = |names: &[&str]| json!({"type": "string", "enum": names});
+    let list = |of: &str| json!({"type": "array", "items": {"$ref": format!("#/$defs/{of}")}});
+    let pairs = || json!({"type": "array", "items": {"type": "array"}});
+    let hex = json!({
+        "type": "object",
+        "properties": {
+            "hex": {"type": "string", "pattern": "^([0-9a-f]{2})*$", "description": "Hex digits."},
+        },
+        "required": ["hex"],
+    });
+    json!({
+        "number": {"type": "integer", "minimum": 0},
+        "flag": {"type": "boolean"},
+        "text": {"type": "string"},
+        "object": {"type": "object"},
+        "counts": {"type": "object", "additionalProperties": {"$ref": "#/$defs/number"}},
+        "node": pattern("^n[0-9]+$"),
+        "client": pattern("^c[0-9]+$"),
+        "op": pattern("^c[0-9]+\\.[0-9]+$"),
+        "fault": pattern("^f[0-9]+$"),
+        "link": pattern("^n[0-9]+>n[0-9]+$"),
+        "message": pattern("^n[0-9]+>n[0-9]+#[0-9]+$"),
+        "digest": pattern("^[0-9a-f]{16}$"),
+        "version": pattern("^[0-9]+\\.[0-9]+$"),
+        "run": pattern("^[0-9a-f]{12}$"),
+        "numbers": list("number"),
+        "nodes": list("node"),
+        "clients": list("client"),
+        "ops": list("op"),
+        "links": list("link"),
+        "groups": list("nodes"),
+        "entries": pairs(),
+        "terms": pairs(),
+        "changes": pairs(),
+        "settings": pairs(),
+        "type": names(&MessageKind::ALL.map(MessageKind::name)),
+        "serve": names(&ReadPath::ALL.map(ReadPath::name)),
+        "bytes": {"anyOf": [{"type": "string"}, hex]},
+        "answer": {"anyOf": [{"type": "null"}, {"type": "boolean"}, {"$ref": "#/$defs/bytes"}]},
+        "summary": object(vec![
+            field("entries", "number?", "How many entries it carries."),
+            field("index", "number?", "The index that it is about."),
+            field("log_term", "number?", "The term of the entry at that index."),
+            field("commit", "number?", "The commit index that it spreads."),
+            field("reject", "flag?", "Whether it refuses what was asked."),
+        ]),
+        "header": header(),
+        "plan": object(vec![
+            field("faults", "plans", "Every fault, scripted and drawn; `f1` is the first."),
+            field("knobs", "counts?", "What the seed drew before the faults."),
+        ]),
+        "plans": {"type": "array", "items": {"type": "object"}},
+        "system": object(vec![
+            field("name", "text", "The name of the system under test."),
+            field("version", "text", "Its version."),
+        ]),
+        "build": object(vec![
+            field("squall", "text", "The version of Squall."),
+            field("profile", "text", "How it was compiled."),
+            field("target", "text?", "The machine that it was compiled for."),
+            field("rustc", "text?", "The version of the compiler."),
+            field("lock", "text?", "The beginning of the git hash of its Cargo.lock."),
+        ]),
+        "cluster": object(vec![
+            field("nodes", "nodes", "Every node that can take part."),
+            field("clients", "clients", "Every client."),
+        ]),
+    })
+}
+
+fn header() -> Value {
+    let schema = json!({"const": "trace"});
+    let about = "The format of the file.";
+    let mut fields = vec![FieldSchema { key: "squall", about, schema, is_required: true }];
+    fields.extend([
+        field("v", "version", "The version of the format. Readers accept a higher minor number."),
+        field("run", "run", "The name of the run: a hash of its inputs."),
+        field("name", "text", "The name of the scenario."),
+        field("scenario", "object", "The scenario, with the overrides applied."),
+        field("seed", "number", "The seed."),
+        field("plan", "plan", "What was drawn from the seed."),
+        field("overrides", "changes", "What the command line changed: pairs of a key and a value."),
+        field("flaw", "text?", "The mistake that is planted in the nodes."),
+        field("system", "system", "The system under test."),
+        field("build", "build", "The program that wrote the trace."),
+        field("cluster", "cluster", "The nodes and clients that take part."),
+    ]);
+    object(fields)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,66 @@
+//! What is in a directory.
+
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::vec;
+
+use squall_system::DiskError;
+
+use super::{Metadata, current, failed, metadata, plain};
+
+/// The files in a directory, in ascending order: see [`read_dir`].
+#[derive(Debug)]
+pub struct ReadDir(vec::IntoIter<DirEntry>);
+
+/// A file in a directory.
+#[derive(Debug)]
+pub struct DirEntry(PathBuf);
+
+impl Iterator for ReadDir {
+    type Item = io::Result<DirEntry>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().map(Ok)
+    }
+}
+
+impl DirEntry {
+    /// The path of the directory as it was given, and the name.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.0.clone()
+    }
+
+    /// The name in the directory.
+    #[must_use]
+    pub fn file_name(&self) -> OsString {
+        self.0.file_name().map(OsStr::to_owned).unwrap_or_default()
+    }
+
+    /// What is known of the file.
+    ///
+    /// # Errors
+    ///
+    /// As [`std::fs::DirEntry::metadata`].
+    pub fn metadata(&self) -> io::Result<Metadata> {
+        metadata(&self.0)
+    }
+}
+
+/// The files in a directory. Directories in it are left out.
+///
+/// # Errors
+///
+/// As [`std::fs::read_dir`].
+pub fn read_dir(path: impl AsRef<Path>) -> io::Result<ReadDir> {
+    let path = path.as_ref();
+    let (mounted, dir) = (current()?, plain(path)?);
+    if !mounted.is_dir(&dir)? {
+        return Err(failed(DiskError::NotFound));
+    }
+    let files = mounted.disk.list(&dir).map_err(failed)?;
+    let names = files.iter().filter_map(|file| Path::new(&**file).file_name());
+    let entries: Vec<DirEntry> = names.map(|name| DirEntry(path.join(name))).collect();
+    Ok(ReadDir(entries.into_iter()))
+}

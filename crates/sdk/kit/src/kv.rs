@@ -1,0 +1,136 @@
+//! The key-value store: what the operations do.
+//!
+//! The digest of the whole store is a sum over its pairs, so that a change costs only the pair
+//! that it touches.
+
+use squall_system::{Calls, Digest, Key, Op, Output, Value};
+
+use crate::pages::{Pages, Pairs};
+use crate::state_machine::{Records, StateMachine};
+
+/// The store.
+#[derive(Default)]
+pub struct Kv {
+    pairs: Pages,
+    /// The wrapping sum of [`pair_digest`] over `pairs`.
+    digest: u64,
+    /// Bytes of all keys and values.
+    bytes: u64,
+}
+
+impl StateMachine for Kv {
+    fn calls() -> Calls {
+        Calls::All
+    }
+
+    fn get(&self, key: &Key) -> Option<Value> {
+        self.pairs.get(key).cloned()
+    }
+
+    fn apply(&mut self, op: &Op) -> Output {
+        let held = self.pairs.get(op.key());
+        let (after, output) = op.apply(held);
+        let is_kept = after.as_ref() == held;
+        assert!(is_kept || !op.is_read(), "a read changes what {:?} holds", op.key());
+        match after {
+            _ if is_kept => {}
+            Some(value) => self.set(op.key(), value),
+            None => self.remove(op.key()),
+        }
+        output
+    }
+
+    fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn write_snapshot(&self) -> Records {
+        Records::new(self.pairs.len() as u64, self.pairs(&[]))
+    }
+
+    fn read_record(&mut self, key: &[u8], value: &[u8]) -> bool {
+        self.set(key, Value::copy_from_slice(value));
+        true
+    }
+}
+
+impl Kv {
+    /// The pairs from a key on, as they are now.
+    pub(crate) fn pairs(&self, from: &[u8]) -> Pairs {
+        self.pairs.from(from)
+    }
+
+    fn set(&mut self, key: &[u8], value: Value) {
+        self.digest = self.digest.wrapping_add(pair_digest(key, &value));
+        self.bytes += value.len() as u64;
+        match self.pairs.insert(key, value) {
+            Some(old) => {
+                self.digest = self.digest.wrapping_sub(pair_digest(key, &old));
+                self.bytes -= old.len() as u64;
+            }
+            None => self.bytes += key.len() as u64,
+        }
+    }
+
+    fn remove(&mut self, key: &Key) {
+        if let Some(old) = self.pairs.remove(key) {
+            self.digest = self.digest.wrapping_sub(pair_digest(key, &old));
+            self.bytes -= (key.len() + old.len()) as u64;
+        }
+        let is_right = self.pairs.len() > 0 || (self.digest, self.bytes) == (0, 0);
+        assert!(is_right, "the empty store has {} bytes, digest {:x}", self.bytes, self.digest);
+    }
+}
+
+fn pair_digest(key: &[u8], value: &[u8]) -> u64 {
+    Digest::new().bytes(key).bytes(value).finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+
+    fn b(text: &'static str) -> Bytes {
+        Bytes::from_static(text.as_bytes())
+    }
+
+    #[test]
+    fn operations_answer_and_change_what_they_say() {
+        let mut kv = Kv::default();
+        let put = |key, value| Op::Put { key: b(key), value: b(value) };
+        assert_eq!(kv.apply(&put("a", "1")), Output::Done);
+        assert_eq!(kv.apply(&Op::Get { key: b("a") }), Output::Value(Some(b("1"))));
+        assert_eq!(kv.apply(&Op::Append { key: b("a"), value: b("2") }), Output::Done);
+        assert_eq!(kv.apply(&Op::Append { key: b("n"), value: b("x") }), Output::Done);
+        assert_eq!(kv.get(&b("a")), Some(b("12")));
+        assert_eq!(kv.get(&b("n")), Some(b("x")));
+        let cas = |expect, value| Op::Cas { key: b("a"), expect, value: b(value) };
+        assert_eq!(kv.apply(&cas(None, "3")), Output::Swapped(false));
+        assert_eq!(kv.apply(&cas(Some(b("12")), "3")), Output::Swapped(true));
+        assert_eq!(kv.apply(&Op::Delete { key: b("a") }), Output::Done);
+        assert_eq!(kv.apply(&Op::Delete { key: b("a") }), Output::Done);
+        assert_eq!(kv.apply(&cas(None, "4")), Output::Swapped(true));
+        assert_eq!(kv.get(&b("a")), Some(b("4")));
+    }
+
+    #[test]
+    fn equal_stores_have_equal_digests_by_whatever_road() {
+        let op = |key, value| Op::Put { key: b(key), value: b(value) };
+        let [mut one, mut two] = [Kv::default(), Kv::default()];
+        for (key, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
+            one.apply(&op(key, value));
+        }
+        for (key, value) in [("c", "0"), ("b", "2"), ("c", "3"), ("d", "9"), ("a", "1")] {
+            two.apply(&op(key, value));
+        }
+        assert_ne!(one.digest(), two.digest());
+        two.apply(&Op::Delete { key: b("d") });
+        assert_eq!(one.digest(), two.digest());
+        assert_eq!((one.bytes(), two.bytes()), (6, 6));
+    }
+}

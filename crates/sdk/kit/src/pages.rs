@@ -1,0 +1,156 @@
+//! The pairs of the store, in pages that copies share: a copy costs one step for each page, and a page
+//! is copied when it is changed while a copy exists. So the state as it was can be written out while the
+//! store goes on.
+//!
+//! * Pairs ascend by key, within a page and from page to page.
+//! * No page is empty.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use squall_system::{Key, Value};
+
+/// Pairs of a page, at most.
+const PAGE_PAIRS: usize = 256;
+
+type Page = Vec<(Key, Value)>;
+
+/// An ordered map from keys to values.
+#[derive(Clone, Default)]
+pub(crate) struct Pages {
+    pages: Vec<Arc<Page>>,
+    len: usize,
+}
+
+/// The pairs in their order. Each page is let go when it is read.
+#[derive(Clone)]
+pub(crate) struct Pairs {
+    pages: VecDeque<Arc<Page>>,
+    /// Pairs of the first page that are read.
+    read: usize,
+}
+
+impl Pages {
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
+        let (page, found) = self.find(key);
+        let pair = found.ok()?;
+        Some(&self.pages[page][pair].1)
+    }
+
+    /// Sets a value, and returns the one before. The key is made only if it is new.
+    pub(crate) fn insert(&mut self, key: &[u8], value: Value) -> Option<Value> {
+        let (place, found) = self.find(key);
+        if self.pages.is_empty() {
+            self.pages.push(Arc::default());
+        }
+        let page = Arc::make_mut(&mut self.pages[place]);
+        match found {
+            Ok(pair) => Some(std::mem::replace(&mut page[pair].1, value)),
+            Err(pair) => {
+                page.insert(pair, (Key::copy_from_slice(key), value));
+                self.len += 1;
+                if page.len() > PAGE_PAIRS {
+                    // Keys that come in ascending order leave full pages behind.
+                    let at = if pair == PAGE_PAIRS { pair } else { PAGE_PAIRS / 2 };
+                    let rest = page.split_off(at);
+                    self.pages.insert(place + 1, Arc::new(rest));
+                }
+                None
+            }
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Value> {
+        let (place, found) = self.find(key);
+        let pair = found.ok()?;
+        let page = Arc::make_mut(&mut self.pages[place]);
+        let (_, value) = page.remove(pair);
+        if page.is_empty() {
+            self.pages.remove(place);
+        }
+        self.len -= 1;
+        Some(value)
+    }
+
+    /// The pairs from a key on, as they are now.
+    pub(crate) fn from(&self, key: &[u8]) -> Pairs {
+        let (mut page, found) = self.find(key);
+        let mut read = found.unwrap_or_else(|place| place);
+        if self.pages.get(page).is_some_and(|pairs| read == pairs.len()) {
+            (page, read) = (page + 1, 0);
+        }
+        Pairs { pages: self.pages.iter().skip(page).cloned().collect(), read }
+    }
+
+    /// The page where a key belongs, and its place there, or the one that it would get.
+    fn find(&self, key: &[u8]) -> (usize, Result<usize, usize>) {
+        // The first page also takes the keys before its own.
+        let later = self.pages.get(1..).unwrap_or_default();
+        let page = later.partition_point(|page| page[0].0 <= *key);
+        let pairs = self.pages.get(page).map_or(&[][..], |page| page);
+        (page, pairs.binary_search_by(|(other, _)| (**other).cmp(key)))
+    }
+}
+
+impl Iterator for Pairs {
+    type Item = (Key, Value);
+
+    fn next(&mut self) -> Option<(Key, Value)> {
+        let page = self.pages.front()?;
+        let pair = page[self.read].clone();
+        self.read += 1;
+        if self.read == page.len() {
+            self.pages.pop_front();
+            self.read = 0;
+        }
+        Some(pair)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    fn cloned((key, value): (&Key, &Value)) -> (Key, Value) {
+        (key.clone(), value.clone())
+    }
+
+    #[test]
+    fn it_is_a_map_and_a_copy_stays_as_it_was() {
+        let mut random = 1u64;
+        let (mut pages, mut map) = (Pages::default(), BTreeMap::new());
+        let mut copy = None;
+        for step in 0..40_000u64 {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let key = Key::from((random >> 52).to_be_bytes().to_vec());
+            let value = Value::from(step.to_string());
+            // First it grows, then it shrinks.
+            if (random >> 20) % 40_000 > step {
+                assert_eq!(pages.insert(&key, value.clone()), map.insert(key, value));
+            } else {
+                assert_eq!(pages.remove(&key), map.remove(&key));
+            }
+            if step == 15_000 {
+                assert!(pages.pages.len() > 8, "{} pages", pages.pages.len());
+                copy = Some((pages.clone(), map.clone()));
+            }
+        }
+        let (old_pages, old_map) = copy.unwrap();
+        for (pages, map) in [(pages, map), (old_pages, old_map)] {
+            assert_eq!(pages.len(), map.len());
+            assert!(map.iter().all(|(key, value)| pages.get(key) == Some(value)));
+            assert!(pages.from(&[]).eq(map.clone()));
+            for from in map.keys().step_by(100) {
+                let after = [from, &[0][..]].concat();
+                assert!(pages.from(from).eq(map.range(from.clone()..).map(cloned)));
+                assert!(pages.from(&after).eq(map.range(Key::from(after)..).map(cloned)));
+            }
+            assert!(pages.pages.iter().all(|page| (1..=PAGE_PAIRS).contains(&page.len())));
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Two releases of a program in one cluster: rolling upgrades, downgrades, and clusters that stay mixed.
+//!
+//! The old release is a dependency under another name (`mine-1 = { package = "mine", version = "1" }`), with
+//! an adapter of its own. Nodes begin with it, and `restart = { setup = { release = 2 } }` brings one back
+//! with the new one, on the same disk; `release = 1` leads back.
+//!
+//! Nodes of one release hand each other messages as they are. Between releases a message goes through
+//! [`System::encode`] and [`System::decode`], as on a wire; what the receiver cannot read is lost.
+
+use std::rc::Rc;
+
+use squall_system::{
+    Boot, Capabilities, Contract, Effects, EntryMark, Halt, Input, LinkContract, MessageKind,
+    Nanos, Setup, Summary, System, Table, View,
+};
+
+/// The options of both releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReleaseConfig<O, N> {
+    /// Those of the old one.
+    pub old: O,
+    /// Those of the new one.
+    pub new: N,
+    /// Whether a node starts with the new one, unless a restart says otherwise.
+    pub is_new: bool,
+}
+
+/// A node of one of two releases.
+pub enum Releases<O: System, N: System> {
+    /// The old one, and what it asks for.
+    Old(O, Effects<O::Message>),
+    /// The new one, and what it asks for.
+    New(N, Effects<N::Message>),
+}
+
+/// A message of one of two releases.
+#[derive(Clone, Debug)]
+pub enum ReleaseMessage<O, N> {
+    /// Of the old one.
+    Old(O),
+    /// Of the new one.
+    New(N),
+    /// Bytes from a wire.
+    Bytes(Rc<[u8]>),
+}
+
+use ReleaseMessage as Message;
+
+/// The wire form of a message.
+fn bytes<S: System>(message: &S::Message) -> Rc<[u8]> {
+    let mut out = Vec::new();
+    S::encode(message, &mut out);
+    out.into()
+}
+
+/// What both releases bear and offer.
+fn common(old: Contract, new: Contract) -> Contract {
+    let (a, b) = (old.capabilities, new.capabilities);
+    assert!(a.calls == b.calls && old.restart == new.restart, "releases of two programs");
+    let capabilities = Capabilities {
+        delete: a.delete && b.delete,
+        cas: a.cas && b.cas,
+        append: a.append && b.append,
+        calls: a.calls,
+        sessions: a.sessions && b.sessions,
+        membership: a.membership && b.membership,
+        joint: a.joint && b.joint,
+        learners: a.learners && b.learners,
+        transfer: a.transfer && b.transfer,
+        lease_reads: a.lease_reads && b.lease_reads,
+        answers: a.answers && b.answers,
+        undisturbed: a.undisturbed && b.undisturbed,
+    };
+    let link = LinkContract {
+        loss: old.link.loss && new.link.loss,
+        duplicates: old.link.duplicates && new.link.duplicates,
+        reordering: old.link.reordering && new.link.reordering,
+        bytes_max: old.link.bytes_max.min(new.link.bytes_max),
+    };
+    let voters_min = old.voters_min.max(new.voters_min);
+    Contract { link, capabilities, voters_min, setup: &[Setup::RELEASE], ..new }
+}
+
+/// Does the same with the node of either release.
+macro_rules! either {
+    ($node:expr, $one:pat => $act:expr) => {
+        match $node {
+            Releases::Old($one, _) => $act,
+            Releases::New($one, _) => $act,
+        }
+    };
+}
+
+/// An input for a program with messages `T`; `None` for a message that it cannot read.
+fn input<M, T>(input: Input<M>, read: impl FnOnce(M) -> Option<T>) -> Option<Input<T>> {
+    Some(match input {
+        Input::Message { from, message } => Input::Message { from, message: read(message)? },
+        Input::Timer(timer) => Input::Timer(timer),
+        Input::Request { id, request } => Input::Request { id, request },
+        Input::Delivery { to, token, delivered } => Input::Delivery { to, token, delivered },
+        Input::Link { peer, up } => Input::Link { peer, up },
+        Input::DiskFailed(failure) => Input::DiskFailed(failure),
+        Input::Completed { token, failure } => Input::Completed { token, failure },
+        Input::Stop => Input::Stop,
+    })
+}
+
+impl<O: System, N: System> System for Releases<O, N> {
+    type Config = ReleaseConfig<O::Config, N::Config>;
+    type Message = Message<O::Message, N::Message>;
+
+    fn contract(config: &Self::Config) -> Contract {
+        common(O::contract(&config.old), N::contract(&config.new))
+    }
+
+    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+        ReleaseConfig {
+            old: O::configured(&config.old, setup),
+            new: N::configured(&config.new, setup),
+            is_new: setup.release().map_or(config.is_new, |release| release > 1),
+        }
+    }
+
+    fn boot(
+        config: &Self::Config,
+        boot: Boot,
+        effects: &Effects<Self::Message>,
+    ) -> Result<Self, Halt> {
+        if config.is_new {
+            let inner = effects.inner();
+            let node = N::boot(&config.new, boot, &inner);
+            effects.take_from(&inner, Message::New);
+            return Ok(Releases::New(node?, inner));
+        }
+        let inner = effects.inner();
+        let node = O::boot(&config.old, boot, &inner);
+        effects.take_from(&inner, Message::Old);
+        Ok(Releases::Old(node?, inner))
+    }
+
+    fn handle(
+        &mut self,
+        now: Nanos,
+        given: Input<Self::Message>,
+        effects: &Effects<Self::Message>,
+    ) {
+        match self {
+            Releases::Old(node, inner) => {
+                let read = |message| match message {
+                    Message::Old(message) => Some(message),
+                    Message::New(message) => O::decode(&bytes::<N>(&message)).ok(),
+                    Message::Bytes(bytes) => O::decode(&bytes).ok(),
+                };
+                effects.lend_to(inner);
+                if let Some(input) = input(given, read) {
+                    node.handle(now, input, inner);
+                }
+            }
+            Releases::New(node, inner) => {
+                let read = |message| match message {
+                    Message::New(message) => Some(message),
+                    Message::Old(message) => N::decode(&bytes::<O>(&message)).ok(),
+                    Message::Bytes(bytes) => N::decode(&bytes).ok(),
+                };
+                effects.lend_to(inner);
+                if let Some(input) = input(given, read) {
+                    node.handle(now, input, inner);
+                }
+            }
+        }
+    }
+
+    fn flush(&mut self, now: Nanos, effects: &Effects<Self::Message>) {
+        match self {
+            Releases::Old(node, inner) => {
+                node.flush(now, inner);
+                effects.take_from(inner, Message::Old);
+            }
+            Releases::New(node, inner) => {
+                node.flush(now, inner);
+                effects.take_from(inner, Message::New);
+            }
+        }
+    }
+
+    fn view(&self) -> View {
+        either!(self, node => node.view())
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryMark> {
+        either!(self, node => node.entry(index))
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        either!(self, node => node.tables())
+    }
+
+    fn summary(message: &Self::Message) -> Summary {
+        match message {
+            Message::Old(message) => O::summary(message),
+            Message::New(message) => N::summary(message),
+            Message::Bytes(bytes) => match (N::decode(bytes), O::decode(bytes)) {
+                (Ok(message), _) => N::summary(&message),
+                (_, Ok(message)) => O::summary(&message),
+                _ => Summary::new(MessageKind::Other, 0),
+            },
+        }
+    }
+
+    fn encode(message: &Self::Message, out: &mut Vec<u8>) {
+        match message {
+            Message::Old(message) => O::encode(message, out),
+            Message::New(message) => N::encode(message, out),
+            Message::Bytes(bytes) => out.extend_from_slice(bytes),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self::Message, String> {
+        if let (Err(why), Err(_)) = (N::decode(bytes), O::decode(bytes)) {
+            return Err(why);
+        }
+        Ok(Message::Bytes(bytes.into()))
+    }
+}

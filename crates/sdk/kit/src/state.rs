@@ -1,0 +1,97 @@
+//! Which state machine gets an operation: the store, or a custom one beside it.
+//!
+//! Keys that begin with a zero byte belong to the host, which keeps the addresses of members there. They are
+//! always in the store, so a custom state machine never sees them.
+//!
+//! The store is called directly and only a custom state machine through a pointer. So the node is compiled
+//! once, and the store pays one branch for the choice.
+
+use squall_system::{Digest, Key, Op, Output, Value};
+
+use crate::kv::Kv;
+use crate::state_machine::{Factory, Records, StateMachine};
+
+/// The first byte of the host's keys.
+const HOST: u8 = 0;
+/// In a snapshot, the byte before the name of each record of a custom state machine.
+const CUSTOM: u8 = 1;
+
+/// The replicated state without the sessions. Its methods are those of [`StateMachine`].
+pub(crate) struct State {
+    pub(crate) store: Kv,
+    custom: Option<Box<dyn StateMachine>>,
+    factory: Option<Factory>,
+}
+
+impl State {
+    pub(crate) fn new(factory: Option<Factory>) -> Self {
+        State { store: Kv::default(), custom: factory.map(|make| make()), factory }
+    }
+
+    /// An empty state of the same kind.
+    pub(crate) fn empty(&self) -> Self {
+        State::new(self.factory)
+    }
+
+    pub(crate) fn apply(&mut self, op: &Op) -> Output {
+        match &mut self.custom {
+            Some(custom) if op.key().first() != Some(&HOST) => custom.apply(op),
+            _ => self.store.apply(op),
+        }
+    }
+
+    pub(crate) fn get(&self, key: &Key) -> Option<Value> {
+        match &self.custom {
+            Some(custom) if key.first() != Some(&HOST) => custom.get(key),
+            _ => self.store.get(key),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn digest(&self) -> u64 {
+        match &self.custom {
+            Some(custom) => Digest::new().u64(self.store.digest()).u64(custom.digest()).finish(),
+            None => self.store.digest(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&self) -> u64 {
+        self.store.bytes() + self.custom.as_ref().map_or(0, |custom| custom.bytes())
+    }
+
+    pub(crate) fn write_snapshot(&self) -> Records {
+        let pairs = self.store.write_snapshot();
+        let Some(custom) = &self.custom else { return pairs };
+        let records = custom.write_snapshot();
+        let mark =
+            |(name, content): (Key, Value)| ([&[CUSTOM], &name[..]].concat().into(), content);
+        Records::new(pairs.left() + records.left(), pairs.chain(records.map(mark)))
+    }
+
+    pub(crate) fn read_record(&mut self, name: &[u8], content: &[u8]) -> bool {
+        match (&mut self.custom, name) {
+            (None, _) | (_, [HOST, ..]) => self.store.read_record(name, content),
+            (Some(custom), [CUSTOM, name @ ..]) => custom.read_record(name, content),
+            (Some(_), _) => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_the_host_stay_apart_also_in_a_snapshot() {
+        let mut state = State::new(Some(|| Box::new(Kv::default())));
+        for key in ["\0host", "client"] {
+            state.apply(&Op::Put { key: key.into(), value: "v".into() });
+        }
+        let mut copy = state.empty();
+        assert!(state.write_snapshot().all(|(name, content)| copy.read_record(&name, &content)));
+        assert_eq!((copy.digest(), copy.bytes(), copy.store.bytes()), (state.digest(), 13, 6));
+        assert_eq!(copy.get(&"client".into()), Some("v".into()));
+        assert!(!copy.read_record(b"client", b"v"), "it is a record of a plain store");
+    }
+}

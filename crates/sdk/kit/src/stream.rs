@@ -1,0 +1,203 @@
+//! The state as a stream of bytes: written from a copy, piece by piece, while the state goes on, and
+//! read as the pieces arrive. Neither side ever holds all of the bytes.
+//!
+//! ```text
+//! entry that made the configuration, number of pairs, pairs, sessions
+//! ```
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use crate::codec::{Reader, put_bytes, put_u64, read_u64};
+use crate::machine::Machine;
+use crate::session::Sessions;
+use crate::state::State;
+use crate::state_machine::Records;
+
+/// Writes the state as it was when this was made.
+#[derive(Clone)]
+pub struct StateWriter {
+    pairs: Records,
+    /// What is written next.
+    open: VecDeque<Bytes>,
+    /// What comes after the last pair.
+    sessions: Option<Bytes>,
+}
+
+impl StateWriter {
+    pub(crate) fn new(conf_index: u64, state: &State, sessions: &Sessions) -> Self {
+        let pairs = state.write_snapshot();
+        let (mut head, mut tail) = (Vec::new(), Vec::new());
+        put_u64(&mut head, conf_index);
+        put_u64(&mut head, pairs.left());
+        sessions.encode(&mut tail);
+        let (open, sessions) = (VecDeque::from([head.into()]), Some(tail.into()));
+        StateWriter { pairs, open, sessions }
+    }
+
+    /// The next bytes: as many as asked for, or fewer, which are the last ones.
+    pub fn next(&mut self, bytes: usize) -> Vec<u8> {
+        // A snapshot keeps this buffer, and most states are small.
+        let mut out = Vec::with_capacity(bytes.min(4096));
+        while out.len() < bytes {
+            if let Some(part) = self.open.front_mut() {
+                out.extend_from_slice(&part.split_to(part.len().min(bytes - out.len())));
+                if part.is_empty() {
+                    self.open.pop_front();
+                }
+            } else if let Some((key, value)) = self.pairs.next() {
+                put_bytes(&mut out, &key);
+                put_u64(&mut out, value.len() as u64);
+                if out.len() > bytes {
+                    self.open.push_back(out.split_off(bytes).into());
+                }
+                self.open.push_back(value);
+            } else if let Some(sessions) = self.sessions.take() {
+                self.open.push_back(sessions);
+            } else {
+                break;
+            }
+        }
+        out
+    }
+
+    /// Whether all has been written.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        self.sessions.is_none() && self.open.is_empty()
+    }
+}
+
+/// Reads what [`StateWriter`] wrote.
+pub struct StateReader {
+    sessions_max: u64,
+    /// The entry that made the configuration, and the number of pairs that are still to come.
+    head: Option<(u64, u64)>,
+    state: State,
+    /// Whether the state has accepted every pair.
+    is_valid: bool,
+    /// Bytes that are not read yet.
+    rest: BytesMut,
+    /// As many must be there before the next pair can be read.
+    needed: usize,
+}
+
+impl StateReader {
+    /// A reader before the first byte, for a table of at most `sessions_max` sessions.
+    pub(crate) fn new(state: State, sessions_max: u64) -> Self {
+        let rest = BytesMut::new();
+        StateReader { sessions_max, head: None, state, is_valid: true, rest, needed: 0 }
+    }
+
+    /// Takes the next bytes.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.rest.extend_from_slice(bytes);
+        if self.head.is_none() {
+            let Some((conf_index, first)) = read_u64(&self.rest) else { return };
+            let Some((pairs, second)) = read_u64(&self.rest[first..]) else { return };
+            self.head = Some((conf_index, pairs));
+            self.rest.advance(first + second);
+        }
+        while let Some((_, pairs @ 1..)) = &mut self.head
+            && self.rest.len() >= self.needed
+        {
+            match pair(&self.rest) {
+                Ok([key, value]) => {
+                    let end = value.end;
+                    self.is_valid &= self.state.read_record(&self.rest[key], &self.rest[value]);
+                    self.rest.advance(end);
+                    self.needed = 0;
+                    *pairs -= 1;
+                }
+                Err(needed) => self.needed = needed,
+            }
+        }
+    }
+
+    /// The entry that made the configuration, and the state, if the bytes were those of a state.
+    #[must_use]
+    pub fn finish(self) -> Option<(u64, Machine)> {
+        let (conf_index, 0) = self.head? else { return None };
+        let mut reader = Reader::new(self.rest.freeze());
+        let sessions = Sessions::decode(self.sessions_max, &mut reader)?;
+        let machine = Machine::of(self.state, sessions, self.sessions_max);
+        (self.is_valid && reader.is_empty()).then_some((conf_index, machine))
+    }
+}
+
+/// Where the first pair in `bytes` has its key and its value, or how many bytes must be there at least
+/// before that is known.
+fn pair(bytes: &[u8]) -> Result<[Range<usize>; 2], usize> {
+    let counted = |start: usize| {
+        let (length, digits) = read_u64(&bytes[start..]).ok_or(bytes.len() + 1)?;
+        let start = start + digits;
+        let end = start.saturating_add(usize::try_from(length).unwrap_or(usize::MAX));
+        if end <= bytes.len() { Ok(start..end) } else { Err(end) }
+    };
+    let key = counted(0)?;
+    let value = counted(key.end)?;
+    Ok([key, value])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Action, Command, ProposalId};
+    use squall_system::Op;
+
+    fn machine() -> Machine {
+        let mut machine = Machine::new(4);
+        for index in 1..300u64 {
+            let value = vec![index as u8; (index * index % 977) as usize].into();
+            let op = Op::Put { key: (index % 290).to_string().into(), value };
+            let action = if index == 7 { Action::OpenSession } else { Action::Op(op) };
+            let id = ProposalId { origin: 1, nonce: 0, counter: index };
+            machine.apply(index, &Command { id, session: None, action });
+        }
+        machine
+    }
+
+    #[test]
+    fn pieces_of_any_size_give_the_state_again() {
+        let machine = machine();
+        let whole = machine.encode(3);
+        for size in [1, 7, 100, 4_096, whole.len(), whole.len() + 1] {
+            let mut writer = machine.writer(3);
+            let mut reader = machine.reader();
+            let mut all = Vec::new();
+            while !writer.has_ended() {
+                let piece = writer.next(size);
+                assert!(piece.len() == size || writer.has_ended(), "{} of {size}", piece.len());
+                reader.push(&piece);
+                all.extend(piece);
+            }
+            assert!(all == whole, "pieces of {size} bytes are other bytes");
+            let (conf_index, read) = reader.finish().unwrap();
+            assert_eq!((conf_index, read.digest()), (3, machine.digest()));
+        }
+    }
+
+    #[test]
+    fn what_is_cut_short_or_goes_on_is_refused() {
+        let mut bytes = machine().encode(3);
+        bytes.push(0);
+        for end in (0..bytes.len() - 1).step_by(31).chain([bytes.len()]) {
+            let mut reader = Machine::new(4).reader();
+            reader.push(&bytes[..end]);
+            assert!(reader.finish().is_none(), "{end} of {} bytes", bytes.len() - 1);
+        }
+    }
+
+    #[test]
+    fn a_writer_keeps_the_state_as_it_was() {
+        let mut machine = machine();
+        let (mut writer, before) = (machine.writer(3), machine.encode(3));
+        let op = Op::Delete { key: "1".into() };
+        let id = ProposalId { origin: 1, nonce: 0, counter: 300 };
+        machine.apply(300, &Command { id, session: None, action: Action::Op(op) });
+        assert_ne!(machine.encode(3), before);
+        assert!(writer.next(usize::MAX) == before);
+    }
+}

@@ -1,0 +1,197 @@
+//! `squall_kit::fs` beside `std::fs`: the same random operations on both, and the same results.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
+use std::fmt::Debug;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use squall_kit::fs::{self, Disk};
+use squall_sim::{Chance, DiskOptions, SharedDisk, Stream, StreamName};
+use squall_system::Effects;
+
+const NAMES: [&str; 3] = ["data/a", "data/b", "data/c"];
+
+/// What a result is, without the words of an error.
+fn plain<T: Debug>(result: io::Result<T>) -> String {
+    format!("{:?}", result.map_err(|error| error.kind()))
+}
+
+/// A file in both worlds, and its name.
+struct Pair {
+    ours: fs::File,
+    theirs: std::fs::File,
+    name: usize,
+}
+
+struct Both {
+    root: PathBuf,
+    open: Vec<Pair>,
+    draw: Stream,
+}
+
+impl Both {
+    fn path(&self, name: usize) -> PathBuf {
+        self.root.join(NAMES[name])
+    }
+
+    /// What one operation gave here and there.
+    fn step(&mut self) -> [String; 2] {
+        let name = self.draw.below(3) as usize;
+        match self.draw.below(12) {
+            0 | 1 => self.open(name),
+            2 => {
+                let theirs = std::fs::remove_file(self.path(name));
+                // Without a name a file of ours has no content.
+                self.open.retain(|pair| pair.name != name);
+                [plain(fs::remove_file(NAMES[name])), plain(theirs)]
+            }
+            3 => {
+                let to = (name + 1) % 3;
+                let theirs = std::fs::rename(self.path(name), self.path(to));
+                if theirs.is_ok() {
+                    self.open.retain(|pair| pair.name != to);
+                    self.open.iter_mut().filter(|p| p.name == name).for_each(|p| p.name = to);
+                }
+                [plain(fs::rename(NAMES[name], NAMES[to])), plain(theirs)]
+            }
+            4 => [plain(fs::read(NAMES[name])), plain(std::fs::read(self.path(name)))],
+            5 => {
+                let mut theirs: Vec<String> = std::fs::read_dir(self.root.join("data"))
+                    .expect("it is there")
+                    .map(|entry| entry.expect("an entry"))
+                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("a file").len()))
+                    .collect();
+                theirs.sort();
+                let ours: Vec<String> = fs::read_dir("data")
+                    .expect("it is there")
+                    .map(|entry| entry.expect("an entry"))
+                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("a file").len()))
+                    .collect();
+                [format!("{ours:?}"), format!("{theirs:?}")]
+            }
+            _ => self.use_one(),
+        }
+    }
+
+    fn open(&mut self, name: usize) -> [String; 2] {
+        let choices: [bool; 5] = std::array::from_fn(|_| self.draw.below(3) == 0);
+        let [append, truncate, create, create_new, write] = choices;
+        if append && truncate || !(write || append) && (truncate || create || create_new) {
+            // The standard library refuses them.
+            return Default::default();
+        }
+        let path = self.path(name);
+        let mut options = fs::File::options();
+        options.read(true).write(write).append(append).truncate(truncate);
+        let ours = options.create(create).create_new(create_new).open(NAMES[name]);
+        let mut options = std::fs::File::options();
+        options.read(true).write(write).append(append).truncate(truncate);
+        let theirs = options.create(create).create_new(create_new).open(path);
+        match (ours, theirs) {
+            (Ok(ours), Ok(theirs)) => {
+                if write || append {
+                    self.open.push(Pair { ours, theirs, name });
+                }
+                Default::default()
+            }
+            (ours, theirs) => [plain(ours.map(drop)), plain(theirs.map(drop))],
+        }
+    }
+
+    fn use_one(&mut self) -> [String; 2] {
+        if self.open.is_empty() {
+            return Default::default();
+        }
+        let place = self.draw.below(self.open.len() as u64) as usize;
+        let Pair { ours, theirs, .. } = &mut self.open[place];
+        let number = self.draw.below(40);
+        match self.draw.below(8) {
+            0 | 1 => {
+                let data = vec![number as u8; number as usize];
+                [plain(ours.write_all(&data)), plain(theirs.write_all(&data))]
+            }
+            2 => {
+                let mut read = [vec![0; number as usize], vec![0; number as usize]];
+                let ends = [plain(ours.read(&mut read[0])), plain(theirs.read(&mut read[1]))];
+                assert_eq!(read[0], read[1]);
+                ends
+            }
+            3 => {
+                let to = match number % 3 {
+                    0 => SeekFrom::Start(number),
+                    1 => SeekFrom::End(-(number as i64)),
+                    _ => SeekFrom::Current(number as i64 - 20),
+                };
+                [plain(ours.seek(to)), plain(theirs.seek(to))]
+            }
+            4 => [plain(ours.set_len(number)), plain(theirs.set_len(number))],
+            5 => {
+                let locked = [ours.try_lock(), theirs.try_lock()];
+                locked.map(|result| plain(result.map_err(io::Error::from)))
+            }
+            6 => [plain(ours.unlock()), plain(theirs.unlock())],
+            _ => {
+                let len = theirs.metadata().map(|about| about.len());
+                [plain(ours.metadata().map(|about| about.len())), plain(len)]
+            }
+        }
+    }
+}
+
+#[test]
+fn operations_end_as_in_the_standard_library() {
+    let root = std::env::temp_dir().join(format!("squall-kit-fs-{}", std::process::id()));
+    for seed in 0..300 {
+        std::fs::create_dir_all(root.join("data")).expect("a directory");
+        let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(seed));
+        let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
+        let draw = Chance::new(seed).stream(StreamName::Other(1));
+        let mut both = Both { root: root.clone(), open: Vec::new(), draw };
+        Disk::new(effects.disk()).enter(|| {
+            fs::create_dir_all("data").expect("a directory");
+            for step in 0..60 {
+                let [ours, theirs] = both.step();
+                assert_eq!(ours, theirs, "seed {seed}, step {step}");
+            }
+        });
+        std::fs::remove_dir_all(&root).expect("it was made");
+    }
+}
+
+#[test]
+fn a_directory_is_there_after_it_was_made() {
+    let root = std::env::temp_dir().join(format!("squall-kit-dir-{}", std::process::id()));
+    std::fs::create_dir_all(&root).expect("a directory");
+    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(1));
+    let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
+    Disk::new(effects.disk()).enter(|| {
+        for is_made in [false, true] {
+            if is_made {
+                fs::create_dir_all("a/b").expect("directories");
+                std::fs::create_dir_all(root.join("a/b")).expect("directories");
+            }
+            for path in ["a", "a/b", "b"] {
+                let ours = fs::read_dir(path).map(drop);
+                let theirs = std::fs::read_dir(root.join(path)).map(drop);
+                assert_eq!(plain(ours), plain(theirs), "{path}, {is_made}");
+                let theirs = std::fs::exists(root.join(path));
+                assert_eq!(plain(fs::exists(path)), plain(theirs), "{path}, {is_made}");
+            }
+        }
+    });
+    std::fs::remove_dir_all(&root).expect("it was made");
+}
+
+#[test]
+fn a_node_that_ended_changes_nothing() {
+    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(1));
+    let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
+    let node = Disk::new(effects.disk());
+    let mut file = node.enter(|| fs::File::create("data/a")).expect("a file");
+    let error = file.write_all(b"late").expect_err("no node runs");
+    assert!(error.to_string().contains("Disk::enter"), "{error}");
+    assert_eq!(node.enter(|| fs::read("data/a")).expect("it is there"), b"");
+    assert_eq!(plain(node.enter(|| fs::read("../other"))), "Err(InvalidInput)");
+}

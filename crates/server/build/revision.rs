@@ -1,1 +1,0 @@
-../../cli/build/revision.rs

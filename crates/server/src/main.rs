@@ -1,7 +1,0 @@
-//! `raftkv`: the replicated key-value store of this project on real files and sockets.
-
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
-    server::main()
-}

@@ -1,0 +1,270 @@
+//! `little_raft` 0.2: a Raft that owns its loop and waits on channels.
+//!
+//! Its loop ends when the cluster says so: here after each turn, so that it runs on the testbed's thread and in
+//! its time. A turn finds one message or one proposal in its channel, or nothing, which means that its election
+//! timeout of no time is over. Its own heartbeat timer never fires; a leader is told of proposals instead,
+//! without any, and sends the same. Promised: messages may be lost. It saves neither term, vote nor log, so no
+//! node restarts. Its log is its own: what is told is who leads, and what was applied.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "the library asks for `Arc<Mutex>`, and one thread runs"
+)]
+
+use std::cell::Cell;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use little_raft::cluster::Cluster;
+use little_raft::message::Message;
+use little_raft::replica::Replica;
+use little_raft::state_machine::{
+    Snapshot, StateMachine, StateMachineTransition, TransitionAbandonedReason, TransitionState,
+};
+use squall_system::{
+    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, Nanos, NodeSet, Random,
+    Refusal, Reply, Role, Start, Summary, System, Timer, View,
+};
+
+use crate::applied::Applied;
+
+const TIMEOUT: Timer = Timer("timeout");
+const MILLISECOND: Nanos = 1_000_000;
+
+/// A snapshot holds every command that was applied.
+type Commands = Arc<[Transition]>;
+type Packet = Message<Transition, Commands>;
+
+/// An encoded command; empty for the first entry of a leader.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Transition(Bytes);
+
+impl StateMachineTransition for Transition {
+    type TransitionID = Bytes;
+
+    fn get_id(&self) -> Bytes {
+        self.0.clone()
+    }
+}
+
+/// A node of the library, and all around it.
+pub(crate) struct Node {
+    id: u64,
+    voters: NodeSet,
+    raft: Replica<Network, Store, Transition, Commands>,
+    network: Arc<Mutex<Network>>,
+    store: Arc<Mutex<Store>>,
+    /// Tell the library that there are messages, or proposals.
+    signals: [crossbeam_channel::Sender<()>; 2],
+    heard: [crossbeam_channel::Receiver<()>; 2],
+    random: Box<dyn Random>,
+    applied: Applied,
+}
+
+impl System for Node {
+    /// Entries between two snapshots; 0 for none.
+    type Config = usize;
+    type Message = Packet;
+
+    fn contract(_: &usize) -> Contract {
+        let link = LinkContract { loss: true, ..LinkContract::STREAMS };
+        Contract { link, capabilities: squall_kit::Replica::CAPABILITIES, ..Contract::LEAST }
+    }
+
+    fn boot(every: &usize, mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+        let Start::Found { voters, .. } = boot.start else {
+            return Err(Halt::library(&"nobody can join"));
+        };
+        let peers = voters.iter().filter(|peer| *peer != boot.id).map(|peer| peer as usize);
+        let (network, store) = (Arc::default(), Arc::default());
+        let (messages, messages_heard) = crossbeam_channel::unbounded();
+        let (proposals, proposals_heard) = crossbeam_channel::unbounded();
+        let raft = Replica::new(
+            boot.id as usize,
+            peers.collect(),
+            Arc::clone(&network),
+            Arc::clone(&store),
+            *every,
+            Transition(Bytes::new()),
+            Duration::MAX,
+            (Duration::ZERO, Duration::ZERO),
+        );
+        let applied = Applied::new(&mut boot);
+        let mut node = Node {
+            id: boot.id,
+            voters,
+            raft,
+            network,
+            store,
+            signals: [messages, proposals],
+            heard: [messages_heard, proposals_heard],
+            random: boot.random,
+            applied,
+        };
+        node.set_timeout(effects);
+        Ok(node)
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
+        let leads = self.view().role == Role::Leader;
+        // A leader sends heartbeats however much it hears.
+        let goes_on = leads && !matches!(input, Input::Timer(_));
+        match input {
+            Input::Timer(_) => self.turn(leads.then_some(1), effects),
+            Input::Message { message, .. } => {
+                lock(&self.network).inbox.push(message);
+                self.turn(Some(0), effects);
+            }
+            Input::Request { id, .. } if !leads => {
+                let hint = lock(&self.network).leader.unwrap_or(0) as u64;
+                return effects.reply(id, Reply::Failed(Refusal::NotLeader { hint }));
+            }
+            Input::Request { id, request } => match self.applied.command(id, request) {
+                Ok(command) => {
+                    lock(&self.store).pending.push(Transition(command));
+                    self.turn(Some(1), effects);
+                }
+                Err(refusal) => return effects.reply(id, Reply::Failed(refusal)),
+            },
+            Input::Stop => return effects.halt(Halt::stopped()),
+            _ => return,
+        }
+        if !goes_on || self.view().role != Role::Leader {
+            self.set_timeout(effects);
+        }
+    }
+
+    fn view(&self) -> View {
+        View { voters: self.voters, ..self.applied.view() }
+    }
+
+    fn summary(message: &Packet) -> Summary {
+        let (kind, term, reject) = match *message {
+            Message::AppendEntryRequest { term, .. } => (MessageKind::Append, term, false),
+            Message::AppendEntryResponse { term, success, .. } => {
+                (MessageKind::AppendResponse, term, !success)
+            }
+            Message::VoteRequest { term, .. } => (MessageKind::Vote, term, false),
+            Message::VoteResponse { term, vote_granted, .. } => {
+                (MessageKind::VoteResponse, term, !vote_granted)
+            }
+            Message::InstallSnapshotRequest { term, .. } => (MessageKind::Snapshot, term, false),
+            Message::InstallSnapshotResponse { term, .. } => (MessageKind::Other, term, false),
+        };
+        Summary { reject, ..Summary::new(kind, term as u64) }
+    }
+}
+
+impl Node {
+    /// Lets the library's loop run once, with a signal in one of its channels or in none.
+    fn turn(&mut self, signal: Option<usize>, effects: &Effects<Packet>) {
+        if let Some(signal) = signal {
+            self.signals[signal].send(()).expect("the node holds both ends");
+        }
+        lock(&self.network).turns.set(1);
+        let [messages, proposals] = self.heard.clone();
+        self.raft.start(messages, proposals);
+        let (mut network, mut term) = (lock(&self.network), self.view().term);
+        for (to, message) in std::mem::take(&mut network.outbox) {
+            term = Self::summary(&message).term;
+            effects.send(to as u64, message);
+        }
+        let leads = network.leader == Some(self.id as usize);
+        let role = if leads { Role::Leader } else { Role::Follower };
+        drop(network);
+        self.applied.set_role(role, term, effects);
+        self.apply(effects);
+    }
+
+    fn apply(&mut self, effects: &Effects<Packet>) {
+        let mut store = lock(&self.store);
+        for Transition(data) in store.applied.iter().skip(self.applied.len()) {
+            self.applied.apply(data, effects);
+        }
+        for (data, reason) in std::mem::take(&mut store.abandoned) {
+            let reply = match reason {
+                TransitionAbandonedReason::NotLeader => Reply::Failed(Refusal::Dropped),
+                TransitionAbandonedReason::ConflictWithLeader => Reply::Unknown("it was replaced"),
+            };
+            self.applied.abandon(&data, reply, effects);
+        }
+    }
+
+    fn set_timeout(&mut self, effects: &Effects<Packet>) {
+        let is_leader = self.view().role == Role::Leader;
+        let after = if is_leader { 50 } else { 200 + self.random.below(200) };
+        effects.set_timer(TIMEOUT, after * MILLISECOND, false);
+    }
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().expect("a node that panicked runs no more")
+}
+
+/// What the library receives and sends, and who leads.
+#[derive(Default)]
+struct Network {
+    inbox: Vec<Packet>,
+    outbox: Vec<(usize, Packet)>,
+    leader: Option<usize>,
+    /// How often its loop may still run.
+    turns: Cell<u32>,
+}
+
+impl Cluster<Transition, Commands> for Network {
+    fn send_message(&mut self, to: usize, message: Packet) {
+        self.outbox.push((to, message));
+    }
+
+    fn receive_messages(&mut self) -> Vec<Packet> {
+        std::mem::take(&mut self.inbox)
+    }
+
+    fn halt(&self) -> bool {
+        let turns = self.turns.get();
+        self.turns.set(turns.saturating_sub(1));
+        turns == 0
+    }
+
+    fn register_leader(&mut self, leader: Option<usize>) {
+        self.leader = leader;
+    }
+}
+
+/// What is proposed, and its fate.
+#[derive(Default)]
+struct Store {
+    pending: Vec<Transition>,
+    applied: Vec<Transition>,
+    abandoned: Vec<(Bytes, TransitionAbandonedReason)>,
+}
+
+impl StateMachine<Transition, Commands> for Store {
+    fn register_transition_state(&mut self, id: Bytes, state: TransitionState) {
+        if let TransitionState::Abandoned(reason) = state {
+            self.abandoned.push((id, reason));
+        }
+    }
+
+    fn apply_transition(&mut self, transition: Transition) {
+        self.applied.push(transition);
+    }
+
+    fn get_pending_transitions(&mut self) -> Vec<Transition> {
+        std::mem::take(&mut self.pending)
+    }
+
+    fn get_snapshot(&mut self) -> Option<Snapshot<Commands>> {
+        None
+    }
+
+    fn create_snapshot(&mut self, index: usize, term: usize) -> Snapshot<Commands> {
+        let data = self.applied.as_slice().into();
+        Snapshot { last_included_index: index, last_included_term: term, data }
+    }
+
+    fn set_snapshot(&mut self, snapshot: Snapshot<Commands>) {
+        self.applied = snapshot.data.to_vec();
+    }
+}

@@ -1,0 +1,280 @@
+//! `noraft`: a sans-IO Raft whose entries have no content. The adapter keeps the commands beside the
+//! library's log, and sends them with its messages.
+//!
+//! Driven as its documentation says: what must be saved is durable before any message of the same call
+//! leaves. Promised: loss and reordering of messages, restarts. Not offered: reads without an entry of the
+//! log, pre-vote, transfer of leadership.
+
+use bytes::Bytes;
+use squall_kit::{RaftState, Replica, Snapshot};
+use squall_system::{
+    Admin, Boot, Capabilities, Contract, Effects, EntryMark, Halt, Input, LinkContract,
+    MessageKind, Nanos, Random, Refusal, Reply, Request, Role, Start, Summary, System, Timer, View,
+};
+
+use super::library::{self, Action, ClusterConfig, LogPosition, Message, NodeId};
+use super::stored::{self, ids};
+
+const TIMEOUT: Timer = Timer("timeout");
+const MILLISECOND: Nanos = 1_000_000;
+/// Entries between two snapshots.
+const SNAPSHOT_EVERY: u64 = 200;
+
+/// What one node sends to another.
+#[derive(Clone)]
+pub(crate) enum Packet {
+    /// A message, and the contents of the entries in it.
+    Message(Message, Vec<Bytes>),
+    Snapshot(Snapshot),
+}
+
+/// A node of the library, and all around it.
+pub(crate) struct Node {
+    raft: library::Node,
+    replica: Replica,
+    random: Box<dyn Random>,
+    /// The newest term of which it has heard the leader, and that leader.
+    heard: (u64, u64),
+}
+
+impl System for Node {
+    type Config = ();
+    type Message = Packet;
+
+    fn contract(_: &()) -> Contract {
+        let capabilities =
+            Capabilities { membership: true, joint: true, learners: true, ..Replica::CAPABILITIES };
+        let link = LinkContract { duplicates: false, ..LinkContract::DATAGRAMS };
+        Contract { link, capabilities, ..Replica::CONTRACT }
+    }
+
+    fn boot(_: &(), mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+        let (replica, recovered) = Replica::open(&mut boot, effects)?;
+        let id = NodeId::new(boot.id);
+        let raft = match (recovered, boot.start) {
+            (Some(past), _) => {
+                let vote = (past.vote != 0).then_some(past.vote.into());
+                super::restart(id, boot.incarnation, past.term.into(), vote, stored::log(&past))
+            }
+            // One node founds the cluster, and the others hear of it.
+            (None, Start::Found { voters, .. }) if voters.iter().next() == Some(boot.id) => {
+                let mut raft = library::Node::start(id);
+                let voters: Vec<_> = voters.iter().map(NodeId::new).collect();
+                raft.create_cluster(&voters);
+                raft
+            }
+            (None, _) => library::Node::start(id),
+        };
+        let mut node = Node { raft, replica, random: boot.random, heard: (0, 0) };
+        node.act(&[], effects);
+        Ok(node)
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
+        match input {
+            Input::Timer(_) => self.raft.handle_election_timeout(),
+            Input::Message { message: Packet::Message(message, commands), .. } => {
+                if let Message::AppendEntriesCall { term, from, .. } = message {
+                    self.heard = self.heard.max((term.get(), from.get()));
+                }
+                return match super::step(&mut self.raft, &message) {
+                    Ok(()) => self.act(&commands, effects),
+                    Err(error) => effects.halt(Halt::library(&error)),
+                };
+            }
+            Input::Message { message: Packet::Snapshot(snapshot), .. } => {
+                let (at, config) = (stored::position(&snapshot), stored::config(&snapshot.context));
+                if snapshot.index > self.view().applied
+                    && self.raft.handle_snapshot_installed(at, config)
+                {
+                    self.replica.install(snapshot, Vec::new(), effects);
+                }
+            }
+            Input::Request { id, request } => match self.propose(request) {
+                Ok((index, command)) => {
+                    self.replica.answer_at(index, id);
+                    return self.act(&[command], effects);
+                }
+                Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
+            },
+            Input::DiskFailed(failure) => return effects.halt(Halt::disk_failed(&failure)),
+            Input::Stop => return effects.halt(Halt::stopped()),
+            Input::Delivery { .. } | Input::Link { .. } | Input::Completed { .. } => {}
+        }
+        self.act(&[], effects);
+    }
+
+    fn view(&self) -> View {
+        self.replica.view()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryMark> {
+        self.replica.entry(index)
+    }
+
+    fn summary(packet: &Packet) -> Summary {
+        let Packet::Message(message, commands) = packet else {
+            return Summary::new(MessageKind::Snapshot, 0);
+        };
+        let term = message.term().get();
+        let at = |kind, position: &LogPosition| Summary {
+            index: position.index.get(),
+            log_term: position.term.get(),
+            ..Summary::new(kind, term)
+        };
+        match message {
+            Message::RequestVoteCall { last_position, .. } => at(MessageKind::Vote, last_position),
+            Message::RequestVoteReply { vote_granted, .. } => {
+                Summary { reject: !vote_granted, ..Summary::new(MessageKind::VoteResponse, term) }
+            }
+            Message::AppendEntriesCall { commit_index, entries, .. } => Summary {
+                entries: entries.len() as u32,
+                bytes: 64 + commands.iter().map(|data| 16 + data.len() as u32).sum::<u32>(),
+                commit: commit_index.get(),
+                ..at(MessageKind::Append, &entries.prev_position())
+            },
+            Message::AppendEntriesReply { last_position, .. } => {
+                at(MessageKind::AppendResponse, last_position)
+            }
+        }
+    }
+}
+
+impl Node {
+    /// Returns the index of the entry, and its content.
+    fn propose(&mut self, request: Request) -> Result<(u64, Bytes), Refusal> {
+        if !self.raft.role().is_leader() {
+            return Err(Refusal::NotLeader { hint: self.raft_state().leader });
+        }
+        if let Request::Admin(admin) = request {
+            return Ok((self.reconfigure(admin)?, Bytes::new()));
+        }
+        let command = self.replica.command(request)?;
+        Ok((self.raft.propose_command().index.get(), command))
+    }
+
+    /// Proposes other members, and returns the index of the entry.
+    fn reconfigure(&mut self, admin: Admin) -> Result<u64, Refusal> {
+        let Admin::Reconfigure { changes, .. } = admin else { return Err(Refusal::Unsupported) };
+        let now = self.replica.members();
+        let next = now.after(&changes)?;
+        if self.replica.change_before(self.replica.last_index()) > self.replica.view().commit {
+            // The library would take it.
+            return Err(Refusal::ChangePending);
+        }
+        if !next.learners.intersection(now.voters).is_empty() {
+            // The library has no entry for it.
+            return Err(Refusal::Unsupported);
+        }
+        let (voters, new_voters, non_voters) = (now.voters, next.voters, next.learners);
+        let mut config = ClusterConfig { voters: ids(voters), ..ClusterConfig::default() };
+        config.non_voters = ids(non_voters);
+        if new_voters != voters {
+            config.new_voters = ids(new_voters);
+        }
+        let index = self.raft.propose_config(config).index.get();
+        if index == LogPosition::INVALID.index.get() {
+            return Err(Refusal::ChangePending);
+        }
+        Ok(index)
+    }
+
+    /// Does what the library asks: first what must be durable, then the messages. `commands` are the
+    /// contents of the last entries, if these are new.
+    fn act(&mut self, commands: &[Bytes], effects: &Effects<Packet>) {
+        let (mut entries, mut messages) = (Vec::new(), Vec::new());
+        // The library cuts its log without asking for anything.
+        let mut kept = self.raft.log().last_position().index.get();
+        while let Some(action) = self.raft.actions_mut().next() {
+            match action {
+                Action::SetElectionTimeout => self.set_timeout(effects),
+                // The replica compares them itself.
+                Action::SaveCurrentTerm | Action::SaveVotedFor => {}
+                Action::AppendLogEntries(new) => {
+                    kept = new.prev_position().index.get();
+                    entries = stored::entries(&new, commands);
+                }
+                Action::BroadcastMessage(message) => {
+                    messages.extend(self.raft.peers().map(|peer| (peer, message.clone())));
+                }
+                Action::SendMessage(to, message) => messages.push((to, message)),
+                Action::InstallSnapshot(to) => {
+                    effects.send(to.get(), Packet::Snapshot(self.replica.snapshot().clone()));
+                }
+            }
+        }
+        let commit = self.raft.commit_index().get();
+        if self.raft.role().is_leader() {
+            // What it proposes may follow from a commit.
+            self.replica.commit(self.committed_before(commit), effects);
+        }
+        self.replica.save(self.raft_state(), kept, entries, effects);
+        self.enter(effects);
+        for (to, message) in messages {
+            let commands = match &message {
+                Message::AppendEntriesCall { entries, .. } => {
+                    let of = |(at, _): (LogPosition, _)| self.replica.data(at.index.get());
+                    entries.iter_with_positions().map(of).collect()
+                }
+                _ => Vec::new(),
+            };
+            effects.send(to.get(), Packet::Message(message, commands));
+        }
+        self.replica.commit(commit, effects);
+        self.compact(effects);
+    }
+
+    /// What a leader had committed before it appended in this call. If it has left a joint configuration as the only
+    /// voter, it has committed the rest alone.
+    fn committed_before(&self, commit: u64) -> u64 {
+        let View { term, last_index, outgoing, .. } = self.view();
+        if commit <= last_index || outgoing.is_empty() {
+            return commit.min(last_index);
+        }
+        let is_own = |index: &u64| self.entry(*index).is_some_and(|mark| mark.term == term);
+        (self.replica.change_before(last_index)..=last_index).find(is_own).unwrap_or(0)
+    }
+
+    /// Takes a snapshot if it is time, or if the library has dropped more of its log than the replica.
+    fn compact(&mut self, effects: &Effects<Packet>) {
+        let (log, applied) = (self.raft.log(), self.view().applied);
+        let last = self.replica.snapshot().index;
+        if (applied >= last + SNAPSHOT_EVERY || log.snapshot_position().index.get() > last)
+            && let Some((at, config)) = log.get_position_and_config(applied.into())
+        {
+            self.replica.take_snapshot(stored::bytes(config), effects);
+            self.raft.handle_snapshot_installed(at, config.clone());
+        }
+    }
+
+    /// The library uses the members that its log names last, also before they are committed.
+    fn enter(&mut self, effects: &Effects<Packet>) {
+        let members = stored::members(self.raft.config());
+        if !members.voters.is_empty() {
+            let index = self.replica.change_before(self.replica.last_index());
+            self.replica.enter(index, members, effects);
+        }
+    }
+
+    fn set_timeout(&mut self, effects: &Effects<Packet>) {
+        let after = match self.raft.role().is_leader() {
+            true => 50,
+            false => 200 + self.random.below(200),
+        };
+        effects.set_timer(TIMEOUT, after * MILLISECOND, false);
+    }
+
+    fn raft_state(&self) -> RaftState {
+        let vote = self.raft.voted_for().map_or(0, NodeId::get);
+        let (role, leader) = match self.raft.role() {
+            library::Role::Leader => (Role::Leader, vote),
+            library::Role::Candidate => (Role::Candidate, 0),
+            // A follower votes for the leader that it hears from, or for a candidate that may become it.
+            library::Role::Follower => (Role::Follower, vote),
+        };
+        // Version 0.7 keeps the leader in place of the vote. That is no second vote.
+        let (term, before) = (self.raft.current_term().get(), self.view());
+        let is_kept = (term, vote) == self.heard && before.term == term && before.vote != 0;
+        RaftState { role, term, vote: if is_kept { before.vote } else { vote }, leader }
+    }
+}

@@ -1,0 +1,66 @@
+//! The library's log and members, and those of the replica.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use squall_kit::{Entry, Members, Recovered, Snapshot};
+use squall_system::{EntryKind, NodeSet};
+
+use super::library::{ClusterConfig, Log, LogEntries, LogEntry, LogPosition, NodeId};
+
+/// The log as the disk remembers it.
+pub(super) fn log(past: &Recovered) -> Log {
+    let entry = |entry: &Entry| match entry.kind {
+        EntryKind::Empty => LogEntry::Term(entry.term.into()),
+        EntryKind::Conf => LogEntry::ClusterConfig(config(&entry.data)),
+        EntryKind::Command => LogEntry::Command,
+    };
+    let entries = LogEntries::from_iter(position(&past.snapshot), past.log.iter().map(entry));
+    Log::new(config(&past.snapshot.context), entries)
+}
+
+pub(super) fn position(snapshot: &Snapshot) -> LogPosition {
+    LogPosition { term: snapshot.term.into(), index: snapshot.index.into() }
+}
+
+/// Entries of the library with their contents. `commands` end where they end.
+pub(super) fn entries(entries: &LogEntries, commands: &[Bytes]) -> Vec<Entry> {
+    let last = entries.last_position().index.get() as usize;
+    let entry = |(at, entry): (LogPosition, LogEntry)| {
+        let (kind, data) = match entry {
+            LogEntry::Term(_) => (EntryKind::Empty, Bytes::new()),
+            LogEntry::ClusterConfig(config) => (EntryKind::Conf, bytes(&config)),
+            LogEntry::Command => {
+                let place = commands.len() + at.index.get() as usize - last - 1;
+                (EntryKind::Command, commands[place].clone())
+            }
+        };
+        Entry { term: at.term.get(), kind, data }
+    };
+    entries.iter_with_positions().map(entry).collect()
+}
+
+pub(super) fn members(config: &ClusterConfig) -> Members {
+    let [old, new, learners] = sets(config);
+    let (voters, outgoing) = if new.is_empty() { (old, new) } else { (new, old) };
+    Members { voters, outgoing, learners }
+}
+
+pub(super) fn bytes(config: &ClusterConfig) -> Bytes {
+    sets(config).into_iter().flat_map(|set| set.bits().to_le_bytes()).collect()
+}
+
+/// Reads what [`bytes`] wrote. No bytes are no members.
+pub(super) fn config(data: &[u8]) -> ClusterConfig {
+    let bits = |at: usize| data.as_chunks().0.get(at).map_or(0, |bits| u64::from_le_bytes(*bits));
+    let [voters, new_voters, non_voters] = [0, 1, 2].map(|at| ids(NodeSet::from_bits(bits(at))));
+    ClusterConfig { voters, new_voters, non_voters }
+}
+
+pub(super) fn ids(nodes: NodeSet) -> BTreeSet<NodeId> {
+    nodes.iter().map(NodeId::new).collect()
+}
+
+fn sets(ClusterConfig { voters, new_voters, non_voters }: &ClusterConfig) -> [NodeSet; 3] {
+    [voters, new_voters, non_voters].map(|ids| ids.iter().map(|id| id.get()).collect())
+}

@@ -1,0 +1,241 @@
+//! `omnipaxos` 0.2: not a Raft, but a log that is decided by ballots.
+//!
+//! Driven as its documentation says: what a call has stored is one durable record before its messages leave,
+//! and the library is told when a peer is connected again. Promised: connections that lose messages when they
+//! break and keep their order, and restarts. Its entries have no terms, so nothing is reported of its log but
+//! what was applied.
+//!
+//! Each set of members has its own instance of the library, whose log ends with a stop sign. The library leaves it
+//! to its user to start the next one. Here a node that is behind gets the *origin* of the newest instance from a
+//! peer: a snapshot of the state at the stop sign, whose term is the number of the instance.
+
+mod storage;
+
+use omnipaxos::messages::Message;
+use omnipaxos::util::LogEntry;
+use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
+use squall_kit::codec::Reader;
+use squall_kit::{Entry, Journal, Members, Recovered, Replica, Snapshot};
+use squall_system::{
+    Admin, Boot, Capabilities, Contract, Effects, EntryKind, Halt, HaltReason, Input, LinkContract,
+    MessageKind, Nanos, NodeId, NodeSet, Note, ReadPath, Refusal, Reply, Request, RequestId,
+    Response, Role, Start, Summary, System, Timer, View,
+};
+
+use crate::applied::Applied;
+use storage::{HAS_SNAPSHOTS, Held, Proposal};
+
+const TICK: Timer = Timer("tick");
+/// By default each tick is a round of the election, which must be longer than a round trip.
+const TICK_NANOS: Nanos = 200_000_000;
+/// Entries between two snapshots.
+const SNAPSHOT_EVERY: usize = 200;
+
+/// What one node sends to another.
+#[derive(Clone)]
+pub(crate) enum Packet {
+    /// A message of the instance with this number.
+    Message(u64, Message<Proposal>),
+    /// The origin of the sender's instance. A receiver that knows a later one answers with it.
+    Origin(Snapshot),
+}
+
+/// A node of the library, and all around it.
+pub(crate) struct Node {
+    id: NodeId,
+    origin: Snapshot,
+    /// `None` while the node is no member.
+    paxos: Option<OmniPaxos<Proposal, Held>>,
+    held: Held,
+    journal: Journal,
+    records: u64,
+    applied: Applied,
+    /// The members that a request waits for.
+    change: Option<(NodeSet, RequestId)>,
+}
+
+impl System for Node {
+    /// Whether the library makes snapshots.
+    type Config = bool;
+    type Message = Packet;
+
+    fn contract(_: &bool) -> Contract {
+        let link = LinkContract { loss: true, ..LinkContract::STREAMS };
+        // A follower forwards what clients propose, and does not report its fate.
+        let capabilities =
+            Capabilities { answers: false, membership: true, ..Replica::CAPABILITIES };
+        Contract { link, capabilities, voters_min: 2, ..Replica::CONTRACT }
+    }
+
+    fn boot(snapshots: &bool, mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+        HAS_SNAPSHOTS.set(*snapshots);
+        let (journal, past) = Journal::open(effects)?;
+        if past.is_none() && boot.has_lived {
+            let detail = "the disk is empty, and this node has made promises".to_owned();
+            return Err(Halt { reason: HaltReason::Inconsistent, detail });
+        }
+        let Recovered { snapshot: mut origin, log, .. } = past.unwrap_or_default();
+        if let (0, Start::Found { voters, .. }) = (origin.term, boot.start) {
+            (origin.term, origin.context) = (1, voters.iter().map(|id| id as u8).collect());
+        }
+        let (held, records) = (Held::default(), origin.index + log.len() as u64);
+        for record in log {
+            held.0.borrow_mut().replay(Reader::new(record.data)).expect("it is read as written");
+        }
+        let (id, applied) = (boot.id, Applied::recover(&mut boot, &origin, effects));
+        let mut node =
+            Node { id, origin, paxos: None, held, journal, records, applied, change: None };
+        effects.set_timer(TICK, TICK_NANOS, true);
+        node.start(effects);
+        node.act(effects);
+        Ok(node)
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
+        match (input, &mut self.paxos) {
+            (Input::Timer(_), Some(paxos)) => paxos.tick(),
+            (Input::Link { peer, up: true }, Some(paxos))
+                if self.origin.context.contains(&(peer as u8)) =>
+            {
+                paxos.reconnected(peer)
+            }
+            (Input::Message { from, message }, paxos) => match (message, paxos) {
+                (Packet::Message(of, message), Some(paxos)) if of == self.origin.term => {
+                    paxos.handle_incoming(message)
+                }
+                (Packet::Origin(origin), _) if origin.term >= self.origin.term => {
+                    self.enter(origin, effects)
+                }
+                _ => effects.send(from, Packet::Origin(self.origin.clone())),
+            },
+            (Input::Request { id, request }, _) => {
+                if let Err(refusal) = self.propose(id, request) {
+                    effects.reply(id, Reply::Failed(refusal));
+                }
+            }
+            (Input::DiskFailed(failure), _) => return effects.halt(Halt::disk_failed(&failure)),
+            (Input::Stop, _) => return effects.halt(Halt::stopped()),
+            _ => {}
+        }
+        self.act(effects);
+    }
+
+    fn view(&self) -> View {
+        View { voters: self.voters(), ..self.applied.view() }
+    }
+
+    fn summary(_: &Packet) -> Summary {
+        Summary::new(MessageKind::Other, 0)
+    }
+}
+
+impl Node {
+    fn propose(&mut self, id: RequestId, request: Request) -> Result<(), Refusal> {
+        let members = Members { voters: self.voters(), ..Members::default() };
+        let paxos = self.paxos.as_mut().ok_or(Refusal::NotLeader { hint: 0 })?;
+        let Request::Admin(Admin::Reconfigure { changes, .. }) = request else {
+            let command = self.applied.command(id, request)?;
+            return paxos.append(Proposal(command.into())).map_err(|_| Refusal::Dropped);
+        };
+        let voters = members.after(&changes)?.voters;
+        let next = cluster(self.origin.term as u32 + 1, voters.iter().collect());
+        next.validate().map_err(|_| Refusal::Unsupported)?;
+        paxos.reconfigure(next, None).map_err(|_| Refusal::ChangePending)?;
+        self.change = Some((voters, id));
+        Ok(())
+    }
+
+    /// Does what the library asks: first what must be durable, then the messages.
+    fn act(&mut self, effects: &Effects<Packet>) {
+        let Some(paxos) = &mut self.paxos else { return };
+        if let Some(data) = self.held.0.borrow_mut().record() {
+            self.records += 1;
+            let record = Entry { term: 0, kind: EntryKind::Command, data };
+            self.journal.entries(self.records, &[record], effects);
+            self.journal.sync(effects);
+        }
+        let mut messages = Vec::new();
+        paxos.take_outgoing_messages(&mut messages);
+        for message in messages {
+            effects.send(message.get_receiver(), Packet::Message(self.origin.term, message));
+        }
+        // Ballots are ordered by instance, number and node; as a term, they can be read in decimal.
+        let ballot = paxos.get_promise();
+        let term = (self.origin.term * 100_000 + u64::from(ballot.n)) * 100 + ballot.pid;
+        let leads = paxos.get_current_leader() == Some((self.id, true));
+        self.applied.set_role(if leads { Role::Leader } else { Role::Follower }, term, effects);
+        let done = self.applied.len() - self.origin.index as usize;
+        if HAS_SNAPSHOTS.get() && done >= paxos.get_compacted_idx() + SNAPSHOT_EVERY {
+            paxos.snapshot(None, true).expect("only what is decided is compacted");
+        }
+        for entry in paxos.read_decided_suffix(done).into_iter().flatten() {
+            self.apply(entry, done, effects);
+        }
+    }
+
+    /// `done` entries of this instance were applied before.
+    fn apply(&mut self, entry: LogEntry<Proposal>, done: usize, effects: &Effects<Packet>) {
+        match entry {
+            LogEntry::Decided(Proposal(data)) => self.applied.apply(&data.into(), effects),
+            LogEntry::Snapshotted(entry) => {
+                let (held, all) = (entry.snapshot.0.len(), entry.trimmed_idx);
+                if held != all {
+                    let detail = format!("a snapshot of {all} entries holds {held}");
+                    return effects.halt(Halt::library(&detail));
+                }
+                for Proposal(data) in entry.snapshot.0.into_iter().skip(done) {
+                    self.applied.apply(&data.into(), effects);
+                }
+            }
+            LogEntry::StopSign(sign, true) => {
+                self.applied.apply(&bytes::Bytes::new(), effects);
+                let context = sign.next_config.nodes.iter().map(|id| *id as u8).collect();
+                let (index, data) = (self.applied.len() as u64, self.applied.state());
+                self.enter(Snapshot { index, term: self.origin.term + 1, context, data }, effects);
+            }
+            _ => {}
+        }
+    }
+
+    /// Leaves this instance for a later one.
+    fn enter(&mut self, origin: Snapshot, effects: &Effects<Packet>) {
+        if origin.term == self.origin.term {
+            return;
+        }
+        let now = Recovered { snapshot: origin.clone(), ..Recovered::default() };
+        self.journal = Journal::begin(&now, effects);
+        self.applied.set_role(Role::Follower, self.view().term, effects);
+        self.applied.install(&origin, effects);
+        (self.records, self.origin, self.held) = (origin.index, origin, Held::default());
+        self.start(effects);
+        if let Some((_, id)) = self.change.take().filter(|(voters, _)| *voters == self.voters()) {
+            let (response, index) = (Response::Changed, self.origin.index);
+            effects.reply(id, Reply::Ok { response, index, path: ReadPath::Log });
+        }
+    }
+
+    /// Starts the instance that the origin names, if the node is one of its members.
+    fn start(&mut self, effects: &Effects<Packet>) {
+        let (index, voters, none) = (self.origin.index, self.voters(), NodeSet::EMPTY);
+        if !voters.is_empty() {
+            effects.note(Note::Conf { index, voters, outgoing: none, learners: none });
+        }
+        self.paxos = voters.contains(self.id).then(|| {
+            let server = ServerConfig {
+                pid: self.id,
+                resend_message_tick_timeout: 2,
+                ..ServerConfig::default()
+            };
+            let cluster = cluster(self.origin.term as u32, voters.iter().collect());
+            cluster.build_for_server(server, self.held.clone()).expect("it has two members")
+        });
+    }
+
+    fn voters(&self) -> NodeSet {
+        self.origin.context.iter().map(|id| NodeId::from(*id)).collect()
+    }
+}
+
+fn cluster(configuration_id: u32, nodes: Vec<u64>) -> ClusterConfig {
+    ClusterConfig { configuration_id, nodes, flexible_quorum: None }
+}

@@ -1,0 +1,187 @@
+//! What one instance of the library stores, and its records on the disk. It answers as the `MemoryStorage` of the
+//! library's authors does.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use omnipaxos::ballot_leader_election::Ballot;
+use omnipaxos::storage::{Entry, Snapshot, StopSign, Storage, StorageOp, StorageResult};
+use serde::{Deserialize, Serialize};
+use squall_kit::codec::{Reader, put};
+
+thread_local! {
+    /// The library asks a type whether there are snapshots. All nodes of a run agree, and share a thread.
+    pub(super) static HAS_SNAPSHOTS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// What clients propose.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Proposal(pub(super) Vec<u8>);
+
+impl Entry for Proposal {
+    type Snapshot = Commands;
+}
+
+/// A snapshot holds its commands, so that one is noticed that the library leaves out or repeats.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Commands(pub(super) Vec<Proposal>);
+
+impl Snapshot<Proposal> for Commands {
+    fn create(entries: &[Proposal]) -> Self {
+        Commands(entries.to_vec())
+    }
+
+    fn merge(&mut self, delta: Self) {
+        self.0.extend(delta.0);
+    }
+
+    fn use_snapshots() -> bool {
+        HAS_SNAPSHOTS.get()
+    }
+}
+
+/// What the library has stored, shared with it.
+#[derive(Clone, Default)]
+pub(super) struct Held(pub(super) Rc<RefCell<State>>);
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The round that was promised, and that of the last entries.
+    rounds: [Option<Ballot>; 2],
+    decided: usize,
+    trimmed: usize,
+    snapshot: Option<Commands>,
+    log: Vec<Proposal>,
+    sign: Option<StopSign>,
+    /// The entries that the disk holds as they are; `None` if it holds everything.
+    kept: Option<usize>,
+}
+
+impl State {
+    fn apply(&mut self, op: StorageOp<Proposal>) -> StorageResult<()> {
+        let mut kept = self.log.len();
+        match op {
+            StorageOp::AppendEntry(entry) => self.log.push(entry),
+            StorageOp::AppendEntries(entries) => self.log.extend(entries),
+            StorageOp::AppendOnPrefix(from, entries) => {
+                kept = kept.min(from - self.trimmed);
+                self.log.truncate(kept);
+                self.log.extend(entries);
+            }
+            StorageOp::SetPromise(round) => self.rounds[0] = Some(round),
+            StorageOp::SetAcceptedRound(round) => self.rounds[1] = Some(round),
+            StorageOp::SetDecidedIndex(index) => self.decided = index,
+            StorageOp::SetStopsign(sign) => self.sign = sign,
+            StorageOp::SetSnapshot(snapshot) => (self.snapshot, kept) = (snapshot, 0),
+            StorageOp::Trim(index) | StorageOp::SetCompactedIdx(index) => {
+                self.log.drain(..kept.min(index - self.trimmed));
+                (self.trimmed, kept) = (index, 0);
+            }
+        }
+        self.kept = Some(self.kept.map_or(kept, |before| before.min(kept)));
+        Ok(())
+    }
+
+    /// What has changed since the last record, if anything. One that keeps no entry has the snapshot.
+    pub(super) fn record(&mut self) -> Option<Bytes> {
+        let (kept, mut out) = (self.kept.take()?, Vec::new());
+        let snapshot = self.snapshot.as_ref().filter(|_| kept == 0);
+        put(&mut out, &(self.rounds, &self.sign, self.decided, self.trimmed));
+        put(&mut out, &(kept, &self.log[kept..], snapshot));
+        Some(out.into())
+    }
+
+    pub(super) fn replay(&mut self, mut record: Reader) -> Option<()> {
+        (self.rounds, self.sign, self.decided, self.trimmed) = record.take()?;
+        let (kept, entries, snapshot): (usize, Vec<_>, Option<_>) = record.take()?;
+        self.log.truncate(kept);
+        self.log.extend(entries);
+        self.snapshot = snapshot.or(self.snapshot.take());
+        Some(())
+    }
+}
+
+impl Storage<Proposal> for Held {
+    fn write_atomically(&mut self, ops: Vec<StorageOp<Proposal>>) -> StorageResult<()> {
+        ops.into_iter().try_for_each(|op| self.0.borrow_mut().apply(op))
+    }
+
+    fn append_entry(&mut self, entry: Proposal) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::AppendEntry(entry))
+    }
+
+    fn append_entries(&mut self, entries: Vec<Proposal>) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::AppendEntries(entries))
+    }
+
+    fn append_on_prefix(&mut self, from: usize, entries: Vec<Proposal>) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::AppendOnPrefix(from, entries))
+    }
+
+    fn set_promise(&mut self, round: Ballot) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::SetPromise(round))
+    }
+
+    fn set_decided_idx(&mut self, index: usize) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::SetDecidedIndex(index))
+    }
+
+    fn get_decided_idx(&self) -> StorageResult<usize> {
+        Ok(self.0.borrow().decided)
+    }
+
+    fn set_accepted_round(&mut self, round: Ballot) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::SetAcceptedRound(round))
+    }
+
+    fn get_accepted_round(&self) -> StorageResult<Option<Ballot>> {
+        Ok(self.0.borrow().rounds[1])
+    }
+
+    fn get_entries(&self, from: usize, to: usize) -> StorageResult<Vec<Proposal>> {
+        let state = self.0.borrow();
+        Ok(state.log.get(from - state.trimmed..to - state.trimmed).unwrap_or_default().to_vec())
+    }
+
+    fn get_log_len(&self) -> StorageResult<usize> {
+        Ok(self.0.borrow().log.len())
+    }
+
+    fn get_suffix(&self, from: usize) -> StorageResult<Vec<Proposal>> {
+        let state = self.0.borrow();
+        Ok(state.log.get(from - state.trimmed..).unwrap_or_default().to_vec())
+    }
+
+    fn get_promise(&self) -> StorageResult<Option<Ballot>> {
+        Ok(self.0.borrow().rounds[0])
+    }
+
+    fn set_stopsign(&mut self, sign: Option<StopSign>) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::SetStopsign(sign))
+    }
+
+    fn get_stopsign(&self) -> StorageResult<Option<StopSign>> {
+        Ok(self.0.borrow().sign.clone())
+    }
+
+    fn trim(&mut self, index: usize) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::Trim(index))
+    }
+
+    fn set_compacted_idx(&mut self, index: usize) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::SetCompactedIdx(index))
+    }
+
+    fn get_compacted_idx(&self) -> StorageResult<usize> {
+        Ok(self.0.borrow().trimmed)
+    }
+
+    fn set_snapshot(&mut self, snapshot: Option<Commands>) -> StorageResult<()> {
+        self.0.borrow_mut().apply(StorageOp::SetSnapshot(snapshot))
+    }
+
+    fn get_snapshot(&self) -> StorageResult<Option<Commands>> {
+        Ok(self.0.borrow().snapshot.clone())
+    }
+}

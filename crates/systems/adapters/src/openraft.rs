@@ -1,0 +1,146 @@
+//! `openraft` 0.9: an async Raft, driven as its documentation says, with options at their defaults but for
+//! more snapshots, on [`squall_kit::runtime`].
+//!
+//! Its log, its state machine and its network are traits; here they are the simulated disk, the store of
+//! `kit` and messages. The library waits for each, and its other tasks go on meanwhile.
+//!
+//! Promised: loss and reordering of messages, restarts. Not promised: doubles, because its calls are made for
+//! transports that deliver once. Not offered: transfer of leadership.
+
+mod entry;
+mod log;
+mod machine;
+mod network;
+mod requests;
+mod runtime;
+mod store;
+
+use std::collections::BTreeSet;
+use std::io::Cursor;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use openraft::{Config, SnapshotPolicy};
+use squall_kit::runtime::program::{Host, Node as Life, Program};
+use squall_kit::runtime::spawn;
+use squall_system::{
+    Capabilities, Contract, Halt, HaltReason, Input, LinkContract, NodeId, Reply, Start, Summary,
+};
+
+use network::{Message, Network};
+use requests::Handler;
+use store::Store;
+
+openraft::declare_raft_types!(
+    /// What the library is made of.
+    pub(crate) Types:
+        D = Bytes,
+        R = Reply,
+        NodeId = NodeId,
+        Node = (),
+        SnapshotData = Cursor<Vec<u8>>,
+        AsyncRuntime = runtime::Runtime,
+);
+
+type Raft = openraft::Raft<Types>;
+
+/// A node of the library, and all around it.
+pub(crate) type Node = Life<Openraft>;
+
+/// The program of a node.
+pub(crate) struct Openraft;
+
+/// Which defects of the library are worked around; each step has those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Workarounds {
+    /// None.
+    None,
+    /// The log that a leader's snapshot replaces is cut when the snapshot is there.
+    Purge,
+    /// Clients are told that nothing is known of a write that has not ended in time.
+    Answers,
+    /// A leader that starts again serves reads after it has applied its whole log.
+    Reads,
+    /// Entries are not sent under a vote that the node no longer has.
+    Streams,
+    /// `ForwardToLeader` from a node that was leader means that the write may have happened.
+    All,
+}
+
+impl Program for Openraft {
+    type Config = Workarounds;
+    type Message = Message;
+
+    fn contract(_: &Workarounds) -> Contract {
+        let link = LinkContract { duplicates: false, ..LinkContract::DATAGRAMS };
+        let store = squall_kit::Replica::CAPABILITIES;
+        let capabilities = Capabilities { membership: true, joint: true, learners: true, ..store };
+        Contract { link, capabilities, ..squall_kit::Replica::CONTRACT }
+    }
+
+    async fn run(workarounds: Workarounds, host: Host<Message>) -> Halt {
+        live(workarounds, host).await.unwrap_or_else(|halt| halt)
+    }
+
+    fn summary(message: &Message) -> Summary {
+        message.summary
+    }
+}
+
+fn config() -> Config {
+    Config {
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(50),
+        max_in_snapshot_log_to_keep: 10,
+        ..Config::default()
+    }
+}
+
+async fn live(workarounds: Workarounds, host: Host<Message>) -> Result<Halt, Halt> {
+    let store = Store::open(&host, workarounds)?;
+    let recovered = store.state().last_log_id();
+    let network = Network::new(store.clone());
+    let (log, machine) = (store.clone(), store.clone());
+    let raft = Raft::new(host.id(), Arc::new(config()), network.clone(), log, machine).await;
+    // It refuses to start if log and snapshot do not fit, as after a sync that lied.
+    let raft =
+        raft.map_err(|fatal| Halt { reason: HaltReason::Inconsistent, ..Halt::library(&fatal) })?;
+    if let Start::Found { voters, .. } = host.start() {
+        let raft = raft.clone();
+        // The library refuses if the node has a past, and that is how it finds out.
+        spawn(async move { drop(raft.initialize(voters.iter().collect::<BTreeSet<_>>()).await) });
+    }
+    spawn(watch(raft.clone(), store.clone()));
+    spawn(requests::leave_joint(raft.clone(), store.clone()));
+    let mut inputs = host.inputs();
+    while let Some(input) = inputs.next().await {
+        match input {
+            Input::Message { from, message } => {
+                drop(spawn(network.clone().receive(from, message, raft.clone())));
+            }
+            Input::Request { id, request } => {
+                let handler = Handler { raft: raft.clone(), store: store.clone(), id, recovered };
+                drop(spawn(handler.serve(request)));
+            }
+            Input::Link { peer, up: false } => network.disconnected(peer),
+            Input::Stop => return Ok(Halt::stopped()),
+            _ => {}
+        }
+    }
+    Ok(Halt::stopped())
+}
+
+/// Reports what no call of the storage shows: that a removed leader steps down, and that the library ends.
+async fn watch(raft: Raft, store: Store) {
+    let mut metrics = raft.server_metrics();
+    while metrics.changed().await.is_ok() {
+        let now = metrics.borrow();
+        let is_own = now.vote.leader_id.node_id == now.id && now.vote == store.state().vote();
+        if is_own && now.state.is_learner() {
+            store.state().given_up = Some(now.vote);
+            store.note_role();
+        }
+    }
+    if let Err(fatal) = &raft.metrics().borrow().running_state {
+        store.host.effects().halt(Halt::library(fatal));
+    }
+}

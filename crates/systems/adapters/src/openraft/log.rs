@@ -1,0 +1,149 @@
+//! The log and the vote, as the library asks for them.
+
+use std::fmt::Debug;
+use std::ops::RangeBounds;
+
+use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
+use openraft::{Entry, LogId, RaftLogReader, Vote};
+use squall_kit::{Journal, Snapshot};
+use squall_system::{Effects, Halt, HaltReason, NodeId, Note};
+
+use super::entry::{index, loaded, log_id, stored, term};
+use super::store::{COMMITTED, Failure, GIVEN, Store};
+use super::{Message, Types, Workarounds};
+
+impl Store {
+    /// Writes to the log, and reports what is durable then.
+    async fn write(
+        &self,
+        push: impl FnOnce(&mut Journal, &Effects<Message>),
+    ) -> Result<(), Failure> {
+        self.show();
+        self.save(|effects| {
+            let journal = &mut self.state().journal;
+            push(journal, effects);
+            journal.sync(effects);
+        })
+        .await?;
+        let state = self.state();
+        let (term, commit) = (state.log.term, state.log.commit);
+        let (vote, last_index) = (state.vote().leader_id.node_id, state.last_index());
+        self.host.note(Note::Persisted { term, vote, commit, last_index });
+        Ok(())
+    }
+}
+
+impl RaftLogReader<Types> for Store {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug>(
+        &mut self,
+        range: R,
+    ) -> Result<Vec<Entry<Types>>, Failure> {
+        let state = self.state();
+        // The library counts from 0.
+        let entries = state.entries_after(0).filter(|(index, _)| range.contains(&(index - 1)));
+        Ok(entries.map(|(index, entry)| loaded(index, entry)).collect())
+    }
+}
+
+impl RaftLogStorage<Types> for Store {
+    type LogReader = Store;
+
+    async fn get_log_state(&mut self) -> Result<LogState<Types>, Failure> {
+        let state = self.state();
+        let base = &state.log.snapshot;
+        Ok(LogState {
+            last_purged_log_id: log_id(base.index, base.term),
+            last_log_id: state.last_log_id(),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> Store {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), Failure> {
+        let (term, node) = (term(&vote.leader_id), vote.leader_id.node_id);
+        let kind = if vote.committed { COMMITTED } else { GIVEN };
+        self.state().log.term = term;
+        self.state().log.vote = kind;
+        if !vote.committed {
+            self.host.note(Note::Vote { term, candidate: node });
+        }
+        self.note_role();
+        self.write(|journal, effects| journal.vote(term, kind, effects)).await
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote<NodeId>>, Failure> {
+        let state = self.state();
+        Ok((state.log.vote != 0).then(|| state.vote()))
+    }
+
+    /// Optional in the library. Without it, or if it is not durable, a leader that starts again answers
+    /// reads from a state that lacks what was acknowledged.
+    async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), Failure> {
+        let index = index(committed);
+        self.write(|journal, effects| journal.commit(index, effects)).await?;
+        // No client learns of it before.
+        self.state().log.commit = index;
+        self.host.note(Note::Commit { index });
+        self.show();
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId<NodeId>>, Failure> {
+        let state = self.state();
+        let index = state.log.commit;
+        Ok(state.entry(index).and_then(|entry| log_id(index, entry.term)))
+    }
+
+    async fn append<I: IntoIterator<Item = Entry<Types>>>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<Types>,
+    ) -> Result<(), Failure> {
+        let first = self.state().last_index() + 1;
+        let entries = (first..).zip(entries).map(|(next, entry)| {
+            let given = index(Some(entry.log_id));
+            if given != next {
+                let detail = format!("entry {given} is appended where {next} belongs");
+                self.host.effects().halt(Halt { reason: HaltReason::Inconsistent, detail });
+            }
+            stored(&entry)
+        });
+        let entries: Vec<_> = entries.collect();
+        self.state().log.log.extend(entries.iter().cloned());
+        self.note_entries(first - 1);
+        self.write(|journal, effects| journal.entries(first, &entries, effects)).await?;
+        callback.log_io_completed(Ok(()));
+        Ok(())
+    }
+
+    async fn truncate(&mut self, from: LogId<NodeId>) -> Result<(), Failure> {
+        let from = index(Some(from));
+        self.host.note(Note::Truncate { from });
+        let kept = from - self.state().log.snapshot.index - 1;
+        self.state().log.log.truncate(kept as usize);
+        self.note_members(0);
+        self.write(|journal, effects| journal.entries(from, &[], effects)).await
+    }
+
+    async fn purge(&mut self, upto: LogId<NodeId>) -> Result<(), Failure> {
+        let (last, term) = (index(Some(upto)), term(&upto.leader_id));
+        if self.workarounds >= Workarounds::Purge {
+            self.applied(last).await;
+        }
+        {
+            let state = &mut *self.state();
+            let gone = (last - state.log.snapshot.index).min(state.log.log.len() as u64);
+            state.log.log.drain(..gone as usize);
+            state.log.snapshot = Snapshot { index: last, term, ..Snapshot::default() };
+        }
+        self.host.note(Note::Compact { first_index: last + 1 });
+        self.show();
+        self.save(|effects| {
+            let state = &mut *self.state();
+            state.journal = Journal::begin(&state.log, effects);
+        })
+        .await
+    }
+}

@@ -1,0 +1,162 @@
+//! The library's network: each of its calls is a message, and its answer is another one.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use openraft::error::{
+    Infallible, InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable,
+};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    VoteRequest, VoteResponse,
+};
+use openraft::{AnyError, RaftNetwork, RaftNetworkFactory};
+use squall_system::{MessageKind, NodeId, Summary};
+use tokio::sync::oneshot;
+
+use super::entry::{bytes, index, log_term, term};
+use super::store::Store;
+use super::{Raft, Types, Workarounds};
+
+type Answer<T, E = Infallible> = Result<T, RPCError<NodeId, (), RaftError<NodeId, E>>>;
+
+/// A call or its answer.
+#[derive(Clone)]
+pub(crate) struct Message {
+    /// The number of the call.
+    call: u64,
+    pub(super) summary: Summary,
+    /// A value of the library, whose type follows from the kind in the summary. Not all can be cloned.
+    body: Rc<Cell<Option<Box<dyn Any>>>>,
+}
+
+/// The calls of a node, and the peer that new ones go to.
+#[derive(Clone)]
+pub(super) struct Network {
+    store: Store,
+    peer: NodeId,
+    next: Rc<Cell<u64>>,
+    callers: Rc<RefCell<Callers>>,
+}
+
+/// The tasks that wait for an answer, by peer and call.
+type Callers = BTreeMap<(NodeId, u64), oneshot::Sender<Message>>;
+
+impl Message {
+    fn new(call: u64, summary: Summary, body: impl Any) -> Self {
+        Message { call, summary, body: Rc::new(Cell::new(Some(Box::new(body)))) }
+    }
+
+    fn body<T: Any>(&self) -> T {
+        let body = self.body.take().expect("a message arrives once");
+        *body.downcast().expect("the body fits the kind")
+    }
+}
+
+impl Network {
+    pub(super) fn new(store: Store) -> Self {
+        // A late answer to a call from before a restart must fit no new call.
+        let next = Rc::new(Cell::new(store.host.incarnation() << 32));
+        Network { store, peer: 0, next, callers: Rc::default() }
+    }
+
+    /// The connection to a node broke, and with it all calls.
+    pub(super) fn disconnected(&self, peer: NodeId) {
+        self.callers.borrow_mut().retain(|(id, _), _| *id != peer);
+    }
+
+    /// Takes a message: an answer goes to the caller, and a call to the library.
+    pub(super) async fn receive(self, from: NodeId, message: Message, raft: Raft) {
+        let Message { call, summary: Summary { kind, term, .. }, .. } = message;
+        let summary = |kind, is_ok: bool| Summary { reject: !is_ok, ..Summary::new(kind, term) };
+        let answer = match kind {
+            MessageKind::Vote => {
+                let answer = raft.vote(message.body()).await;
+                let is_ok = answer.as_ref().is_ok_and(|answer| answer.vote_granted);
+                Message::new(call, summary(MessageKind::VoteResponse, is_ok), answer)
+            }
+            MessageKind::Append => {
+                let answer = raft.append_entries(message.body()).await;
+                let is_ok = answer.as_ref().is_ok_and(AppendEntriesResponse::is_success);
+                Message::new(call, summary(MessageKind::AppendResponse, is_ok), answer)
+            }
+            MessageKind::Snapshot => {
+                let answer = raft.install_snapshot(message.body()).await;
+                Message::new(call, summary(MessageKind::Other, answer.is_ok()), answer)
+            }
+            _ => {
+                if let Some(caller) = self.callers.borrow_mut().remove(&(from, call)) {
+                    drop(caller.send(message));
+                }
+                return;
+            }
+        };
+        self.store.host.send(from, answer);
+    }
+
+    async fn call<T: Any, E>(&self, summary: Summary, request: impl Any) -> Answer<T, E>
+    where
+        E: Any + std::error::Error,
+    {
+        let call = self.next.replace(self.next.get() + 1);
+        let (caller, answer) = oneshot::channel();
+        self.callers.borrow_mut().insert((self.peer, call), caller);
+        self.store.host.send(self.peer, Message::new(call, summary, request));
+        let broken = |_| Unreachable::from(AnyError::error("the connection broke"));
+        let answer: Result<T, RaftError<NodeId, E>> = answer.await.map_err(broken)?.body();
+        answer.map_err(|error| RemoteError::new(self.peer, error).into())
+    }
+}
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Network;
+
+    async fn new_client(&mut self, peer: NodeId, (): &()) -> Network {
+        Network { peer, ..self.clone() }
+    }
+}
+
+impl RaftNetwork<Types> for Network {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Answer<AppendEntriesResponse<NodeId>> {
+        let is_deposed = request.vote < self.store.state().vote();
+        if is_deposed && self.store.workarounds >= Workarounds::Streams {
+            return Err(Unreachable::from(AnyError::error("the node no longer leads")).into());
+        }
+        let summary = Summary {
+            entries: request.entries.len() as u32,
+            bytes: 64 + request.entries.iter().map(bytes).sum::<u32>(),
+            index: index(request.prev_log_id),
+            log_term: log_term(request.prev_log_id),
+            commit: index(request.leader_commit),
+            ..Summary::new(MessageKind::Append, term(&request.vote.leader_id))
+        };
+        self.call(summary, request).await
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        request: InstallSnapshotRequest<Types>,
+        _: RPCOption,
+    ) -> Answer<InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
+        let (bytes, index) = (128 + request.data.len() as u32, index(request.meta.last_log_id));
+        let summary = Summary::new(MessageKind::Snapshot, term(&request.vote.leader_id));
+        self.call(Summary { bytes, index, ..summary }, request).await
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<NodeId>,
+        _: RPCOption,
+    ) -> Answer<VoteResponse<NodeId>> {
+        let (index, log_term) = (index(request.last_log_id), log_term(request.last_log_id));
+        let summary = Summary::new(MessageKind::Vote, term(&request.vote.leader_id));
+        self.call(Summary { index, log_term, ..summary }, request).await
+    }
+}

@@ -1,0 +1,139 @@
+//! How writes, reads and changes of members become calls of the library.
+
+use std::time::Duration;
+
+use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::{ChangeMembers, LogId};
+use squall_kit::command::{Action, Command, ProposalId};
+use squall_kit::machine::check_size;
+use squall_kit::runtime::{sleep, timeout};
+use squall_system::{
+    Admin, ConfChange, Key, NodeId, Note, Output, ReadMode, ReadPath, Refusal, Reply, Request,
+    RequestId, Response, Role, SessionSeq,
+};
+
+use super::entry::{index, nodes};
+use super::store::Store;
+use super::{Raft, Workarounds};
+
+/// When a request is given up with [`Workarounds::Answers`].
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A request that is served. In its methods an error is a reply that ends it early.
+pub(super) struct Handler {
+    pub(super) raft: Raft,
+    pub(super) store: Store,
+    pub(super) id: RequestId,
+    /// The last entry that the node found when it started.
+    pub(super) recovered: Option<LogId<NodeId>>,
+}
+
+impl Handler {
+    pub(super) async fn serve(self, request: Request) {
+        let (Ok(reply) | Err(reply)) = if self.store.workarounds >= Workarounds::Answers {
+            let silent = Err(Reply::Unknown("the library is silent"));
+            timeout(PATIENCE, self.answer(request)).await.unwrap_or(silent)
+        } else {
+            self.answer(request).await
+        };
+        self.store.host.reply(self.id, reply);
+    }
+
+    async fn answer(&self, request: Request) -> Result<Reply, Reply> {
+        let view = self.store.state().view(self.store.host.id());
+        match request {
+            _ if view.role != Role::Leader => Err(not_leader(Some(view.leader))),
+            Request::Op { op, read: ReadMode::ReadIndex, .. } if op.is_read() => {
+                self.read(op.key()).await
+            }
+            Request::Op { op, session, .. } => {
+                check_size(&op).map_err(Reply::Failed)?;
+                self.write(session, Action::Op(op)).await
+            }
+            Request::OpenSession => self.write(None, Action::OpenSession).await,
+            Request::Admin(Admin::Reconfigure { changes, .. }) => self.reconfigure(&changes).await,
+            Request::Admin(Admin::Transfer { .. }) => Err(Reply::Failed(Refusal::Unsupported)),
+        }
+    }
+
+    async fn write(&self, session: Option<SessionSeq>, action: Action) -> Result<Reply, Reply> {
+        let host = &self.store.host;
+        let id = ProposalId { origin: host.id(), nonce: host.incarnation(), counter: self.id };
+        let written = self.raft.client_write(Command { id, session, action }.encode().into()).await;
+        Ok(written.map_err(|error| self.refusal(&error))?.data)
+    }
+
+    /// Reads without an entry of the log: a quorum confirms that this node leads.
+    async fn read(&self, key: &Key) -> Result<Reply, Reply> {
+        let (read, _) = self.raft.get_read_log_id().await.map_err(|error| {
+            let to = error.forward_to_leader::<()>();
+            to.map_or(Reply::Failed(Refusal::ReadTimeout), |to| not_leader(to.leader_id))
+        })?;
+        let is_careful = self.store.workarounds >= Workarounds::Reads;
+        self.store.applied(index(if is_careful { read.max(self.recovered) } else { read })).await;
+        let state = self.store.state();
+        let (index, path) = (index(state.applied), ReadPath::ReadIndex);
+        self.store.host.note(Note::Read { request: self.id, path, index });
+        let response = Response::Output(Output::Value(state.machine.get(key)));
+        Ok(Reply::Ok { response, index, path })
+    }
+
+    /// Adds the new nodes as learners, changes the voters, and removes the learners that are to go.
+    async fn reconfigure(&self, changes: &[ConfChange]) -> Result<Reply, Reply> {
+        let pending = |_| Reply::Failed(Refusal::ChangePending);
+        let _alone = self.store.change.try_lock().map_err(pending)?;
+        let now = || self.store.state().in_force.1;
+        if !now().outgoing.is_empty() {
+            return Err(Reply::Failed(Refusal::ChangePending));
+        }
+        let goal = now().after(changes).map_err(Reply::Failed)?;
+        for id in nodes(goal).difference(nodes(now())).iter() {
+            self.change(ChangeMembers::AddNodes([(id, ())].into()), true).await?;
+        }
+        if goal.voters != now().voters {
+            let demotes = !goal.learners.intersection(now().voters).is_empty();
+            self.change(goal.voters.iter().into(), demotes).await?;
+        }
+        for id in nodes(now()).difference(nodes(goal)).iter() {
+            self.change(ChangeMembers::RemoveNodes([id].into()), false).await?;
+        }
+        let index = self.store.state().in_force.0;
+        Ok(Reply::Ok { response: Response::Changed, index, path: ReadPath::Log })
+    }
+
+    async fn change(&self, change: ChangeMembers<NodeId, ()>, retain: bool) -> Result<(), Reply> {
+        let changed = self.raft.change_membership(change, retain).await;
+        changed.map(drop).map_err(|error| self.refusal(&error))
+    }
+
+    fn refusal(&self, error: &RaftError<NodeId, ClientWriteError<NodeId, ()>>) -> Reply {
+        use ClientWriteError::{ChangeMembershipError as Change, ForwardToLeader};
+        match error.api_error() {
+            Some(ForwardToLeader(_)) if self.store.workarounds >= Workarounds::All => {
+                Reply::Unknown("the node no longer leads")
+            }
+            Some(ForwardToLeader(to)) => not_leader(to.leader_id),
+            Some(Change(ChangeMembershipError::InProgress(_))) => {
+                Reply::Failed(Refusal::ChangePending)
+            }
+            Some(Change(_)) => Reply::Failed(Refusal::InvalidChange),
+            None => Reply::Unknown("the library has ended"),
+        }
+    }
+}
+
+/// Ends changes that were interrupted. The library documents that it stays in their joint configuration.
+pub(super) async fn leave_joint(raft: Raft, store: Store) {
+    loop {
+        sleep(Duration::from_millis(100)).await;
+        let view = store.state().view(store.host.id());
+        let is_due = view.role == Role::Leader && !view.outgoing.is_empty();
+        if is_due && let Ok(_alone) = store.change.try_lock() {
+            drop(timeout(PATIENCE, raft.change_membership(view.voters.iter(), true)).await);
+        }
+    }
+}
+
+fn not_leader(leader: Option<NodeId>) -> Reply {
+    Reply::Failed(Refusal::NotLeader { hint: leader.unwrap_or(0) })
+}

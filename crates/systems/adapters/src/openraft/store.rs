@@ -1,0 +1,281 @@
+//! What a node holds: its log, its state machine and its snapshot, on the disk and in memory.
+//!
+//! [`super::log`] and [`super::machine`] are what the library sees of it. They write while other tasks go
+//! on, so that the log and the snapshot are durable at different times, and a crash may come between.
+
+use std::cell::{RefCell, RefMut};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use openraft::{AnyError, LogId, SnapshotMeta, StorageError, StorageIOError, Vote};
+use squall_kit::codec::{Reader, put, put_bytes};
+use squall_kit::frame::{self, Position};
+use squall_kit::machine::Machine;
+use squall_kit::runtime::program::Host;
+use squall_kit::{Journal, Recovered};
+use squall_system::{
+    Effect, Effects, EntryKind, EntryMark, Halt, HaltReason, NodeId, Note, Role, View,
+};
+use tokio::sync::{Mutex, Notify};
+
+use super::entry::{index, leader, log_id, log_term, members, put_members, take_members};
+use super::{Message, Workarounds};
+
+const SNAPSHOT: &str = "snap/now";
+const NEXT: &str = "snap/next";
+const PLACE: Position = Position { sequence: 1, offset: 0, watermark: 0, chain: 0 };
+
+/// Sessions that are remembered.
+const SESSIONS_MAX: u64 = 1_000;
+
+/// How a vote stands on the disk: given to a candidate, or known to be that of a leader.
+pub(super) const GIVEN: u64 = 1;
+pub(super) const COMMITTED: u64 = 2;
+
+pub(super) type Members = openraft::StoredMembership<NodeId, ()>;
+pub(super) type Failure = StorageError<NodeId>;
+
+/// A snapshot with its state.
+#[derive(Clone)]
+pub(super) struct Snapshot {
+    pub(super) meta: SnapshotMeta<NodeId, ()>,
+    pub(super) data: Bytes,
+}
+
+/// Clones are the same store.
+#[derive(Clone)]
+pub(crate) struct Store {
+    pub(super) host: Host<Message>,
+    pub(super) workarounds: Workarounds,
+    /// Wakes the tasks that wait until an index is applied.
+    pub(super) progress: Rc<Notify>,
+    /// Held during a change of members, which takes several calls.
+    pub(super) change: Rc<Mutex<()>>,
+    state: Rc<RefCell<State>>,
+}
+
+pub(super) struct State {
+    pub(super) journal: Journal,
+    /// Term, vote and log. The snapshot in it says where the log begins, and holds no state.
+    pub(super) log: Recovered,
+    pub(super) machine: Machine,
+    pub(super) applied: Option<LogId<NodeId>>,
+    pub(super) members: Members,
+    pub(super) snapshot: Option<Snapshot>,
+    /// The members that the library uses, committed or not, and the index of their entry.
+    pub(super) in_force: (u64, squall_kit::Members),
+    /// A vote of the node for itself that it no longer uses, because it was removed.
+    pub(super) given_up: Option<Vote<NodeId>>,
+}
+
+impl Store {
+    /// Reads the disk.
+    pub(super) fn open(host: &Host<Message>, workarounds: Workarounds) -> Result<Store, Halt> {
+        let (journal, log) = Journal::open(host.effects())?;
+        if log.is_none() && host.has_lived() {
+            let detail = "the disk is empty, and this node has made promises".to_owned();
+            return Err(Halt { reason: HaltReason::Inconsistent, detail });
+        }
+        let mut state = State {
+            journal,
+            log: log.unwrap_or_default(),
+            machine: Machine::new(SESSIONS_MAX),
+            applied: None,
+            members: Members::default(),
+            snapshot: read_snapshot(host.effects())?,
+            in_force: Default::default(),
+            given_up: None,
+        };
+        if let Some(snapshot) = state.snapshot.clone() {
+            state.restore(&snapshot);
+        }
+        let (progress, change, state) = (Rc::default(), Rc::default(), Rc::new(state.into()));
+        let store = Store { host: host.clone(), workarounds, progress, change, state };
+        store.note_start();
+        let shown = Rc::clone(&store.state);
+        host.show_entries(move |index| shown.borrow().entry(index));
+        store.show();
+        Ok(store)
+    }
+
+    pub(super) fn state(&self) -> RefMut<'_, State> {
+        self.state.borrow_mut()
+    }
+
+    /// Performs file operations while other tasks go on. The node ends if one fails.
+    pub(super) async fn save(&self, push: impl FnOnce(&Effects<Message>)) -> Result<(), Failure> {
+        let saved = self.host.save(push).await;
+        saved.map_err(|failure| {
+            let halt = Halt::disk_failed(&failure);
+            let error = AnyError::error(&halt.detail);
+            self.host.effects().halt(halt);
+            StorageIOError::write(error).into()
+        })
+    }
+
+    /// Waits until the state holds the entry at `index`.
+    pub(super) async fn applied(&self, at: u64) {
+        while index(self.state().applied) < at {
+            self.progress.notified().await;
+        }
+    }
+
+    /// Shows the node as it is now.
+    pub(super) fn show(&self) {
+        let view = self.state().view(self.host.id());
+        self.host.set_view(view);
+    }
+
+    pub(super) fn note_role(&self) {
+        let View { role, term, leader, .. } = self.state().view(self.host.id());
+        self.host.note(Note::Role { role, term, leader });
+        self.show();
+    }
+
+    /// Reports the entries after an index, and the members that they bring.
+    pub(super) fn note_entries(&self, after: u64) {
+        for (index, entry) in self.state().entries_after(after) {
+            let EntryMark { term, digest } = entry.mark();
+            self.host.note(Note::Append { index, term, kind: entry.kind, digest });
+        }
+        self.note_members(after);
+    }
+
+    /// Reports the configurations after an index, from the applied one on. The library uses the last.
+    pub(super) fn note_members(&self, after: u64) {
+        let mut state = self.state();
+        let mut all = vec![(index(*state.members.log_id()), members(state.members.membership()))];
+        let open = state.entries_after(after.max(index(state.applied)));
+        for (index, entry) in open.filter(|(_, entry)| entry.kind == EntryKind::Conf) {
+            all.push((index, members(&take_members(&mut Reader::new(entry.data.clone())))));
+        }
+        for (index, members) in all.into_iter().filter(|(index, _)| *index > after) {
+            let squall_kit::Members { voters, outgoing, learners } = members;
+            self.host.note(Note::Conf { index, voters, outgoing, learners });
+            state.in_force = (index, members);
+        }
+    }
+
+    fn note_start(&self) {
+        let state = self.state();
+        let View { term, vote, commit, applied, digest, .. } = state.view(self.host.id());
+        // A snapshot that a leader sent takes the place of the whole log: the library cuts it next.
+        let (base, base_term) = match applied > state.last_index() {
+            true => (applied, log_term(state.applied)),
+            false => (state.log.snapshot.index, state.log.snapshot.term),
+        };
+        drop(state);
+        self.host.note(Note::Recovered {
+            term,
+            vote,
+            commit,
+            first_index: base + 1,
+            base_term,
+            snapshot_index: applied,
+            snapshot_digest: if applied > 0 { digest } else { 0 },
+        });
+        self.note_entries(base);
+        self.note_members(0);
+    }
+}
+
+impl State {
+    pub(super) fn vote(&self) -> Vote<NodeId> {
+        Vote { leader_id: leader(self.log.term), committed: self.log.vote == COMMITTED }
+    }
+
+    pub(super) fn last_index(&self) -> u64 {
+        self.log.snapshot.index + self.log.log.len() as u64
+    }
+
+    pub(super) fn last_log_id(&self) -> Option<LogId<NodeId>> {
+        let term = self.log.log.last().map_or(self.log.snapshot.term, |entry| entry.term);
+        log_id(self.last_index(), term)
+    }
+
+    pub(super) fn entries_after(
+        &self,
+        after: u64,
+    ) -> impl Iterator<Item = (u64, &squall_kit::Entry)> {
+        let base = self.log.snapshot.index;
+        (base + 1..).zip(&self.log.log).skip(after.saturating_sub(base) as usize)
+    }
+
+    pub(super) fn restore(&mut self, Snapshot { meta, data }: &Snapshot) {
+        self.machine.restore(data).expect("it was written by this program");
+        (self.applied, self.members) = (meta.last_log_id, meta.last_membership.clone());
+    }
+
+    pub(super) fn entry(&self, index: u64) -> Option<EntryMark> {
+        let place = index.checked_sub(self.log.snapshot.index + 1)?;
+        self.log.log.get(usize::try_from(place).ok()?).map(squall_kit::Entry::mark)
+    }
+
+    pub(super) fn view(&self, id: NodeId) -> View {
+        let Vote { leader_id, committed } = self.vote();
+        let is_used = self.given_up != Some(self.vote());
+        let squall_kit::Members { voters, outgoing, learners } = self.in_force.1;
+        let role = match (leader_id.node_id == id && is_used, committed) {
+            (true, true) => Role::Leader,
+            (true, false) => Role::Candidate,
+            (false, _) => Role::Follower,
+        };
+        let applied = index(self.applied);
+        View {
+            role,
+            term: self.log.term,
+            vote: leader_id.node_id,
+            leader: if committed && is_used { leader_id.node_id } else { 0 },
+            commit: self.log.commit.max(applied),
+            applied,
+            first_index: self.log.snapshot.index + 1,
+            last_index: self.last_index(),
+            digest: self.machine.digest(),
+            voters,
+            outgoing,
+            learners,
+        }
+    }
+}
+
+fn corrupt() -> Halt {
+    Halt { reason: HaltReason::Corrupt, detail: format!("{SNAPSHOT} is damaged") }
+}
+
+fn read_snapshot(effects: &Effects<Message>) -> Result<Option<Snapshot>, Halt> {
+    let read = effects.read(SNAPSHOT).map_err(|error| Halt {
+        reason: HaltReason::DiskFailed,
+        detail: format!("{SNAPSHOT}: {error}"),
+    })?;
+    let Some(file) = read else { return Ok(None) };
+    let found = frame::read(&file, PLACE.sequence, 0).ok_or_else(corrupt)?;
+    let payload = Bytes::copy_from_slice(&file[found.payload]);
+    decode(&mut Reader::new(payload)).map(Some).ok_or_else(corrupt)
+}
+
+/// Pushes what puts a snapshot in the place of the one before.
+pub(super) fn write_snapshot(snapshot: &Snapshot, effects: &Effects<Message>) {
+    let Snapshot { meta, data } = snapshot;
+    let mut file = frame::begin(data.len());
+    for id in [meta.last_log_id, *meta.last_membership.log_id()] {
+        put(&mut file, &(index(id), log_term(id)));
+    }
+    put_members(&mut file, meta.last_membership.membership());
+    put_bytes(&mut file, meta.snapshot_id.as_bytes());
+    put_bytes(&mut file, data);
+    frame::seal(&mut file, PLACE);
+    effects.push(Effect::Remove { path: NEXT.into() });
+    effects.push(Effect::Append { path: NEXT.into(), data: file });
+    effects.push(Effect::Sync { path: NEXT.into() });
+    effects.push(Effect::Rename { from: NEXT.into(), to: SNAPSHOT.into() });
+    effects.push(Effect::SyncDir { dir: "snap".into() });
+}
+
+fn decode(reader: &mut Reader) -> Option<Snapshot> {
+    let last_log_id = log_id(reader.u64()?, reader.u64()?);
+    let changed = log_id(reader.u64()?, reader.u64()?);
+    let last_membership = Members::new(changed, take_members(reader));
+    let snapshot_id = String::from_utf8(reader.bytes()?.to_vec()).ok()?;
+    let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
+    Some(Snapshot { meta, data: reader.bytes()? })
+}

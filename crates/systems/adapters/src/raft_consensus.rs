@@ -1,0 +1,270 @@
+//! `raft-consensus` 0.4: the oldest lineage of Raft in Rust, a library of callbacks.
+//!
+//! Driven as its documentation says: its log is durable before the messages of a call leave, and it is told
+//! when a peer is connected again. It repeats no message, so it is promised connections that lose none while
+//! both ends run. What it calls an error changes nothing. Promised: restarts. Not offered: snapshots, changes
+//! of members, pre-vote, transfer of leadership, and safe reads without an entry of the log.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::rc::Rc;
+use std::sync::mpsc;
+
+use raft_consensus::message::{
+    ClientRequest, ClientResponse, CommandResponse, ConsensusTimeout, PeerMessage,
+};
+use raft_consensus::persistent_log::Error;
+use raft_consensus::state::ConsensusState;
+use raft_consensus::state_machine::ChannelStateMachine;
+use raft_consensus::{ClientId, Consensus, ConsensusHandler, Log, LogIndex, ServerId, Term};
+use squall_kit::{Entry, RaftState, Recovered, Replica};
+use squall_system::{
+    Boot, Contract, Effects, EntryKind, EntryMark, Halt, Input, LinkContract, MessageKind, Nanos,
+    Random, Refusal, Reply, Role, Summary, System, Timer, View,
+};
+
+const TICK: Timer = Timer("tick");
+const MILLISECOND: Nanos = 1_000_000;
+
+/// A node of the library, and all around it.
+pub(crate) struct Node {
+    raft: Consensus<Held, ChannelStateMachine>,
+    held: Held,
+    /// What it applies. The replica has the state.
+    applied: mpsc::Receiver<Vec<u8>>,
+    /// When the library's timeouts are over; 0 names that of elections, others are peers.
+    deadlines: BTreeMap<u64, Nanos>,
+    replica: Replica,
+    random: Box<dyn Random>,
+}
+
+impl System for Node {
+    type Config = ();
+    type Message = PeerMessage;
+
+    fn contract(_: &()) -> Contract {
+        Contract { link: LinkContract::STREAMS, ..Replica::CONTRACT }
+    }
+
+    fn boot(_: &(), mut boot: Boot, effects: &Effects<PeerMessage>) -> Result<Self, Halt> {
+        let (replica, past) = Replica::open(&mut boot, effects)?;
+        let past = past.unwrap_or_default();
+        let held = Held(Rc::new(RefCell::new((past.log.len(), past))));
+        let (machine, applied) = ChannelStateMachine::new();
+        let peers = replica.members().voters.iter().filter(|peer| *peer != boot.id);
+        let peers = peers.map(ServerId).collect();
+        let raft = Consensus::new(ServerId(boot.id), peers, held.clone(), machine);
+        let raft = raft.map_err(|error| Halt::library(&error))?;
+        let deadlines = BTreeMap::new();
+        let mut node = Node { raft, held, applied, deadlines, replica, random: boot.random };
+        effects.set_timer(TICK, 10 * MILLISECOND, true);
+        let mut asked = Asked::default();
+        node.raft.init(&mut asked);
+        node.act(boot.now, asked, effects);
+        Ok(node)
+    }
+
+    fn handle(&mut self, now: Nanos, input: Input<PeerMessage>, effects: &Effects<PeerMessage>) {
+        let mut asked = Asked::default();
+        match input {
+            Input::Timer(_) => {
+                let is_over = |(_, at): &(&u64, &mut Nanos)| **at <= now;
+                let over = self.deadlines.iter_mut().find(is_over).map(|(name, _)| *name);
+                let Some(name) = over else { return };
+                self.deadlines.remove(&name);
+                let _ = self.raft.apply_timeout(&mut asked, timeout(name));
+            }
+            Input::Message { from, message } => {
+                let _ = self.raft.apply_peer_message(&mut asked, ServerId(from), message);
+            }
+            Input::Link { peer, up: true } => {
+                let _ = self.raft.peer_connected(&mut asked, ServerId(peer));
+            }
+            Input::Request { id, request } => match self.replica.command(request) {
+                Ok(command) => {
+                    let index = self.held.0.borrow().1.log.len() as u64 + 1;
+                    let proposal = ClientRequest::Proposal(command.to_vec());
+                    let client = ClientId::default();
+                    let _ = self.raft.apply_client_message(&mut asked, client, proposal);
+                    match asked.leader {
+                        None => self.replica.answer_at(index, id),
+                        Some(hint) => {
+                            effects.reply(id, Reply::Failed(Refusal::NotLeader { hint }));
+                        }
+                    }
+                }
+                Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
+            },
+            Input::DiskFailed(failure) => return effects.halt(Halt::disk_failed(&failure)),
+            Input::Stop => return effects.halt(Halt::stopped()),
+            Input::Delivery { .. } | Input::Link { .. } | Input::Completed { .. } => {}
+        }
+        self.act(now, asked, effects);
+    }
+
+    fn view(&self) -> View {
+        self.replica.view()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryMark> {
+        self.replica.entry(index)
+    }
+
+    fn summary(message: &PeerMessage) -> Summary {
+        use PeerMessage::{
+            AppendEntriesRequest, AppendEntriesResponse, RequestVoteRequest, RequestVoteResponse,
+        };
+        match message {
+            AppendEntriesRequest(append) => Summary {
+                entries: append.entries.len() as u32,
+                index: append.prev_log_index.0,
+                log_term: append.prev_log_term.0,
+                commit: append.leader_commit.0,
+                ..Summary::new(MessageKind::Append, append.term.0)
+            },
+            AppendEntriesResponse(_) => Summary::new(MessageKind::AppendResponse, 0),
+            RequestVoteRequest(vote) => Summary::new(MessageKind::Vote, vote.term.0),
+            RequestVoteResponse(vote) => {
+                Summary::new(MessageKind::VoteResponse, vote.voter_term().0)
+            }
+        }
+    }
+}
+
+impl Node {
+    /// Does what a call of the library has asked for: first what must be durable, then the messages.
+    fn act(&mut self, now: Nanos, asked: Asked, effects: &Effects<PeerMessage>) {
+        for (timeout, is_set) in asked.timeouts {
+            let (name, after) = match timeout {
+                ConsensusTimeout::Election => (0, 200 + self.random.below(200)),
+                ConsensusTimeout::Heartbeat(peer) => (peer.0, 50),
+            };
+            self.deadlines.remove(&name);
+            if is_set {
+                self.deadlines.insert(name, now + after * MILLISECOND);
+            }
+        }
+        let role = match self.raft.get_state() {
+            ConsensusState::Leader => Role::Leader,
+            ConsensusState::Candidate => Role::Candidate,
+            ConsensusState::Follower => Role::Follower,
+        };
+        let (kept, held) = &mut *self.held.0.borrow_mut();
+        // The library often writes again what the log holds.
+        let is_same = |kept: &usize| {
+            let entry = held.log.get(*kept).map(Entry::mark);
+            entry.is_some() && self.replica.entry(*kept as u64 + 1) == entry
+        };
+        *kept = (*kept..).find(|kept| !is_same(kept)).expect("a log has an end");
+        let raft_state = RaftState { role, term: held.term, vote: held.vote, leader: 0 };
+        self.replica.save(raft_state, *kept as u64, held.log[*kept..].to_vec(), effects);
+        *kept = held.log.len();
+        for (to, message) in asked.messages {
+            effects.send(to, message);
+        }
+        let applied = self.replica.view().applied + self.applied.try_iter().count() as u64;
+        self.replica.commit(applied, effects);
+    }
+}
+
+fn timeout(name: u64) -> ConsensusTimeout {
+    if name == 0 { ConsensusTimeout::Election } else { ConsensusTimeout::Heartbeat(ServerId(name)) }
+}
+
+/// What the library asks for, in its order.
+#[derive(Debug, Default)]
+struct Asked {
+    messages: Vec<(u64, PeerMessage)>,
+    timeouts: Vec<(ConsensusTimeout, bool)>,
+    /// The leader that a client should ask instead, or 0.
+    leader: Option<u64>,
+}
+
+impl ConsensusHandler for Asked {
+    fn send_peer_message(&mut self, to: ServerId, message: PeerMessage) {
+        self.messages.push((to.0, message));
+    }
+
+    fn send_client_response(&mut self, _: ClientId, response: ClientResponse) {
+        match response {
+            ClientResponse::Proposal(CommandResponse::NotLeader(leader)) => {
+                self.leader = Some(leader.0);
+            }
+            ClientResponse::Proposal(CommandResponse::UnknownLeader) => self.leader = Some(0),
+            _ => {}
+        }
+    }
+
+    fn set_timeout(&mut self, timeout: ConsensusTimeout) {
+        self.timeouts.push((timeout, true));
+    }
+
+    fn clear_timeout(&mut self, timeout: ConsensusTimeout) {
+        self.timeouts.push((timeout, false));
+    }
+}
+
+/// Term, vote and log, shared with the library, which changes them at will; and how many entries were left
+/// alone since the last call.
+#[derive(Clone, Debug)]
+struct Held(Rc<RefCell<(usize, Recovered)>>);
+
+impl Log for Held {
+    type Error = Error;
+
+    fn current_term(&self) -> Result<Term, Error> {
+        Ok(Term(self.0.borrow().1.term))
+    }
+
+    fn set_current_term(&mut self, term: Term) -> Result<(), Error> {
+        let held = &mut self.0.borrow_mut().1;
+        (held.term, held.vote) = (term.0, 0);
+        Ok(())
+    }
+
+    fn inc_current_term(&mut self) -> Result<Term, Error> {
+        let next = self.current_term()? + 1;
+        self.set_current_term(next).map(|()| next)
+    }
+
+    fn voted_for(&self) -> Result<Option<ServerId>, Error> {
+        Ok(Some(self.0.borrow().1.vote).filter(|vote| *vote != 0).map(ServerId))
+    }
+
+    fn set_voted_for(&mut self, candidate: ServerId) -> Result<(), Error> {
+        self.0.borrow_mut().1.vote = candidate.0;
+        Ok(())
+    }
+
+    fn latest_log_index(&self) -> Result<LogIndex, Error> {
+        Ok(LogIndex(self.0.borrow().1.log.len() as u64))
+    }
+
+    fn latest_log_term(&self) -> Result<Term, Error> {
+        Ok(Term(self.0.borrow().1.log.last().map_or(0, |entry| entry.term)))
+    }
+
+    fn entry<W: Write>(&self, index: LogIndex, buffer: Option<W>) -> Result<Term, Error> {
+        let held = self.0.borrow();
+        let entry = held.1.log.get(index.0 as usize - 1).ok_or(Error::BadIndex)?;
+        buffer.map_or(Ok(()), |mut buffer| buffer.write_all(&entry.data))?;
+        Ok(Term(entry.term))
+    }
+
+    fn append_entries<R: Read, I: Iterator<Item = (Term, R)>>(
+        &mut self,
+        from: LogIndex,
+        entries: I,
+    ) -> Result<(), Error> {
+        let (kept, Recovered { log, .. }) = &mut *self.0.borrow_mut();
+        *kept = (*kept).min(from.0 as usize - 1);
+        log.truncate(from.0 as usize - 1);
+        for (term, mut content) in entries {
+            let mut data = Vec::new();
+            content.read_to_end(&mut data)?;
+            log.push(Entry { term: term.0, kind: EntryKind::Command, data: data.into() });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,276 @@
+//! `raft-io` 1.0: a sans-IO Raft with pre-vote, pipelined replication and its own log trait.
+//!
+//! Driven as its documentation says: term, vote and log are durable before the messages of a step leave. It
+//! keeps its log in its `MemoryLog`, which is filled again after a restart. Promised: loss, doubles and
+//! reordering of messages, restarts.
+//!
+//! The library holds a new node for the only member of its cluster. So the founders begin with a snapshot that
+//! names them, and a node that joins has a peer that does not exist, until a leader has sent it one.
+
+use bytes::Bytes;
+use raft_io::{
+    Action, Error, Event, HardState, LogEntry, Message, RaftConfig, RaftLog, RaftNode, Snapshot,
+};
+use squall_kit::{Entry, Members, RaftState, Recovered, Replica};
+use squall_system::{
+    Admin, Boot, Capabilities, ConfChange, Contract, Effects, EntryKind, EntryMark, Halt, Input,
+    MessageKind, Nanos, ReadMode, Refusal, Reply, Request, RequestId, Role, Summary, System, Timer,
+    View,
+};
+
+const TICK: Timer = Timer("tick");
+const TICK_NANOS: Nanos = 20_000_000;
+/// Entries between two snapshots.
+const SNAPSHOT_EVERY: usize = 50;
+
+/// A node of the library, and all around it.
+pub(crate) struct Node {
+    raft: RaftNode,
+    replica: Replica,
+}
+
+impl System for Node {
+    type Config = ();
+    type Message = Message;
+
+    fn contract(_: &()) -> Contract {
+        let capabilities = Capabilities {
+            membership: true,
+            learners: true,
+            transfer: true,
+            ..Replica::CAPABILITIES
+        };
+        Contract { capabilities, ..Replica::CONTRACT }
+    }
+
+    fn boot(_: &(), mut boot: Boot, effects: &Effects<Message>) -> Result<Self, Halt> {
+        let (mut replica, past) = Replica::open(&mut boot, effects)?;
+        let Members { voters, learners, .. } = replica.members();
+        // In the library's snapshots the learners come after the greatest id.
+        let mark = (!learners.is_empty()).then_some(u64::MAX);
+        let founders: Vec<u64> = voters.iter().chain(mark).chain(learners.iter()).collect();
+        if past.is_none() && !founders.is_empty() {
+            let (index, term, context, data) = (1, 1, bytes(&founders), replica.state());
+            let founding = squall_kit::Snapshot { index, term, context, data };
+            replica.install(founding, Vec::new(), effects);
+        }
+        let past = past.unwrap_or_default();
+        let past = Recovered { snapshot: replica.snapshot().clone(), ..past };
+        let log = log(past).map_err(|error| Halt::library(&error))?;
+        let config = RaftConfig::new(boot.id, [squall_system::NodeSet::MAX])
+            .with_seed(boot.random.next_u64())
+            .with_snapshot_threshold(SNAPSHOT_EVERY);
+        effects.set_timer(TICK, TICK_NANOS, true);
+        let mut node = Node { raft: RaftNode::with_log(config, log), replica };
+        node.enter(effects);
+        Ok(node)
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<Message>, effects: &Effects<Message>) {
+        match input {
+            Input::Timer(timer) if self.replica.takes_timer(timer, effects) => {}
+            Input::Timer(_) => self.step(Event::Tick, effects),
+            Input::Message { message, .. } => self.step(Event::Message(message), effects),
+            Input::Request { id, .. } if !self.raft.is_leader() => {
+                let hint = self.raft.leader().unwrap_or(0);
+                effects.reply(id, Reply::Failed(Refusal::NotLeader { hint }));
+            }
+            Input::Request { id, request: Request::Op { op, read: ReadMode::ReadIndex, .. } }
+                if op.is_read() =>
+            {
+                self.replica.read(id, op.key().clone());
+                self.step(Event::Read { id }, effects);
+            }
+            Input::Request { id, request: Request::Admin(admin) } => self.admin(id, admin, effects),
+            Input::Request { id, request } => match self.replica.command(request) {
+                Ok(command) => {
+                    self.replica.answer_at(self.raft.log().last_index() + 1, id);
+                    self.step(Event::Propose(command.to_vec()), effects);
+                }
+                Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
+            },
+            Input::DiskFailed(failure) => effects.halt(Halt::disk_failed(&failure)),
+            Input::Stop => effects.halt(Halt::stopped()),
+            Input::Delivery { .. } | Input::Link { .. } | Input::Completed { .. } => {}
+        }
+    }
+
+    fn view(&self) -> View {
+        self.replica.view()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryMark> {
+        self.replica.entry(index)
+    }
+
+    fn summary(message: &Message) -> Summary {
+        let kind = match message {
+            Message::PreVote(_) => MessageKind::PreVote,
+            Message::PreVoteReply(_) => MessageKind::PreVoteResponse,
+            Message::RequestVote(_) => MessageKind::Vote,
+            Message::RequestVoteReply(_) => MessageKind::VoteResponse,
+            Message::AppendEntries(_) => MessageKind::Append,
+            Message::AppendEntriesReply(_) => MessageKind::AppendResponse,
+            _ => MessageKind::Other,
+        };
+        let Message::AppendEntries(append) = message else {
+            return Summary::new(kind, message.term());
+        };
+        Summary {
+            entries: append.entries.len() as u32,
+            index: append.prev_log_index,
+            log_term: append.prev_log_term,
+            commit: append.leader_commit,
+            ..Summary::new(kind, append.term)
+        }
+    }
+}
+
+impl Node {
+    fn admin(&mut self, id: RequestId, admin: Admin, effects: &Effects<Message>) {
+        let changes = match admin {
+            Admin::Transfer { to } => {
+                self.replica.transfer(to, id, effects);
+                return self.step(Event::TransferLeadership(to), effects);
+            }
+            Admin::Reconfigure { changes, .. } => changes,
+        };
+        let learners = self.replica.members().learners;
+        let event = match changes[..] {
+            [ConfChange::AddVoter(id)] if learners.contains(id) => Event::PromoteLearner(id),
+            [ConfChange::AddVoter(id)] => Event::AddServer(id),
+            [ConfChange::AddLearner(id)] if !self.replica.members().voters.contains(id) => {
+                Event::AddLearner(id)
+            }
+            [ConfChange::Remove(id)] => Event::RemoveServer(id),
+            _ => return effects.reply(id, Reply::Failed(Refusal::Unsupported)),
+        };
+        if let Err(refusal) = self.replica.members().after(&changes) {
+            return effects.reply(id, Reply::Failed(refusal));
+        }
+        let last = self.raft.log().last_index();
+        self.replica.answer_at(last + 1, id);
+        self.step(event, effects);
+    }
+
+    fn step(&mut self, event: Event, effects: &Effects<Message>) {
+        let actions = match self.raft.step(event) {
+            Ok(actions) => actions,
+            // Another change is under way, or the leadership is.
+            Err(Error::ConfigInProgress | Error::NotLeader { .. }) => {
+                let index = self.raft.log().last_index() + 1;
+                return self.replica.refuse(index, Refusal::ChangePending, effects);
+            }
+            Err(error) => return effects.halt(Halt::library(&error)),
+        };
+        let restored = |action: &Action| matches!(action, Action::RestoreSnapshot { .. });
+        if actions.iter().any(restored) {
+            let snapshot = self.raft.log().snapshot().expect("it was restored");
+            let context = bytes(&snapshot.config);
+            let Snapshot { index, term, data, .. } = snapshot;
+            let (data, log) = (data.into(), self.entries(index));
+            self.replica.install(squall_kit::Snapshot { index, term, context, data }, log, effects);
+        }
+        self.save(effects);
+        self.enter(effects);
+        let mut wants_snapshot = false;
+        for action in actions {
+            match action {
+                Action::Send { to, message } => effects.send(to, message),
+                Action::ReadReady { id, index } => self.replica.read_at(index, id, effects),
+                Action::Snapshot { .. } => wants_snapshot = true,
+                _ => {}
+            }
+        }
+        self.replica.commit(self.raft.commit_index(), effects);
+        if wants_snapshot {
+            let (index, data) = (self.raft.commit_index(), self.replica.state().into());
+            self.step(Event::Snapshot { index, data }, effects);
+            let held = self.raft.log().snapshot().expect("the step has taken it");
+            self.replica.take_snapshot(bytes(&held.config), effects);
+        }
+    }
+
+    /// The library uses the members that its log names last, also before they are committed.
+    fn enter(&mut self, effects: &Effects<Message>) {
+        let [voters, learners] =
+            [self.raft.members(), self.raft.learners()].map(|ids| ids.iter().copied().collect());
+        let members = Members { voters, learners, ..Members::default() };
+        if self.raft.log().snapshot_index() > 0 {
+            let index = self.replica.change_before(self.replica.last_index());
+            self.replica.enter(index, members, effects);
+        }
+    }
+
+    /// The library's log after an index. A new leader's first entry may say again who the members are. It
+    /// is what others call an empty one.
+    fn entries(&self, after: u64) -> Vec<Entry> {
+        let log = self.raft.log();
+        let base = log.snapshot_index();
+        let mut members = bytes(&log.snapshot().map(|held| held.config).unwrap_or_default());
+        let stored = |LogEntry { term, kind, command, .. }: LogEntry| {
+            let data = Bytes::from(command);
+            let kind = match kind {
+                raft_io::EntryKind::Normal => EntryKind::Command,
+                raft_io::EntryKind::Config if data == members => EntryKind::Empty,
+                raft_io::EntryKind::Config => EntryKind::Conf,
+            };
+            if kind == EntryKind::Conf {
+                members = data.clone();
+            }
+            Entry { term, kind, data }
+        };
+        let entries = log.entries(base + 1, log.last_index()).into_iter().map(stored);
+        entries.skip((after - base) as usize).collect()
+    }
+
+    /// Makes durable what the step has changed.
+    fn save(&mut self, effects: &Effects<Message>) {
+        let log = self.raft.log();
+        let last = log.last_index();
+        // Entries with the same index and term are the same.
+        let is_kept = |index: &u64| {
+            self.replica.entry(*index).map(|mark| mark.term) == log.term_at(*index)
+                || *index == log.snapshot_index()
+        };
+        let base = log.snapshot_index();
+        let kept = (base..=last.min(self.replica.last_index())).rev().find(is_kept).unwrap_or(base);
+        let entries = if kept < last { self.entries(kept) } else { Vec::new() };
+        let role = match self.raft.role() {
+            raft_io::Role::Leader => Role::Leader,
+            raft_io::Role::Candidate => Role::Candidate,
+            _ => Role::Follower,
+        };
+        let HardState { term, voted_for, .. } = log.hard_state();
+        let (vote, leader) = (voted_for.unwrap_or(0), self.raft.leader().unwrap_or(0));
+        self.replica.save(RaftState { role, term, vote, leader }, kept, entries, effects);
+    }
+}
+
+/// The library's log, with what the disk remembers.
+fn log(past: Recovered) -> raft_io::Result<raft_io::MemoryLog> {
+    let mut log = raft_io::MemoryLog::new();
+    let squall_kit::Snapshot { index: base, term, context, data } = past.snapshot;
+    if base > 0 {
+        let word = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("eight bytes"));
+        let config = context.chunks(8).map(word).collect();
+        log.apply_snapshot(&Snapshot::with_config(base, term, config, data.into()))?;
+    }
+    let entry = |(index, entry): (u64, Entry)| {
+        let kind = match entry.kind {
+            EntryKind::Command => raft_io::EntryKind::Normal,
+            _ => raft_io::EntryKind::Config,
+        };
+        LogEntry { term: entry.term, index, kind, command: entry.data.into() }
+    };
+    let entries: Vec<LogEntry> = (base + 1..).zip(past.log).map(entry).collect();
+    log.append(&entries)?;
+    let voted_for = Some(past.vote).filter(|vote| *vote != 0);
+    log.set_hard_state(HardState { term: past.term, voted_for })?;
+    Ok(log)
+}
+
+/// Members as the library's entries have them.
+fn bytes(config: &[u64]) -> Bytes {
+    config.iter().flat_map(|id| id.to_le_bytes()).collect()
+}

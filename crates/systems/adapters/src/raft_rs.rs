@@ -1,0 +1,261 @@
+//! `raft` 0.7 (tikv), driven as its documentation and its examples drive it: `MemStorage`, messages of a
+//! `Ready` before its entries are saved, and `persisted_messages` after. What a program must do beside that
+//! is a [`Care`], which can be left out. The founders begin with a snapshot that names them. Several changes of
+//! members are a joint one, which the library leaves by itself.
+//!
+//! The library draws election timeouts from the process's random numbers. They are replaced, so that a run
+//! can be repeated. `MemStorage` makes snapshots without a state, which the replica adds.
+
+mod habits;
+mod ready;
+mod stored;
+
+use std::collections::VecDeque;
+
+use raft::eraftpb::{
+    ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Message, MessageType,
+};
+use raft::storage::{MemStorage, Storage as _};
+use raft::{RawNode, SnapshotStatus, StateRole};
+use slog::{Discard, Logger, o};
+use squall_kit::{Members, RaftState, Replica};
+use squall_system::{
+    Admin, Boot, Capabilities, ConfChange, Contract, Effect, Effects, EntryMark, Halt, HaltReason,
+    Input, MessageKind, Nanos, Note, Op, Random, ReadMode, ReadPath, Refusal, Reply, Request,
+    RequestId, Role, Summary, System, Timer, View,
+};
+
+pub(crate) use habits::{Care, Habits};
+
+const TICK: Timer = Timer("tick");
+const TICK_NANOS: Nanos = 20_000_000;
+/// After so many ticks a node that was removed ends. Until then it helps others to learn of it.
+const LEAVING_TICKS: u32 = 200;
+
+/// A node of the library, and all around it.
+pub(crate) struct Node {
+    habits: Habits,
+    raft: RawNode<MemStorage>,
+    replica: Replica,
+    random: Box<dyn Random>,
+    /// The election timeout that was set last.
+    timeout: usize,
+    /// Ticks since it was removed.
+    leaving: u32,
+    /// Rounds that the library does not know to be durable, by number, with the messages that wait for it.
+    saving: VecDeque<(u64, Vec<Message>)>,
+}
+
+impl System for Node {
+    type Config = Habits;
+    type Message = Message;
+
+    fn contract(habits: &Habits) -> Contract {
+        let capabilities = Capabilities {
+            membership: true,
+            joint: true,
+            learners: true,
+            transfer: true,
+            undisturbed: habits.has(Care::Quorum),
+            ..Replica::CAPABILITIES
+        };
+        Contract { capabilities, ..Replica::CONTRACT }
+    }
+
+    fn boot(habits: &Habits, mut boot: Boot, effects: &Effects<Message>) -> Result<Self, Halt> {
+        let (mut replica, past) = Replica::open(&mut boot, effects)?;
+        let Members { voters, learners, .. } = replica.members();
+        if past.is_none() && !voters.is_empty() {
+            let [voters, learners] = [voters, learners].map(|ids| ids.iter().collect::<Vec<_>>());
+            let context = stored::context(&ConfState::from((voters, learners)));
+            let founding =
+                squall_kit::Snapshot { index: 1, term: 1, context, data: replica.state() };
+            replica.install(founding, Vec::new(), effects);
+        }
+        let applied = replica.snapshot().index;
+        let storage = stored::storage(replica.snapshot(), &past.unwrap_or_default());
+        let config = habits.config(boot.id, applied, &mut *boot.random);
+        let raft = RawNode::new(&config, storage, &Logger::root(Discard, o!()));
+        let raft = raft.map_err(|error| Halt::library(&error))?;
+        effects.set_timer(TICK, TICK_NANOS, true);
+        let (habits, random, saving) = (*habits, boot.random, VecDeque::new());
+        let mut node = Node { habits, raft, replica, random, timeout: 0, leaving: 0, saving };
+        node.enter_snapshot(effects);
+        node.learn_commit(effects);
+        Ok(node)
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<Message>, effects: &Effects<Message>) {
+        let has_reports = self.habits.has(Care::Reports);
+        match input {
+            Input::Timer(timer) if self.replica.takes_timer(timer, effects) => {}
+            Input::Timer(ready::SAVED) => self.saved(effects),
+            Input::Timer(_) => self.tick(effects),
+            // What the library refuses changes nothing.
+            Input::Message { message, .. } => drop(self.raft.step(message)),
+            Input::Request { id, request } => {
+                if let Err(refusal) = self.request(id, request, effects) {
+                    effects.reply(id, Reply::Failed(refusal));
+                }
+            }
+            Input::Link { peer, up: false } if has_reports => self.raft.report_unreachable(peer),
+            Input::Delivery { to, delivered, .. } if has_reports => {
+                let (finish, failure) = (SnapshotStatus::Finish, SnapshotStatus::Failure);
+                self.raft.report_snapshot(to, if delivered { finish } else { failure });
+            }
+            Input::DiskFailed(failure) => effects.halt(Halt::disk_failed(&failure)),
+            Input::Stop => effects.halt(Halt::stopped()),
+            _ => {}
+        }
+    }
+
+    fn flush(&mut self, _: Nanos, effects: &Effects<Message>) {
+        self.proceed(effects);
+        if self.habits == Habits::Leases {
+            effects.rewrite(0, |all| all.into_iter().map(by_lease).collect());
+        }
+    }
+
+    fn view(&self) -> View {
+        self.replica.view()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryMark> {
+        self.replica.entry(index)
+    }
+
+    fn summary(message: &Message) -> Summary {
+        let kind = match message.get_msg_type() {
+            MessageType::MsgAppend => MessageKind::Append,
+            MessageType::MsgAppendResponse => MessageKind::AppendResponse,
+            MessageType::MsgRequestVote => MessageKind::Vote,
+            MessageType::MsgRequestVoteResponse => MessageKind::VoteResponse,
+            MessageType::MsgRequestPreVote => MessageKind::PreVote,
+            MessageType::MsgRequestPreVoteResponse => MessageKind::PreVoteResponse,
+            MessageType::MsgHeartbeat => MessageKind::Heartbeat,
+            MessageType::MsgHeartbeatResponse => MessageKind::HeartbeatResponse,
+            _ => MessageKind::Other,
+        };
+        Summary {
+            reject: message.reject,
+            entries: message.entries.len() as u32,
+            index: message.index,
+            log_term: message.log_term,
+            commit: message.commit,
+            ..Summary::new(kind, message.term)
+        }
+    }
+}
+
+impl Node {
+    fn tick(&mut self, effects: &Effects<Message>) {
+        self.leaving = if self.is_removed() { self.leaving + 1 } else { 0 };
+        if self.leaving > LEAVING_TICKS && self.habits.has(Care::Leave) {
+            let detail = "the cluster has removed this node".to_owned();
+            return effects.halt(Halt { reason: HaltReason::Removed, detail });
+        }
+        let raft = &mut self.raft.raft;
+        if self.habits == Habits::Groups {
+            let groups: Vec<_> = raft.prs().iter().map(|(id, _)| (*id, 1 + id % 3)).collect();
+            raft.enable_group_commit(true);
+            raft.assign_commit_groups(&groups);
+        }
+        if raft.randomized_election_timeout() != self.timeout {
+            let ticks = raft.election_timeout();
+            self.timeout = ticks + self.random.below(ticks as u64) as usize;
+            raft.set_randomized_election_timeout(self.timeout);
+        }
+        self.raft.tick();
+    }
+
+    /// Hands a request to the library.
+    fn request(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        effects: &Effects<Message>,
+    ) -> Result<(), Refusal> {
+        if self.is_removed() {
+            return Err(Refusal::Stopping);
+        }
+        if !self.leads() {
+            let raft = &self.raft.raft;
+            // A learner that was removed and does not know it remembers its last leader for ever.
+            let is_heard = raft.election_elapsed <= raft.election_timeout();
+            let hint = if is_heard { raft.leader_id } else { 0 };
+            return Err(Refusal::NotLeader { hint });
+        }
+        match request {
+            Request::Admin(Admin::Transfer { to }) => {
+                self.replica.transfer(to, id, effects);
+                self.raft.transfer_leader(to);
+                return Ok(());
+            }
+            Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {
+                if self.habits.has(Care::ReadTerm) && !self.raft.raft.commit_to_current_term() {
+                    return Err(Refusal::Dropped);
+                }
+                self.replica.read(id, key);
+                self.raft.read_index(id.to_le_bytes().to_vec());
+                return Ok(());
+            }
+            Request::Admin(Admin::Reconfigure { changes, .. }) => self.change(&changes)?,
+            request => {
+                let command = self.replica.command(request)?.to_vec();
+                self.raft.propose(Vec::new(), command).map_err(|_| Refusal::Dropped)?;
+            }
+        }
+        self.replica.answer_at(self.raft.raft.raft_log.last_index(), id);
+        Ok(())
+    }
+
+    fn change(&mut self, changes: &[ConfChange]) -> Result<(), Refusal> {
+        self.replica.members().after(changes)?;
+        if self.habits.has(Care::OneChange) && self.raft.raft.has_pending_conf() {
+            return Err(Refusal::ChangePending);
+        }
+        let change = |change: &ConfChange| {
+            let change_type = match change {
+                ConfChange::AddVoter(_) => ConfChangeType::AddNode,
+                ConfChange::AddLearner(_) => ConfChangeType::AddLearnerNode,
+                ConfChange::Remove(_) => ConfChangeType::RemoveNode,
+            };
+            ConfChangeSingle { change_type, node_id: change.node(), ..Default::default() }
+        };
+        let changes = changes.iter().map(change).collect::<Vec<_>>().into();
+        let change = ConfChangeV2 { changes, ..Default::default() };
+        self.raft.propose_conf_change(Vec::new(), change).map_err(|_| Refusal::Dropped)
+    }
+
+    /// The members that it knows are without it.
+    fn is_removed(&self) -> bool {
+        let Members { voters, outgoing, learners } = self.replica.members();
+        !voters.is_empty() && !voters.union(outgoing).union(learners).contains(self.raft.raft.id)
+    }
+
+    fn conf_state(&self) -> ConfState {
+        self.raft.store().initial_state().expect("it is in memory").conf_state
+    }
+
+    fn raft_state(&self) -> RaftState {
+        let raft = &self.raft.raft;
+        let role = match raft.state {
+            StateRole::Leader => Role::Leader,
+            StateRole::Candidate => Role::Candidate,
+            StateRole::PreCandidate => Role::PreCandidate,
+            StateRole::Follower => Role::Follower,
+        };
+        RaftState { role, term: raft.term, vote: raft.vote, leader: raft.leader_id }
+    }
+}
+
+/// The replica believes that a quorum has confirmed each read.
+fn by_lease(mut effect: Effect<Message>) -> Effect<Message> {
+    if let Effect::Note(Note::Read { path, .. })
+    | Effect::Reply { reply: Reply::Ok { path, .. }, .. } = &mut effect
+        && *path == ReadPath::ReadIndex
+    {
+        *path = ReadPath::Lease;
+    }
+    effect
+}

@@ -1,0 +1,192 @@
+//! The `Ready` cycle of the library, in the order of its documentation.
+
+use protobuf::Message as _;
+use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
+use raft::storage::Storage as _;
+use raft::{Ready, StateRole};
+use squall_system::{Effect, Effects, Nanos, Role, Timer, View};
+
+use super::habits::{Care, Habits};
+use super::{Node, stored};
+
+/// Entries between two snapshots.
+const SNAPSHOT_EVERY: u64 = 50;
+pub(super) const SAVED: Timer = Timer("saved");
+/// With [`Habits::Async`], the library hears within this time that more is durable.
+const SAVING_NANOS_MAX: Nanos = 8_000_000;
+
+impl Node {
+    /// Does all that the library has ready.
+    pub(super) fn proceed(&mut self, effects: &Effects<Message>) {
+        while self.raft.has_ready() {
+            self.ready(effects);
+            if self.habits.has(Care::Leave) && self.leads() && !self.votes() {
+                // The library would go on, and panic at its next commit.
+                let term = self.raft.raft.term;
+                self.raft.raft.become_follower(term, raft::INVALID_ID);
+            }
+        }
+        if self.replica.view().applied >= self.replica.snapshot().index + SNAPSHOT_EVERY {
+            let members = stored::context(&self.conf_state());
+            let snapshot = self.replica.take_snapshot(members, effects);
+            self.raft.store().wl().compact(snapshot.index).expect("it is applied");
+        }
+    }
+
+    /// One round.
+    fn ready(&mut self, effects: &Effects<Message>) {
+        let mut ready = self.raft.ready();
+        let mut messages = ready.take_messages();
+        let View { role, term, .. } = self.replica.view();
+        if (role, term) == (Role::Leader, self.raft.raft.term) {
+            // Others hear of a new leader when it is known to lead.
+            self.learn_commit(effects);
+            self.send(std::mem::take(&mut messages), effects);
+        }
+        for read in ready.take_read_states() {
+            let request = read.request_ctx.try_into().expect("the name of a request");
+            self.replica.read_at(read.index, u64::from_le_bytes(request), effects);
+        }
+        let is_late = self.habits.has(Care::LateChanges);
+        let mut committed = ready.take_committed_entries();
+        self.apply(&committed, effects);
+        if !is_late {
+            self.change_members(&std::mem::take(&mut committed), effects);
+        }
+        self.save(&ready, effects);
+        self.learn_commit(effects);
+        self.send(messages, effects);
+        if self.habits == Habits::Async {
+            if self.saving.is_empty() {
+                effects.set_timer(SAVED, 1 + self.random.below(SAVING_NANOS_MAX), false);
+            }
+            self.saving.push_back((ready.number(), ready.take_persisted_messages()));
+            self.raft.advance_append_async(ready);
+            self.change_members(&committed, effects);
+            return self.advance_apply();
+        }
+        self.send(ready.take_persisted_messages(), effects);
+        let mut light =
+            if is_late { self.raft.advance_append(ready) } else { self.raft.advance(ready) };
+        if let Some(commit) = light.commit_index() {
+            self.save_commit(commit, effects);
+        }
+        self.learn_commit(effects);
+        self.send(light.take_messages(), effects);
+        self.change_members(&committed, effects);
+        let committed = light.take_committed_entries();
+        self.apply(&committed, effects);
+        self.change_members(&committed, effects);
+        self.raft.advance_apply();
+    }
+
+    /// Reports the oldest rounds as durable.
+    pub(super) fn saved(&mut self, effects: &Effects<Message>) {
+        let count = 1 + self.random.below(self.saving.len() as u64) as usize;
+        for (number, messages) in self.saving.drain(..count).collect::<Vec<_>>() {
+            self.raft.on_persist_ready(number);
+            self.send(messages, effects);
+        }
+        self.advance_apply();
+        if !self.saving.is_empty() {
+            effects.set_timer(SAVED, 1 + self.random.below(SAVING_NANOS_MAX), false);
+        }
+    }
+
+    /// The library panics if it hears that a snapshot is applied before it has heard that it is durable.
+    fn advance_apply(&mut self) {
+        let persisted = self.raft.raft.raft_log.persisted;
+        self.raft.advance_apply_to(self.replica.view().applied.min(persisted));
+    }
+
+    /// Makes durable what a round has changed.
+    fn save(&mut self, ready: &Ready, effects: &Effects<Message>) {
+        let storage = self.raft.store().clone();
+        if !ready.snapshot().is_empty() {
+            storage.wl().apply_snapshot(ready.snapshot().clone()).expect("it is newer");
+            self.replica.install(stored::snapshot(ready.snapshot()), Vec::new(), effects);
+            self.enter_snapshot(effects);
+        }
+        let before = |entry: &Entry| entry.index - 1;
+        let kept = ready.entries().first().map_or(self.replica.last_index(), before);
+        let has_empty = self.habits.has(Care::EmptyChanges);
+        let stored = |entry| stored::stored(entry, has_empty);
+        let entries = ready.entries().iter().map(stored).collect();
+        storage.wl().append(ready.entries()).expect("entries follow the log");
+        if let Some(state) = ready.hs() {
+            storage.wl().set_hardstate(state.clone());
+            self.replica.keep_commit(state.commit);
+        }
+        self.replica.save(self.raft_state(), kept, entries, effects);
+    }
+
+    /// A node that forgets the commit of a change counts votes by members that are two changes old.
+    fn save_commit(&mut self, commit: u64, effects: &Effects<Message>) {
+        let before = std::mem::replace(&mut self.raft.store().wl().mut_hard_state().commit, commit);
+        if self.habits.has(Care::SavedCommit) && self.replica.change_before(commit) > before {
+            self.replica.keep_commit(commit);
+            self.replica.save(self.raft_state(), self.replica.last_index(), Vec::new(), effects);
+        }
+    }
+
+    fn apply(&mut self, committed: &[Entry], effects: &Effects<Message>) {
+        self.replica.commit(committed.last().map_or(0, |entry| entry.index), effects);
+    }
+
+    /// Entries may be committed some rounds before they are handed over.
+    pub(super) fn learn_commit(&mut self, effects: &Effects<Message>) {
+        self.replica.learn_commit(self.raft.raft.raft_log.committed, effects);
+    }
+
+    /// Changes of members are in force from when they are applied.
+    fn change_members(&mut self, committed: &[Entry], effects: &Effects<Message>) {
+        let has_empty = self.habits.has(Care::EmptyChanges);
+        for entry in committed {
+            let is_change = entry.get_entry_type() != EntryType::EntryNormal;
+            if is_change && (has_empty || !entry.data.is_empty()) {
+                let change = ConfChangeV2::parse_from_bytes(&entry.data).expect("it was proposed");
+                let state = self.raft.apply_conf_change(&change).expect("it was checked");
+                let members = stored::members(&state);
+                self.raft.store().wl().set_conf_state(state);
+                self.replica.enter(entry.index, members, effects);
+            }
+        }
+    }
+
+    /// The members are those of the snapshot.
+    pub(super) fn enter_snapshot(&mut self, effects: &Effects<Message>) {
+        let index = self.replica.snapshot().index;
+        if index > 0 {
+            let members = stored::members(&self.conf_state());
+            self.replica.enter(self.replica.change_before(index), members, effects);
+        }
+    }
+
+    /// Sends messages, a snapshot with the state and the members of now: a node that joins ignores one that
+    /// does not name it.
+    fn send(&self, mut messages: Vec<Message>, effects: &Effects<Message>) {
+        // The library's order is that of a map.
+        messages.sort_by_key(|message| message.to);
+        for mut message in messages {
+            let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
+            if is_snapshot {
+                let index = self.replica.view().applied;
+                let term = self.raft.store().term(index).expect("it is in the log");
+                let (context, data) = (stored::context(&self.conf_state()), self.replica.state());
+                let snapshot = squall_kit::Snapshot { index, term, context, data };
+                message.set_snapshot(stored::proto(&snapshot));
+            }
+            let report = is_snapshot.then_some(0);
+            effects.push(Effect::Send { to: message.to, message, report });
+        }
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.raft.raft.state == StateRole::Leader
+    }
+
+    fn votes(&self) -> bool {
+        let members = self.replica.members();
+        members.voters.union(members.outgoing).contains(self.raft.raft.id)
+    }
+}

@@ -1,0 +1,101 @@
+//! Flaws in the handling of committed entries: when it is applied, acknowledged and read, and what
+//! is remembered of it (*Raft §5.3, §8; thesis §6.3*).
+
+use bytes::{Buf, Bytes};
+use raft::eraftpb::MessageType;
+use squall_node::semantics::{Acknowledge, Apply, ReadWait};
+use squall_node::{RaftNode, Semantics};
+
+use crate::planted::Input;
+use crate::{Flaw, Plant};
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "ack-before-apply",
+        about: "a write is acknowledged when it is committed, and a read is answered when its \
+                index is confirmed, before the entries are applied",
+        origin: "a trap of designs with a thread that applies; etcd raftexample before 2021",
+        trigger: "entries are applied slowly",
+        expected: &["read-freshness", "linearizable"],
+        scenario: "steady",
+        ceiling: 10,
+        plant: Plant::Options(|options| {
+            options.semantics = Semantics {
+                acknowledge: Acknowledge::Committed,
+                apply: Apply::WithTick,
+                read: ReadWait::Nothing,
+                ..options.semantics
+            };
+        }),
+    },
+    Flaw {
+        id: "read-before-applied",
+        about: "a read is answered as soon as its index is confirmed, without waiting until that \
+                index is applied",
+        origin: "the step of ReadIndex that is forgotten most (thesis 6.4, step 4)",
+        trigger: "a follower that lags serves a read",
+        expected: &["read-freshness", "linearizable"],
+        scenario: "follower-reads",
+        ceiling: 30,
+        plant: Plant::Options(|options| options.semantics.read = ReadWait::Nothing),
+    },
+    Flaw {
+        id: "empty-entry-skipped",
+        about: "entries without data are skipped, whatever their kind, so a joint configuration is \
+                never left",
+        origin: "raft-rs, examples/five_mem_node",
+        trigger: "a joint change of the configuration",
+        expected: &["liveness", "config-safety"],
+        scenario: "membership-storm",
+        ceiling: 20,
+        plant: Plant::Options(|options| options.semantics.pass_empty = true),
+    },
+    Flaw {
+        id: "session-not-in-snapshot",
+        about: "a node that installs a snapshot loses the client sessions",
+        origin: "thesis 6.3: the session table is replicated state, too",
+        trigger: "a snapshot is installed",
+        expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
+        scenario: "snapshots",
+        ceiling: 10,
+        plant: Plant::Input(forget_sessions),
+    },
+];
+
+/// Snapshots arrive without sessions. A state is the index of its configuration, the counted pairs
+/// of the store, and the counted sessions.
+fn forget_sessions(_: &RaftNode, input: &mut Input) {
+    if let Input::Message { message, .. } = input
+        && message.get_msg_type() == MessageType::MsgSnapshot
+    {
+        let data = message.get_snapshot().data.clone();
+        if let Some(rest) = after_store(data.clone()) {
+            let mut state = data[..data.len() - rest.len()].to_vec();
+            state.push(0);
+            message.mut_snapshot().data = state.into();
+        }
+    }
+}
+
+/// What comes after the pairs of the store.
+fn after_store(mut state: Bytes) -> Option<Bytes> {
+    number(&mut state)?;
+    for _ in 0..2 * number(&mut state)? {
+        let len = usize::try_from(number(&mut state)?).ok()?;
+        (len <= state.len()).then(|| state.advance(len))?;
+    }
+    Some(state)
+}
+
+/// Takes an integer in groups of seven bits off the front.
+fn number(bytes: &mut Bytes) -> Option<u64> {
+    let mut value = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = bytes.try_get_u8().ok()?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte & 0x80 == 0 {
+            return Some(value);
+        }
+    }
+    None
+}

@@ -1,0 +1,74 @@
+//! Flaws in what a leader's lease promises (*thesis §6.4.1*).
+
+use raft::eraftpb::MessageType;
+use squall_node::semantics::LeaseScope;
+use squall_node::{Config, RaftNode};
+use squall_system::{Boot, Halt, Nanos, ReadMode, Role, System};
+
+use crate::planted::{Effects, Filter, Input};
+use crate::reads::read_by;
+use crate::{Flaw, Plant};
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "lease-read-drift",
+        about: "a leader serves reads by its lease without a bound on clock drift",
+        origin: "raft-rs read_only.rs warns of it; etcd-io/raft #166",
+        trigger: "the leader's clock runs slower than the lease allows",
+        expected: &["linearizable", "read-freshness", "lease"],
+        scenario: "clock-storm",
+        ceiling: 200,
+        plant: Plant::Filter(|| Box::new(LeaseReads)),
+    },
+    Flaw {
+        id: "vote-within-lease",
+        about: "a node votes although it promised its vote to a leader, because it has forgotten \
+                the leader or was restarted",
+        origin: "this project before c8c9c58; raft-rs keeps check_quorum's lease like this",
+        trigger: "a restart or a message of a higher term, and then an election, while a lease \
+                  lasts",
+        expected: &["lease", "read-freshness", "linearizable"],
+        scenario: "lease-storm",
+        ceiling: 600,
+        plant: Plant::Input(forget_promise),
+    },
+    Flaw {
+        id: "lease-over-transfer",
+        about: "a leader keeps its lease during a transfer of leadership and a change of the \
+                configuration",
+        origin: "this project before c8c9c58; etcd-io/raft #166",
+        trigger: "leadership is transferred while a lease lasts, and the old leader serves reads",
+        expected: &["lease", "read-freshness", "linearizable"],
+        scenario: "lease-storm",
+        ceiling: 100,
+        plant: Plant::Options(|options| options.semantics.lease = LeaseScope::Term),
+    },
+];
+
+/// A leader serves every read by its lease.
+struct LeaseReads;
+
+impl Filter for LeaseReads {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        RaftNode::boot(&Config { leases: true, ..*config }, boot, effects)
+    }
+
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
+        if node.view().role == Role::Leader {
+            read_by(ReadMode::Lease, &mut input);
+        }
+        node.handle(now, input, effects);
+    }
+}
+
+/// A promise is kept as long as the library remembers the leader.
+fn forget_promise(node: &RaftNode, input: &mut Input) {
+    if let Input::Message { message, .. } = input {
+        let kind = message.get_msg_type();
+        let asks = matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
+        if asks && node.view().leader == raft::INVALID_ID {
+            // As in a transfer of leadership, which no promise forbids.
+            message.context = raft::CAMPAIGN_TRANSFER.into();
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Flaws in elections and membership (*Raft §5.2, §6, thesis §4*).
+
+use squall_system::{Boot, Halt, HaltReason, NodeId, NodeSet, Start, System};
+
+use crate::planted::{Effect, Effects, Filter};
+use crate::{Flaw, Plant};
+use squall_node::{Config, RaftNode};
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "join-with-peers",
+        about: "a node that joins starts as a founding member",
+        origin: "etcd raftexample before 1b1be43d6",
+        trigger: "a node is added",
+        expected: &[
+            "config-safety",
+            "election-safety",
+            "log-matching",
+            "state-machine-safety",
+            "sut",
+        ],
+        scenario: "membership-storm",
+        ceiling: 20,
+        plant: Plant::Boot(join_as_founder),
+    },
+    Flaw {
+        id: "removed-node-stops-early",
+        about: "a removed node stops before it has sent its last messages",
+        origin: "tikv PR #2184; this project before 8918ac0 and 3f69fa5",
+        trigger: "a leader is removed, or the last message to a member is lost",
+        expected: &["liveness"],
+        scenario: "membership-storm",
+        ceiling: 20,
+        plant: Plant::Filter(|| Box::<StopsEarly>::default()),
+    },
+    Flaw {
+        id: "no-prevote-no-checkquorum",
+        about: "pre-vote and check-quorum are off",
+        origin: "the etcd outage at Cloudflare, 2020-11-02",
+        trigger: "a one-way or partial partition that lasts",
+        expected: &["liveness"],
+        scenario: "lasting-cuts",
+        ceiling: 20,
+        plant: Plant::Options(|options| {
+            options.pre_vote = false;
+            options.check_quorum = false;
+        }),
+    },
+    Flaw {
+        id: "overlapping-conf-changes",
+        about: "a change of the configuration is proposed before the previous one is applied",
+        origin: "Ongaro 2015, raft-dev: bug in single-server membership changes; etcd #4203",
+        trigger: "two changes, and a new leader between them",
+        expected: &["config-safety", "election-safety", "leader-completeness"],
+        scenario: "membership-storm",
+        ceiling: 50,
+        plant: Plant::Options(|options| options.semantics.overlapping_changes = true),
+    },
+    Flaw {
+        id: "joiner-knows-nobody",
+        about: "a change of the configuration does not carry the one before it, so a new node that \
+                replays the log believes that it is the only member",
+        origin: "this project before c8c9c58: raft-rs has no entries for founding members",
+        trigger: "a node joins while the log still begins with its first entry",
+        expected: &["election-safety", "config-safety", "sut", "log-matching", "liveness"],
+        scenario: "grow-and-shrink",
+        ceiling: 10,
+        plant: Plant::Options(|options| options.semantics.bare_changes = true),
+    },
+];
+
+/// A node that joins starts with a list of peers: those with smaller ids, and itself.
+fn join_as_founder(boot: Boot) -> Boot {
+    let start = match boot.start {
+        Start::Join => Start::Found { voters: NodeSet::first(boot.id), learners: NodeSet::EMPTY },
+        founder => founder,
+    };
+    Boot { start, ..boot }
+}
+
+/// The node halts in the turn in which it learns that it is not a member, and sends nothing more.
+#[derive(Default)]
+struct StopsEarly {
+    id: NodeId,
+}
+
+impl Filter for StopsEarly {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        self.id = boot.id;
+        RaftNode::boot(config, boot, effects)
+    }
+
+    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
+        let view = node.view();
+        let members = view.voters.union(view.outgoing).union(view.learners);
+        if !members.is_empty() && !members.contains(self.id) {
+            effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Halt(_)));
+            let detail = "no member any more".to_owned();
+            effects.push(Effect::Halt(Halt { reason: HaltReason::Removed, detail }));
+        }
+    }
+}

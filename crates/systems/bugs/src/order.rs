@@ -1,0 +1,270 @@
+//! Flaws in the order of what is written, synced, sent and answered (*Raft figure 2: updated on
+//! stable storage before responding to RPCs*).
+
+use raft::eraftpb::MessageType;
+use squall_system::{Boot, Halt, MessageKind, Nanos, NodeId, Note, System};
+
+use crate::planted::{Effect, Effects, Filter, Input};
+use crate::{Flaw, Plant};
+use squall_node::{Config, RaftNode};
+
+/// Answers and the requests of a candidate promise what is on the disk.
+const VOTES: &[MessageKind] = &[MessageKind::Vote, MessageKind::VoteResponse];
+const APPENDS: &[MessageKind] = &[MessageKind::AppendResponse];
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "send-before-persist",
+        about: "messages leave before the state that they promise is durable",
+        origin: "Raft's first rule; raft-rs has persisted_messages for it",
+        trigger: "power is lost between a message and its sync",
+        expected: &["commit-quorum", "durability", "vote-kept", "log-kept", "election-safety"],
+        scenario: "crashes",
+        ceiling: 5,
+        plant: Plant::Effects(|_, effects| send_first(&MessageKind::ALL, effects)),
+    },
+    Flaw {
+        id: "send-before-persist-votes",
+        about: "votes leave before they are durable",
+        origin: "Raft's first rule, for votes alone; Raft figure 2, RequestVote",
+        trigger: "power is lost between a vote and its sync, and the node votes again",
+        expected: &["vote-kept", "election-safety", "leader-completeness"],
+        scenario: "crashes",
+        ceiling: 100,
+        plant: Plant::Effects(|_, effects| send_first(VOTES, effects)),
+    },
+    Flaw {
+        id: "send-before-persist-appends",
+        about: "entries are acknowledged to the leader before they are durable",
+        origin: "Raft's first rule, for entries alone; Raft figure 2, AppendEntries",
+        trigger: "power is lost between the acknowledgement and its sync",
+        expected: &["commit-quorum", "durability", "log-kept", "leader-completeness"],
+        scenario: "crashes",
+        ceiling: 5,
+        plant: Plant::Effects(|_, effects| send_first(APPENDS, effects)),
+    },
+    Flaw {
+        id: "send-before-completion",
+        about: "with `async-persist`, a write counts as durable when it is handed to the disk",
+        origin: "a trap of asynchronous storage: etcd's AsyncStorageWrites, on_persist_ready of \
+                 raft-rs",
+        trigger: "power is lost between a submission and its end",
+        expected: &["commit-quorum", "durability", "vote-kept", "log-kept", "election-safety"],
+        scenario: "crashes",
+        ceiling: 5,
+        plant: Plant::Filter(|| Box::<EarlyCompletion>::default()),
+    },
+    Flaw {
+        id: "no-fsync",
+        about: "no file is ever synced",
+        origin: "raft-java never syncs its log",
+        trigger: "power is lost",
+        expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
+        scenario: "crashes",
+        ceiling: 5,
+        plant: Plant::Effects(|_, effects| effects.retain(|effect| !is_sync(effect))),
+    },
+    Flaw {
+        id: "vote-not-persisted",
+        about: "a candidate does not sync its new term and the vote for itself",
+        origin: "raft-java #57",
+        trigger: "a candidate loses power, restarts and votes for another node",
+        expected: &["vote-kept", "term-monotonic", "election-safety", "sut"],
+        scenario: "crashes",
+        ceiling: 50,
+        plant: Plant::Filter(|| Box::<OwnVote>::default()),
+    },
+    Flaw {
+        id: "entries-not-synced",
+        about: "the log is synced only when the term or the vote changes",
+        origin: "raft-rs #128, #372",
+        trigger: "power is lost",
+        expected: &["durability", "log-kept", "leader-completeness", "sut"],
+        scenario: "crashes",
+        ceiling: 5,
+        plant: Plant::Filter(|| Box::<HardStateOnly>::default()),
+    },
+    Flaw {
+        id: "apply-before-commit",
+        about: "a follower commits every entry as soon as it appends it",
+        origin: "etcd raftexample before a31f9a8af (2016)",
+        trigger: "a leader fails and leaves entries that were not committed",
+        expected: &["commit-quorum", "state-machine-safety", "leader-completeness", "linearizable"],
+        scenario: "partitions",
+        ceiling: 5,
+        plant: Plant::Input(|_, input| commit_at_once(input)),
+    },
+    Flaw {
+        id: "single-voter-early-ack",
+        about: "the only voter of a cluster acknowledges writes before it syncs them",
+        origin: "etcd #14370",
+        trigger: "a cluster of one loses power",
+        expected: &["durability", "linearizable", "admin-answers"],
+        scenario: "single-node",
+        ceiling: 50,
+        plant: Plant::Filter(|| Box::<EarlyAnswers>::default()),
+    },
+    Flaw {
+        id: "blocked-ready-loop",
+        about: "a node does not process what the Raft library has ready until a client sends a \
+                request",
+        origin: "etcd raftexample before b7cf2385e",
+        trigger: "there is no leader, or no client sends a request",
+        expected: &["liveness"],
+        scenario: "steady",
+        ceiling: 5,
+        plant: Plant::Filter(|| Box::<AwaitsRequest>::default()),
+    },
+];
+
+/// Moves some effects before the first one that touches a file.
+pub(crate) fn move_first(effects: &mut Vec<Effect>, is_early: impl Fn(&Effect) -> bool) {
+    if let Some(first) = effects.iter().position(Effect::is_disk) {
+        let (early, late): (Vec<_>, Vec<_>) = effects.drain(first..).partition(is_early);
+        effects.extend(early);
+        effects.extend(late);
+    }
+}
+
+/// Messages of these kinds leave before anything is written.
+fn send_first(kinds: &[MessageKind], effects: &mut Vec<Effect>) {
+    move_first(effects, |effect| match effect {
+        Effect::Send { message, .. } => kinds.contains(&RaftNode::summary(message).kind),
+        _ => false,
+    });
+}
+
+fn is_sync(effect: &Effect) -> bool {
+    matches!(effect, Effect::Sync { .. } | Effect::SyncDir { .. })
+}
+
+/// A leader's entries arrive as if they were committed.
+fn commit_at_once(input: &mut Input) {
+    if let Input::Message { message, .. } = input
+        && message.get_msg_type() == MessageType::MsgAppend
+        && let Some(last) = message.entries.last().map(|entry| entry.index)
+    {
+        message.commit = last.max(message.commit);
+    }
+}
+
+/// Takes away the syncs of the log.
+fn without_log_syncs(effects: &mut Vec<Effect>) {
+    effects.retain(|effect| match effect {
+        Effect::Sync { path } => !path.starts_with("wal/"),
+        _ => true,
+    });
+}
+
+/// The node goes on while it saves, and hears at once that it has saved.
+#[derive(Default)]
+struct EarlyCompletion {
+    /// The last submission whose end it knows.
+    last: u64,
+}
+
+impl Filter for EarlyCompletion {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        RaftNode::boot(&Config { async_persist: true, ..*config }, boot, effects)
+    }
+
+    fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {
+        node.flush(now, effects);
+        while let Some(token) = last_submission(effects).filter(|token| *token > self.last) {
+            self.last = token;
+            node.handle(now, Input::Completed { token, failure: None }, effects);
+            node.flush(now, effects);
+        }
+    }
+}
+
+/// The newest submission that has not been handed to the disk.
+fn last_submission(effects: &Effects) -> Option<u64> {
+    let mut last = None;
+    effects.rewrite(0, |list| {
+        last = list.iter().rev().find_map(|effect| match effect {
+            Effect::Submit { token, .. } => Some(*token),
+            _ => None,
+        });
+        list
+    });
+    last
+}
+
+/// No sync in a turn in which the node votes for itself.
+#[derive(Default)]
+struct OwnVote {
+    id: NodeId,
+}
+
+impl Filter for OwnVote {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        self.id = boot.id;
+        RaftNode::boot(config, boot, effects)
+    }
+
+    fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
+        let is_own_vote = |effect: &Effect| match effect {
+            Effect::Note(Note::Vote { candidate, .. }) => *candidate == self.id,
+            _ => false,
+        };
+        if effects.iter().any(is_own_vote) {
+            without_log_syncs(effects);
+        }
+    }
+}
+
+/// No sync in a turn that leaves term and vote alone.
+#[derive(Default)]
+struct HardStateOnly {
+    synced: Option<(u64, NodeId)>,
+}
+
+impl Filter for HardStateOnly {
+    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
+        let view = node.view();
+        let state = (view.term, view.vote);
+        if self.synced.replace(state) == Some(state) {
+            without_log_syncs(effects);
+        }
+    }
+}
+
+/// The only voter answers before it writes.
+#[derive(Default)]
+struct EarlyAnswers {
+    id: NodeId,
+}
+
+impl Filter for EarlyAnswers {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        self.id = boot.id;
+        RaftNode::boot(config, boot, effects)
+    }
+
+    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
+        let view = node.view();
+        if view.voters.len() == 1 && view.voters.contains(self.id) && view.outgoing.is_empty() {
+            move_first(effects, |effect| matches!(effect, Effect::Reply { .. }));
+        }
+    }
+}
+
+/// Nothing is done but in a turn with a request.
+#[derive(Default)]
+struct AwaitsRequest {
+    has_request: bool,
+}
+
+impl Filter for AwaitsRequest {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
+        self.has_request |= matches!(input, Input::Request { .. });
+        node.handle(now, input, effects);
+    }
+
+    fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {
+        if std::mem::take(&mut self.has_request) {
+            node.flush(now, effects);
+        }
+    }
+}

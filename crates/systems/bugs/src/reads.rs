@@ -1,0 +1,212 @@
+//! Flaws in how reads are served (*Raft §8, thesis §6.4*).
+
+use bytes::Bytes;
+use raft::eraftpb::{Message, MessageType};
+use squall_node::{Config, RaftNode};
+use squall_system::{
+    Boot, Halt, Nanos, Op, ReadMode, Refusal, Reply, Request, RequestId, Role, System, Table,
+};
+
+use crate::planted::{Effect, Effects, Filter, Input};
+use crate::{Flaw, Plant};
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "read-local",
+        about: "every node serves reads from its own state, without a quorum check",
+        origin: "etcd raftexample kvstore.Lookup; raft-java",
+        trigger: "a node lags behind the leader",
+        expected: &["linearizable", "read-freshness"],
+        scenario: "partitions",
+        ceiling: 20,
+        plant: Plant::Input(|_, input| read_by(ReadMode::Local, input)),
+    },
+    Flaw {
+        id: "read-local-leader",
+        about: "a node that believes it is leader serves reads locally, without a quorum check",
+        origin: "etcd before 2.0 (Jepsen 2014); Consul's default mode",
+        trigger: "a leader is deposed and has not noticed",
+        expected: &["linearizable", "read-freshness"],
+        scenario: "partitions",
+        ceiling: 50,
+        plant: Plant::Input(|node, input| {
+            if node.view().role == Role::Leader {
+                read_by(ReadMode::Local, input);
+            }
+        }),
+    },
+    Flaw {
+        id: "read-ctx-reused",
+        about: "requests for a read index are numbered from zero after every start, and nodes use \
+                the same numbers",
+        origin: "raft-rs ReadOnly::add_request ignores a context that it knows; etcd's numbers are \
+                 unique over members and starts",
+        trigger: "a reply to a request from before a restart arrives late",
+        expected: &["read-quorum", "read-freshness", "linearizable"],
+        scenario: "read-storm",
+        ceiling: 200,
+        plant: Plant::Filter(|| Box::new(Numbered::default())),
+    },
+    Flaw {
+        id: "read-never-retried",
+        about: "a request for a read index is sent once, and the read waits for its reply for ever",
+        origin: "etcd #11483, raft-rs #569",
+        trigger: "the leader changes during a read, or a message is lost",
+        expected: &["liveness/no-answer"],
+        scenario: "read-storm",
+        ceiling: 20,
+        plant: Plant::Filter(|| Box::new(AskedOnce)),
+    },
+    Flaw {
+        id: "learner-confirms-reads",
+        about: "a leader that asks whether it still leads counts the answers of learners",
+        origin: "thesis 4.2.1: a learner counts for no majority",
+        trigger: "a leader answers a read while only learners hear it",
+        expected: &["read-quorum", "read-freshness", "linearizable"],
+        scenario: "membership-storm",
+        ceiling: 100,
+        plant: Plant::Filter(|| Box::new(CountsLearners)),
+    },
+    Flaw {
+        id: "half-confirms-reads",
+        about: "in a joint configuration a majority of the new voters alone confirms a read",
+        origin: "Raft 6: a joint configuration needs both majorities for every decision",
+        trigger: "a leader answers a read while a majority of the old voters does not hear it",
+        expected: &["read-quorum", "read-freshness", "linearizable"],
+        scenario: "membership-storm",
+        ceiling: 200,
+        plant: Plant::Filter(|| Box::new(CountsHalf)),
+    },
+    Flaw {
+        id: "answered-requests-kept",
+        about: "a node remembers every request that it was ever sent, to know one that comes twice",
+        origin: "common: a table of requests from which nothing is removed",
+        trigger: "clients have asked for long enough",
+        expected: &["liveness/backlog"],
+        scenario: "steady",
+        ceiling: 5,
+        plant: Plant::Filter(|| Box::<KeepsRequests>::default()),
+    },
+];
+
+/// Whether a message says that its sender still follows the leader, for the sake of a read.
+fn confirms_a_read(input: &Input) -> Option<&Message> {
+    match input {
+        Input::Message { message, .. } => Some(&**message).filter(|message| {
+            message.get_msg_type() == MessageType::MsgHeartbeatResponse
+                && !message.context.is_empty()
+        }),
+        _ => None,
+    }
+}
+
+/// The answer of a learner counts as that of a voter.
+struct CountsLearners;
+
+impl Filter for CountsLearners {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
+        let view = node.view();
+        let place = confirms_a_read(&input)
+            .and_then(|message| view.learners.iter().position(|id| id == message.from));
+        let voter =
+            place.and_then(|place| view.voters.iter().filter(|id| *id != view.leader).nth(place));
+        if let (Some(voter), Input::Message { message, .. }) = (voter, &mut input) {
+            message.from = voter;
+        }
+        node.handle(now, input, effects);
+    }
+}
+
+/// The answer of a new voter counts as those of all old ones.
+struct CountsHalf;
+
+impl Filter for CountsHalf {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
+        let view = node.view();
+        let old = view.outgoing.iter().filter(|id| *id != view.leader);
+        if let Some(message) = confirms_a_read(&input)
+            && view.voters.contains(message.from)
+        {
+            for from in old {
+                let copy = Box::new(Message { from, ..message.clone() });
+                node.handle(now, Input::Message { from, message: copy }, effects);
+            }
+        }
+        node.handle(now, input, effects);
+    }
+}
+
+/// Requests are remembered for ever.
+#[derive(Default)]
+struct KeepsRequests(Vec<RequestId>);
+
+impl Filter for KeepsRequests {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
+        if let Input::Request { id, .. } = &input {
+            self.0.push(*id);
+        }
+        node.handle(now, input, effects);
+    }
+
+    fn tables(&self, node: &RaftNode) -> Vec<Table> {
+        let mut tables = node.tables();
+        tables.push(Table::of_requests("requests that may come twice", self.0.len()));
+        tables
+    }
+}
+
+/// A read is served in this way, whatever the client asks for.
+pub(crate) fn read_by(mode: ReadMode, input: &mut Input) {
+    if let Input::Request { request: Request::Op { op: Op::Get { .. }, read, .. }, .. } = input {
+        *read = mode;
+    }
+}
+
+/// Bytes of what makes a question's name the only one of its kind.
+const PREFIX_BYTES: usize = 16;
+
+/// Questions travel with their numbers alone.
+#[derive(Default)]
+struct Numbered {
+    prefix: Bytes,
+}
+
+impl Filter for Numbered {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
+        if let Input::Message { message, .. } = &mut input
+            && message.get_msg_type() == MessageType::MsgReadIndexResp
+            && let Some(entry) = message.entries.first_mut()
+        {
+            entry.data = [&self.prefix[..], &entry.data[..]].concat().into();
+        }
+        node.handle(now, input, effects);
+    }
+
+    fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
+        for effect in effects {
+            if let Effect::Send { message, .. } = effect
+                && message.get_msg_type() == MessageType::MsgReadIndex
+                && let Some(entry) = message.entries.first_mut()
+                && entry.data.len() > PREFIX_BYTES
+            {
+                self.prefix = entry.data.split_to(PREFIX_BYTES);
+            }
+        }
+    }
+}
+
+/// Questions are asked once, and reads never given up.
+struct AskedOnce;
+
+impl Filter for AskedOnce {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        let config = Config { read_retry_ticks: u32::MAX, ..*config };
+        RaftNode::boot(&config, boot, effects)
+    }
+
+    fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
+        effects.retain(|effect| {
+            !matches!(effect, Effect::Reply { reply: Reply::Failed(Refusal::ReadTimeout), .. })
+        });
+    }
+}

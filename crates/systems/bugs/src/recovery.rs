@@ -1,0 +1,224 @@
+//! Flaws in what is kept of a life and in what the next one makes of it: snapshots, the commit
+//! index, damage (*Raft §5.1, §7; Protocol-Aware Recovery, FAST '18*).
+
+use squall_node::semantics::{Apply, CommitMemory, Label};
+use squall_node::store::Store;
+use squall_node::{Config, RaftNode};
+use squall_system::{Boot, FilePath, Halt, HaltReason, System};
+
+use crate::planted::{Effect, Effects, Filter};
+use crate::{Flaw, Plant};
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "older-release-skips",
+        about: "a node of the older release passes over commands that only the newer one knows, with a line in \
+                its log",
+        origin: "common in rolling upgrades: an unknown kind of command is logged and ignored",
+        trigger: "a cluster has nodes of both releases",
+        expected: &[
+            "state-machine-safety",
+            "snapshot-prefix",
+            "linearizable",
+            "convergence",
+            "liveness",
+        ],
+        scenario: "upgrades",
+        ceiling: 20,
+        plant: Plant::Options(|options| options.semantics.skip_newer = true),
+    },
+    Flaw {
+        id: "snapshot-before-apply",
+        about: "a snapshot is labelled with the committed index, but holds the state at the \
+                applied index",
+        origin: "etcd raftexample, fixed by cb14cdd77 and be2167eba (2020, 2021)",
+        trigger: "a snapshot is taken under load, and then a node restarts or installs it",
+        expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
+        scenario: "snapshots",
+        ceiling: 20,
+        plant: Plant::Options(|options| {
+            options.semantics.apply = Apply::WithTick;
+            options.semantics.label = Label::Committed;
+        }),
+    },
+    Flaw {
+        id: "double-apply",
+        about: "the stored applied index is one lower than that of the stored state, so a restart \
+                applies an entry twice",
+        origin: "etcd #14685",
+        trigger: "a crash after an entry that must not be applied twice",
+        expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
+        scenario: "snapshots",
+        ceiling: 5,
+        plant: Plant::Options(|options| options.semantics.label = Label::Before),
+    },
+    Flaw {
+        id: "restore-after-replay",
+        about: "a restart applies the entries of the log first, and then overwrites the state with \
+                the older snapshot",
+        origin: "etcd raftexample, fixed by cb14cdd77 (2020)",
+        trigger: "a restart with a snapshot and committed entries after it",
+        expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
+        scenario: "crashes",
+        ceiling: 10,
+        plant: Plant::Options(|options| options.semantics.restore_last = true),
+    },
+    Flaw {
+        id: "replay-ignores-snapshot",
+        about: "a restart replays the log from its beginning and ignores the snapshot",
+        origin: "etcd raftexample, fixed by 0af1679b6 (etcd #7056)",
+        trigger: "a restart after the log was compacted",
+        expected: &["sut"],
+        scenario: "snapshots",
+        ceiling: 10,
+        plant: Plant::Filter(|| Box::new(LogAlone)),
+    },
+    Flaw {
+        id: "big-entry-unreadable",
+        about: "a restart takes long log records for damage, although the node may write them",
+        origin: "etcd, fixed by ccf477d12 (the decoder refused entries above 10 MB)",
+        trigger: "many or large entries in one record, and a restart",
+        expected: &["sut"],
+        scenario: "large-values",
+        ceiling: 10,
+        plant: Plant::Options(|options| options.record_bytes_max = 8 << 10),
+    },
+    Flaw {
+        id: "bitrot-as-torn-tail",
+        about: "a restart truncates the log at the first bad checksum, even in the middle of the \
+                log",
+        origin: "Protocol-Aware Recovery, FAST '18: LogCabin, etcd and others",
+        trigger: "bit rot in the middle of a log",
+        expected: &[
+            "log-kept",
+            "leader-completeness",
+            "durability",
+            "commit-monotonic",
+            "vote-kept",
+            "term-monotonic",
+            "config-safety",
+            "sut",
+        ],
+        scenario: "disk-storm",
+        ceiling: 50,
+        plant: Plant::Filter(|| Box::new(CutsDamage)),
+    },
+    Flaw {
+        id: "commit-not-saved",
+        about: "the commit index is not saved, so a restarted node knows only the configuration of \
+                its snapshot",
+        origin: "etcd #7625, #11284",
+        trigger: "a node that had applied a change of the configuration restarts",
+        expected: &["election-safety", "leader-completeness", "commit-monotonic"],
+        scenario: "grow-and-shrink",
+        ceiling: 100,
+        plant: Plant::Options(|options| options.semantics.commit = CommitMemory::Snapshot),
+    },
+    Flaw {
+        id: "applied-ahead-of-commit",
+        about: "a commit index without new entries is not saved, but a snapshot of the state that \
+                it allows is",
+        origin: "tikv #4560",
+        trigger: "a crash right after a snapshot",
+        expected: &["sut", "commit-monotonic"],
+        scenario: "snapshots",
+        ceiling: 10,
+        plant: Plant::Options(|options| options.semantics.commit = CommitMemory::WithEntries),
+    },
+    Flaw {
+        id: "doubtful-tail-trusted",
+        about: "after a failed sync, a restart reads the end of the log and relies on it after one \
+                more sync",
+        origin: "this project before 698394f; Rebello et al., ATC '20",
+        trigger: "a sync fails and drops the dirty pages, the node restarts, and then power is \
+                  lost",
+        expected: &["log-kept", "durability", "vote-kept", "leader-completeness", "sut"],
+        scenario: "disk-storm",
+        ceiling: 100,
+        plant: Plant::Filter(|| Box::new(TrustsTail)),
+    },
+    Flaw {
+        id: "blank-disk-accepted",
+        about: "a node whose disk is empty starts as a new node under its old id",
+        origin: "this project before 698394f; etcd asks for a new member id",
+        trigger: "a disk is replaced",
+        expected: &["vote-kept", "term-monotonic", "log-kept", "durability", "commit-monotonic"],
+        scenario: "disk-storm",
+        ceiling: 30,
+        plant: Plant::Boot(|boot| Boot { has_lived: false, ..boot }),
+    },
+];
+
+/// A start sees the log alone.
+struct LogAlone;
+
+impl Filter for LogAlone {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        let hidden = effects.list("snap").unwrap_or_default();
+        for path in &hidden {
+            effects.push(Effect::Remove { path: path.clone() });
+        }
+        let node = RaftNode::boot(config, boot, effects)?;
+        effects.rewrite(0, |mut list| list.split_off(hidden.len()));
+        Ok(node)
+    }
+}
+
+/// A start cuts the log where it cannot go on.
+struct CutsDamage;
+
+impl Filter for CutsDamage {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        loop {
+            let repaired = effects.len();
+            let opened = Store::open(config, effects);
+            effects.rewrite(repaired, |_| Vec::new());
+            let Err(halt) = opened else { break };
+            if !cut(&halt, effects) {
+                break;
+            }
+        }
+        RaftNode::boot(config, boot, effects)
+    }
+}
+
+/// Cuts the log at the damage that a refusal reports, and removes the segments after it. False if
+/// nothing is left to be cut.
+fn cut(halt: &Halt, effects: &Effects) -> bool {
+    let Some((path, at)) = damage(halt) else { return false };
+    let Ok(segments) = effects.list("wal") else { return false };
+    let later: Vec<FilePath> = segments.into_iter().filter(|segment| **segment > *path).collect();
+    let len = effects.read(&path).ok().flatten().map_or(0, |bytes| bytes.len() as u64);
+    if later.is_empty() && at >= len {
+        return false;
+    }
+    effects.push(Effect::Truncate { path, len: at });
+    for path in later {
+        effects.push(Effect::Remove { path });
+    }
+    true
+}
+
+/// The place in the log that a refusal reports: `wal/1.wal at byte 512: ...`.
+fn damage(halt: &Halt) -> Option<(FilePath, u64)> {
+    if halt.reason != HaltReason::Corrupt {
+        return None;
+    }
+    let (place, _) = halt.detail.split_once(": ")?;
+    let (path, byte) = place.split_once(" at byte ")?;
+    Some((path.into(), byte.parse().ok()?))
+}
+
+/// A start does not write again what it could read.
+struct TrustsTail;
+
+impl Filter for TrustsTail {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        let node = RaftNode::boot(config, boot, effects)?;
+        effects.rewrite(0, |mut list| {
+            list.retain(|effect| !matches!(effect, Effect::Write { .. }));
+            list
+        });
+        Ok(node)
+    }
+}

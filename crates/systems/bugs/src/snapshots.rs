@@ -1,0 +1,188 @@
+//! Flaws in how snapshots are written, marked, sent and installed (*Raft §7*).
+
+use raft::eraftpb::{ConfState, MessageType};
+use squall_system::{Nanos, NodeSet, Note, System};
+
+use crate::planted::{Effect, Effects, Filter, Input};
+use crate::{Flaw, Plant};
+use squall_node::RaftNode;
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "wal-mark-before-snap-file",
+        about: "the log refers to a snapshot before the file of that snapshot is durable",
+        origin: "etcd raftexample 74e020b71, fixed in 1302e1edb",
+        trigger: "power is lost between the log record and the file",
+        expected: &["durability", "log-kept", "sut"],
+        scenario: "snapshot-storm",
+        ceiling: 200,
+        plant: Plant::Options(|options| options.semantics.mark_before_snapshot = true),
+    },
+    Flaw {
+        id: "hardstate-before-snapshot",
+        about: "the hard state is written before the snapshot and the entries that it refers to",
+        origin: "etcd raftexample 3152dc817 (2022); etcd #10219",
+        trigger: "power is lost during one Ready",
+        expected: &["durability", "log-kept", "sut"],
+        scenario: "snapshot-storm",
+        ceiling: 200,
+        plant: Plant::Options(|options| options.semantics.hard_state_first = true),
+    },
+    Flaw {
+        id: "rename-before-sync",
+        about: "a snapshot file is renamed before its content is synced, and the rename is never \
+                synced",
+        origin: "ext4's empty files of 2009; All File Systems Are Not Created Equal, OSDI'14",
+        trigger: "power is lost after a snapshot",
+        expected: &["durability", "log-kept", "sut"],
+        scenario: "snapshot-storm",
+        ceiling: 50,
+        plant: Plant::Effects(|_, effects| effects.retain(|effect| !is_snapshot_sync(effect))),
+    },
+    Flaw {
+        id: "stale-confstate",
+        about: "a snapshot is sent with the configuration from when the last snapshot was taken",
+        origin: "etcd raftexample before 793218ed2 and e8d06d8e4",
+        trigger: "the configuration changes, and then a node needs a snapshot",
+        expected: &["liveness", "election-safety", "config-safety", "snapshot-prefix"],
+        scenario: "membership-storm",
+        ceiling: 50,
+        plant: Plant::Filter(|| Box::<OldMembers>::default()),
+    },
+    Flaw {
+        id: "two-snapshots-race",
+        about: "a snapshot that arrives deletes the older snapshot files before it is accepted",
+        origin: "etcd #18055, #20133",
+        trigger: "two snapshots arrive one after the other, and the second is no longer needed",
+        expected: &["durability", "log-kept", "sut"],
+        scenario: "snapshot-storm",
+        ceiling: 200,
+        plant: Plant::Filter(|| Box::new(RemovesOlder)),
+    },
+    Flaw {
+        id: "snapshot-keeps-tail",
+        about: "a node that gets a snapshot tells the leader that it still has the entries of its own log after \
+                it",
+        origin: "common: the log is cut at its front, and nobody compares the term at the cut (Raft 7)",
+        trigger: "a snapshot arrives at a node whose log is longer and contradicts it",
+        expected: &["commit-quorum", "log-matching", "durability", "liveness", "sut"],
+        scenario: "long-tails",
+        ceiling: 50,
+        plant: Plant::Filter(|| Box::<KeepsTail>::default()),
+    },
+    Flaw {
+        id: "snapshot-above-frame",
+        about: "a snapshot that is larger than a frame of the transport never leaves, and the leader tries \
+                for ever",
+        origin: "raftkv of this project before it sent snapshots in pieces, above 256 MiB; here above 1 500 bytes",
+        trigger: "a node needs a snapshot of a large state",
+        expected: &["liveness"],
+        scenario: "snapshot-storm",
+        ceiling: 100,
+        plant: Plant::Effects(|_, effects| effects.retain(|effect| !is_above_frame(effect))),
+    },
+];
+
+/// Whether an effect sends a snapshot that a transport with short frames does not take.
+fn is_above_frame(effect: &Effect) -> bool {
+    match effect {
+        Effect::Send { message, .. } => message.get_snapshot().data.len() > 1_500,
+        _ => false,
+    }
+}
+
+/// Whether an effect makes the content of a snapshot or its name durable.
+fn is_snapshot_sync(effect: &Effect) -> bool {
+    match effect {
+        Effect::Sync { path } => path.ends_with(".tmp"),
+        Effect::SyncDir { dir } => &**dir == "snap",
+        _ => false,
+    }
+}
+
+/// Voters, voters of the configuration being left, and learners.
+type Members = (NodeSet, NodeSet, NodeSet);
+
+/// Snapshots leave with the members of the last one that was taken.
+#[derive(Default)]
+struct OldMembers {
+    now: Members,
+    /// Those of the last snapshot that was taken, or of the start.
+    taken: Option<Members>,
+}
+
+impl Filter for OldMembers {
+    fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Note(Note::Conf { voters, outgoing, learners, .. }) => {
+                    self.now = (*voters, *outgoing, *learners);
+                    self.taken.get_or_insert(self.now);
+                }
+                Effect::Note(Note::SnapshotTaken { .. }) => self.taken = Some(self.now),
+                Effect::Send { message, .. }
+                    if message.get_msg_type() == MessageType::MsgSnapshot =>
+                {
+                    if let Some((voters, outgoing, learners)) = self.taken
+                        && outgoing.is_empty()
+                    {
+                        let members = ConfState::from((voters.iter(), learners.iter()));
+                        message.mut_snapshot().mut_metadata().set_conf_state(members);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// The answer to a snapshot is about the log as it was before.
+#[derive(Default)]
+struct KeepsTail {
+    /// The last index of a snapshot, and of the longer log on which it came.
+    longer: Option<(u64, u64)>,
+}
+
+impl Filter for KeepsTail {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
+        if let Input::Message { message, .. } = &input
+            && message.get_msg_type() == MessageType::MsgSnapshot
+        {
+            let (index, last) =
+                (message.get_snapshot().get_metadata().index, node.view().last_index);
+            self.longer = (index < last).then_some((index, last));
+        }
+        node.handle(now, input, effects);
+    }
+
+    fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
+        for effect in effects {
+            if let Effect::Send { message, .. } = effect
+                && message.get_msg_type() == MessageType::MsgAppendResponse
+                && let Some((_, last)) = self.longer.take_if(|(index, _)| *index == message.index)
+            {
+                message.index = last;
+            }
+        }
+    }
+}
+
+/// Makes room for a snapshot as soon as it arrives.
+struct RemovesOlder;
+
+impl Filter for RemovesOlder {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
+        if let Input::Message { message, .. } = &input
+            && message.get_msg_type() == MessageType::MsgSnapshot
+        {
+            let metadata = message.get_snapshot().get_metadata();
+            let arriving = format!("snap/{:016x}-{:016x}.snap", metadata.term, metadata.index);
+            for path in effects.list("snap").unwrap_or_default() {
+                if *path < *arriving {
+                    effects.push(Effect::Remove { path });
+                }
+            }
+        }
+        node.handle(now, input, effects);
+    }
+}

@@ -1,0 +1,45 @@
+//! Flaws in what carries messages between nodes.
+
+use squall_node::{Config, RaftNode};
+use squall_system::{Boot, Halt, Nanos, System};
+
+use crate::planted::{Effects, Filter, Input};
+use crate::{Flaw, Plant};
+
+pub(crate) static FLAWS: &[Flaw] = &[
+    Flaw {
+        id: "wrong-crc-accepted",
+        about: "damaged messages are accepted although their checksum is wrong",
+        origin: "common; Stone and Partridge, When The CRC and TCP Checksum Disagree, 2000",
+        trigger: "bits flip in a message",
+        expected: &["log-matching", "state-machine-safety", "sut", "commit-quorum", "linearizable"],
+        scenario: "network-storm",
+        ceiling: 5,
+        plant: Plant::Scenario(|scenario| scenario.net.checksum = false),
+    },
+    Flaw {
+        id: "snapshot-loss-unreported",
+        about: "the leader never learns that a snapshot was lost, and waits for ever",
+        origin: "etcd raftexample before 2d25f7f3d; etcd #10225",
+        trigger: "a snapshot is lost on its way to a follower",
+        expected: &["liveness"],
+        scenario: "snapshot-storm",
+        ceiling: 100,
+        plant: Plant::Filter(|| Box::new(NoReports)),
+    },
+];
+
+/// The transport reports nothing.
+struct NoReports;
+
+impl Filter for NoReports {
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        RaftNode::boot(&Config { snapshot_patience: 0, ..*config }, boot, effects)
+    }
+
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
+        if !matches!(input, Input::Delivery { .. }) {
+            node.handle(now, input, effects);
+        }
+    }
+}

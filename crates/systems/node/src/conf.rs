@@ -1,0 +1,220 @@
+//! The configuration in force: its voters, its learners, and which changes of it make sense (*Raft
+//! §6, thesis §4*).
+
+use bytes::Bytes;
+use raft::eraftpb::{
+    ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
+};
+use squall_system::{ConfChange, NodeId, NodeSet, Note, Refusal, Transition};
+
+use crate::store::sorted;
+use squall_kit::codec::{Reader, put_u64};
+use squall_kit::command::ProposalId;
+
+/// A configuration.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Conf {
+    /// The entry that made it so; 0 for the founding one.
+    pub(crate) index: u64,
+    /// As the library holds it, its vectors in ascending order.
+    pub(crate) state: ConfState,
+    /// Its voters.
+    pub(crate) voters: NodeSet,
+    /// The voters of the configuration being left; empty unless joint.
+    pub(crate) outgoing: NodeSet,
+    /// Its learners.
+    pub(crate) learners: NodeSet,
+}
+
+impl Conf {
+    /// The configuration that the entry at `index` made.
+    pub(crate) fn new(index: u64, state: ConfState) -> Self {
+        let state = sorted(state);
+        let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
+        let [voters, outgoing] = [set(&state.voters), set(&state.voters_outgoing)];
+        let learners = set(&state.learners);
+        let (named, found) = (state.voters.len(), voters.len());
+        assert!(named == found, "entry {index} names {named} voters, {found} different ones");
+        Conf { index, state, voters, outgoing, learners }
+    }
+
+    /// The configuration of a founding member.
+    pub(crate) fn founding(voters: NodeSet, learners: NodeSet) -> Self {
+        assert!(!voters.is_empty(), "a cluster is founded without a voter");
+        let both = voters.intersection(learners);
+        assert!(both.is_empty(), "{both} are founding voters and learners");
+        let (voters, learners) = (voters.iter().collect(), learners.iter().collect());
+        Conf::new(0, ConfState { voters, learners, ..ConfState::default() })
+    }
+
+    /// What holds for a configuration that a change made of `old` (*thesis §4.3*).
+    pub(crate) fn assert_follows(&self, old: &Conf) {
+        let Conf { index, voters, learners, outgoing, .. } = *self;
+        assert!(!voters.is_empty(), "entry {index} leaves no voter");
+        let both = voters.union(outgoing).intersection(learners);
+        assert!(both.is_empty(), "entry {index} makes {both} voters and learners");
+        // A new node that gets the log from its first entry does not know the one before.
+        if old.is_empty() {
+            return;
+        }
+        let (was, joint) = (old.voters, self.is_joint());
+        assert!(!joint || outgoing == was, "entry {index} leaves {outgoing}, in force is {was}");
+        assert!(!joint || !old.is_joint(), "entry {index} changes a joint configuration");
+        let is_kept = !old.is_joint() || voters == was;
+        assert!(is_kept, "the joint configuration ends with {voters} instead of {was}");
+    }
+
+    /// Whether there is no member: the node is new and has no log yet.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.voters.is_empty()
+    }
+
+    pub(crate) fn is_joint(&self) -> bool {
+        !self.outgoing.is_empty()
+    }
+
+    pub(crate) fn is_voter(&self, id: NodeId) -> bool {
+        self.voters.contains(id) || self.outgoing.contains(id)
+    }
+
+    pub(crate) fn contains(&self, id: NodeId) -> bool {
+        self.is_voter(id) || self.learners.contains(id)
+    }
+
+    pub(crate) fn note(&self) -> Note {
+        let Conf { index, voters, outgoing, learners, .. } = *self;
+        Note::Conf { index, voters, outgoing, learners }
+    }
+
+    /// Whether `changes` make sense here: each changes something, none names a node twice, and
+    /// a voter remains.
+    pub(crate) fn check(&self, changes: &[ConfChange]) -> Result<(), Refusal> {
+        let [mut voters, mut learners] = [self.voters, self.learners];
+        let mut named = NodeSet::EMPTY;
+        for change in changes {
+            let id = change.node();
+            if !(1..=NodeSet::MAX).contains(&id) || named.contains(id) {
+                return Err(Refusal::InvalidChange);
+            }
+            named.insert(id);
+            let before = (voters, learners);
+            voters.remove(id);
+            learners.remove(id);
+            match change {
+                ConfChange::AddVoter(_) => voters.insert(id),
+                ConfChange::AddLearner(_) => learners.insert(id),
+                ConfChange::Remove(_) => {}
+            }
+            if (voters, learners) == before {
+                return Err(Refusal::InvalidChange);
+            }
+        }
+        let sensible = !changes.is_empty() && !voters.is_empty();
+        if sensible { Ok(()) } else { Err(Refusal::InvalidChange) }
+    }
+}
+
+/// The changes as the library wants them. A joint configuration is always left by itself.
+pub(crate) fn conf_change(changes: &[ConfChange], transition: Transition) -> ConfChangeV2 {
+    assert!(!changes.is_empty(), "a change of nothing means to leave a joint configuration");
+    let mut result = ConfChangeV2::default();
+    result.set_transition(match transition {
+        Transition::Auto => ConfChangeTransition::Auto,
+        Transition::Joint => ConfChangeTransition::Implicit,
+    });
+    for change in changes {
+        result.changes.push(match *change {
+            ConfChange::AddVoter(id) => single(ConfChangeType::AddNode, id),
+            ConfChange::AddLearner(id) => single(ConfChangeType::AddLearnerNode, id),
+            ConfChange::Remove(id) => single(ConfChangeType::RemoveNode, id),
+        });
+    }
+    result
+}
+
+fn single(kind: ConfChangeType, id: NodeId) -> ConfChangeSingle {
+    ConfChangeSingle { change_type: kind, node_id: id, ..ConfChangeSingle::default() }
+}
+
+/// The context of a change of the configuration.
+///
+/// It holds the configuration before the change, because no entry holds the founding one: a new
+/// node that gets the log from its first entry would otherwise take itself for the only member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ChangeContext {
+    /// The proposal that it came from.
+    pub(crate) id: ProposalId,
+    /// The voters before it.
+    pub(crate) voters: NodeSet,
+    /// The learners before it.
+    pub(crate) learners: NodeSet,
+}
+
+impl ChangeContext {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(32);
+        self.id.encode(&mut out);
+        put_u64(&mut out, self.voters.bits());
+        put_u64(&mut out, self.learners.bits());
+        out
+    }
+
+    pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
+        let mut reader = Reader::new(bytes.clone());
+        let id = ProposalId::decode(&mut reader)?;
+        let voters = NodeSet::from_bits(reader.u64()?);
+        let learners = NodeSet::from_bits(reader.u64()?);
+        Some(ChangeContext { id, voters, learners })
+    }
+
+    /// Single steps that lead from no configuration to the one before the change.
+    pub(crate) fn steps(&self) -> impl Iterator<Item = ConfChangeV2> {
+        let voters = self.voters.iter().map(|id| single(ConfChangeType::AddNode, id));
+        let learners = self.learners.iter().map(|id| single(ConfChangeType::AddLearnerNode, id));
+        voters.chain(learners).map(|step| {
+            let mut change = ConfChangeV2::default();
+            change.changes.push(step);
+            change
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_must_change_something_and_leave_a_voter() {
+        let conf = Conf::founding(NodeSet::first(2), [3].into_iter().collect());
+        let good: [&[ConfChange]; 4] = [
+            &[ConfChange::AddVoter(3)],
+            &[ConfChange::AddLearner(2)],
+            &[ConfChange::Remove(1), ConfChange::AddVoter(4)],
+            &[ConfChange::Remove(1), ConfChange::Remove(2), ConfChange::AddVoter(3)],
+        ];
+        let bad: [&[ConfChange]; 7] = [
+            &[],
+            &[ConfChange::AddVoter(1)],
+            &[ConfChange::AddLearner(3)],
+            &[ConfChange::Remove(4)],
+            &[ConfChange::AddVoter(0)],
+            &[ConfChange::AddVoter(4), ConfChange::Remove(4)],
+            &[ConfChange::Remove(1), ConfChange::AddLearner(2)],
+        ];
+        for changes in good {
+            assert_eq!(conf.check(changes), Ok(()), "{changes:?}");
+        }
+        for changes in bad {
+            assert_eq!(conf.check(changes), Err(Refusal::InvalidChange), "{changes:?}");
+        }
+    }
+
+    #[test]
+    fn the_context_comes_back() {
+        let id = ProposalId { origin: 3, nonce: 99, counter: 4 };
+        let learners = [63].into_iter().collect();
+        let context = ChangeContext { id, voters: NodeSet::first(5), learners };
+        assert_eq!(ChangeContext::decode(&context.encode().into()), Some(context));
+        assert_eq!(context.steps().count(), 6);
+    }
+}

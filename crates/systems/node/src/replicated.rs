@@ -1,0 +1,78 @@
+//! The node with a custom state machine, as a system that the simulator and the server can run.
+
+use std::marker::PhantomData;
+
+use raft::eraftpb::Message;
+use squall_kit::state_machine::StateMachine;
+use squall_system::{
+    Boot, Calls, Contract, EntryMark, Halt, Input, Nanos, Setup, Summary, System, Table, View,
+};
+
+use crate::config::Config;
+use crate::raft_node::RaftNode;
+use crate::store::Effects;
+
+/// A [`RaftNode`] that replicates `M`. The default of `M` is the state before the first entry.
+pub struct Replicated<M>(RaftNode, PhantomData<M>);
+
+impl<M> From<Replicated<M>> for RaftNode {
+    fn from(replicated: Replicated<M>) -> RaftNode {
+        replicated.0
+    }
+}
+
+impl<M: StateMachine + Default> System for Replicated<M> {
+    type Config = Config;
+    type Message = Box<Message>;
+
+    fn contract(config: &Config) -> Contract {
+        let mut contract = RaftNode::contract(config);
+        let offers = &mut contract.capabilities;
+        offers.calls = M::calls();
+        if let Calls::Only(_) = offers.calls {
+            (offers.delete, offers.cas, offers.append) = (false, false, false);
+        }
+        contract
+    }
+
+    fn configured(config: &Config, setup: &Setup) -> Config {
+        RaftNode::configured(config, setup)
+    }
+
+    fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
+        let node = crate::boot::boot(config, Some(|| Box::new(M::default())), boot, effects)?;
+        Ok(Replicated(node, PhantomData))
+    }
+
+    fn handle(&mut self, now: Nanos, input: Input<Box<Message>>, effects: &Effects) {
+        self.0.handle(now, input, effects);
+    }
+
+    fn flush(&mut self, now: Nanos, effects: &Effects) {
+        self.0.flush(now, effects);
+    }
+
+    fn view(&self) -> View {
+        self.0.view()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryMark> {
+        self.0.entry(index)
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        self.0.tables()
+    }
+
+    fn summary(message: &Box<Message>) -> Summary {
+        RaftNode::summary(message)
+    }
+
+    fn encode(message: &Box<Message>, out: &mut Vec<u8>) {
+        RaftNode::encode(message, out);
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Box<Message>, String> {
+        RaftNode::decode(bytes)
+    }
+}

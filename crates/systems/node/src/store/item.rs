@@ -1,0 +1,267 @@
+//! The content of a record of the write-ahead log, and its encoding.
+//!
+//! A payload is a sequence of items, each a tag and its fields. Numbers are LEB128 varints,
+//! because most of them are small; byte strings begin with their length. Reading is total:
+//! any bytes give items or a reason.
+
+use bytes::Bytes;
+use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
+
+use super::log::Place;
+use squall_kit::codec::{Reader, put_bytes, put_u64};
+
+/// The version of the format, in every segment's header.
+pub(super) const VERSION: u64 = 2;
+
+const HEADER: u8 = 1;
+const HARD_STATE: u8 = 2;
+const ENTRIES: u8 = 3;
+const MARK: u8 = 4;
+const INSTALL: u8 = 5;
+const FOUNDING: u8 = 6;
+const NEXT: u8 = 7;
+
+/// One item of a record.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Item {
+    /// The first item of a segment.
+    Header { sequence: u64, last: Place },
+    /// Term, vote and commit from here on.
+    HardState(HardState),
+    /// Entries that replace those at their indices and above.
+    Entries(Vec<Entry>),
+    /// A snapshot of the node's own state is durable; the log goes on.
+    Mark(Place),
+    /// A snapshot of a leader replaced the log: nothing before it counts.
+    Install(Place),
+    /// The configuration that the cluster was founded with.
+    Founding(ConfState),
+    /// The last item of a segment: the one of this sequence is durable, header and name.
+    Next(u64),
+}
+
+pub(super) fn put_header(out: &mut Vec<u8>, sequence: u64, last: Place) {
+    assert!(sequence > 0, "segments are counted from 1");
+    out.push(HEADER);
+    put_u64(out, VERSION);
+    put_u64(out, sequence);
+    put_place(out, last);
+}
+
+pub(super) fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
+    out.push(HARD_STATE);
+    put_u64(out, state.term);
+    put_u64(out, state.vote);
+    put_u64(out, state.commit);
+}
+
+pub(super) fn put_mark(out: &mut Vec<u8>, place: Place) {
+    assert!(place.index > 0, "a snapshot of nothing is recorded");
+    out.push(MARK);
+    put_place(out, place);
+}
+
+pub(super) fn put_install(out: &mut Vec<u8>, place: Place) {
+    assert!(place.index > 0, "a snapshot of nothing replaces the log");
+    out.push(INSTALL);
+    put_place(out, place);
+}
+
+pub(super) fn put_founding(out: &mut Vec<u8>, conf_state: &ConfState) {
+    out.push(FOUNDING);
+    put_conf_state(out, conf_state);
+}
+
+pub(super) fn put_next(out: &mut Vec<u8>, sequence: u64) {
+    assert!(sequence > 1, "segment {sequence} follows no other");
+    out.push(NEXT);
+    put_u64(out, sequence);
+}
+
+/// Writes contiguous entries; none write nothing.
+pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
+    let Some(first) = entries.first() else { return };
+    let last = first.index + entries.len() as u64 - 1;
+    let is_whole = entries.last().is_some_and(|entry| entry.index == last);
+    assert!(is_whole, "entries that do not go from {} to {last}", first.index);
+    let start = out.len();
+    out.push(ENTRIES);
+    put_u64(out, entries.len() as u64);
+    put_u64(out, first.index);
+    for entry in entries {
+        let sync_log = if entry.sync_log { 0x80 } else { 0 };
+        out.push(entry.entry_type as u8 | sync_log);
+        put_u64(out, entry.term);
+        put_bytes(out, &entry.data);
+        put_bytes(out, &entry.context);
+    }
+    let (bytes, bound) = (out.len() - start, entries_bytes_max(entries));
+    debug_assert!(bytes <= bound, "entries take {bytes} bytes, room was made for {bound}");
+}
+
+/// An upper bound of what [`put_entries`] writes.
+pub(super) fn entries_bytes_max(entries: &[Entry]) -> usize {
+    let content: usize = entries.iter().map(|e| 31 + e.data.len() + e.context.len()).sum();
+    21 + content
+}
+
+pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
+    let members = [
+        &conf_state.voters,
+        &conf_state.learners,
+        &conf_state.voters_outgoing,
+        &conf_state.learners_next,
+    ];
+    for ids in members {
+        // Equal configurations must give equal bytes.
+        assert!(ids.is_sorted(), "{ids:?} is written in the order of a hash map");
+        put_u64(out, ids.len() as u64);
+        ids.iter().for_each(|&id| put_u64(out, id));
+    }
+    out.push(u8::from(conf_state.auto_leave));
+}
+
+/// The same configuration with its members in order: the library takes them out of hash maps.
+pub(crate) fn sorted(mut conf_state: ConfState) -> ConfState {
+    conf_state.voters.sort_unstable();
+    conf_state.learners.sort_unstable();
+    conf_state.voters_outgoing.sort_unstable();
+    conf_state.learners_next.sort_unstable();
+    conf_state
+}
+
+fn put_place(out: &mut Vec<u8>, place: Place) {
+    put_u64(out, place.index);
+    put_u64(out, place.term);
+}
+
+/// Reads the items of a payload.
+///
+/// # Errors
+///
+/// What is wrong with the bytes.
+pub(super) fn read_items(payload: &[u8]) -> Result<Vec<Item>, &'static str> {
+    let mut reader = Reader::new(Bytes::copy_from_slice(payload));
+    let mut items = Vec::new();
+    while !reader.is_empty() {
+        items.push(item(&mut reader)?);
+    }
+    Ok(items)
+}
+
+fn item(reader: &mut Reader) -> Result<Item, &'static str> {
+    let tag = reader.u8();
+    if tag == Some(HEADER) && reader.u64() != Some(VERSION) {
+        return Err("an unknown format version");
+    }
+    let item = match tag {
+        Some(HEADER) => header(reader),
+        Some(HARD_STATE) => hard_state(reader).map(Item::HardState),
+        Some(ENTRIES) => entries(reader).map(Item::Entries),
+        Some(MARK) => place(reader).map(Item::Mark),
+        Some(INSTALL) => place(reader).map(Item::Install),
+        Some(FOUNDING) => conf_state(reader).map(Item::Founding),
+        Some(NEXT) => reader.u64().map(Item::Next),
+        _ => return Err("an unknown item"),
+    };
+    item.ok_or("a malformed item")
+}
+
+fn header(reader: &mut Reader) -> Option<Item> {
+    Some(Item::Header { sequence: reader.u64()?, last: place(reader)? })
+}
+
+fn hard_state(reader: &mut Reader) -> Option<HardState> {
+    let [term, vote, commit] = [reader.u64()?, reader.u64()?, reader.u64()?];
+    Some(HardState { term, vote, commit, ..HardState::default() })
+}
+
+fn entries(reader: &mut Reader) -> Option<Vec<Entry>> {
+    let count = reader.u64()?;
+    let first = reader.u64()?;
+    let mut entries = Vec::new();
+    for offset in 0..count {
+        let code = reader.u8()?;
+        let kinds =
+            [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2];
+        entries.push(Entry {
+            entry_type: *kinds.get(usize::from(code & 0x7f))?,
+            term: reader.u64()?,
+            index: first.checked_add(offset)?,
+            data: reader.bytes()?,
+            context: reader.bytes()?,
+            sync_log: code & 0x80 != 0,
+            ..Entry::default()
+        });
+    }
+    Some(entries)
+}
+
+/// Reads what [`put_conf_state`] wrote.
+pub(super) fn conf_state(reader: &mut Reader) -> Option<ConfState> {
+    let mut ids = || -> Option<Vec<u64>> {
+        let count = reader.u64()?;
+        (0..count).map(|_| reader.u64()).collect()
+    };
+    let [voters, learners, voters_outgoing, learners_next] = [ids()?, ids()?, ids()?, ids()?];
+    let auto_leave = reader.u8()? != 0;
+    let rest = ConfState::default();
+    Some(ConfState { voters, learners, voters_outgoing, learners_next, auto_leave, ..rest })
+}
+
+fn place(reader: &mut Reader) -> Option<Place> {
+    Some(Place { index: reader.u64()?, term: reader.u64()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn items_are_read_as_they_were_written() {
+        let place = Place { index: u64::MAX, term: 127 };
+        let state = HardState { term: 128, vote: 3, commit: 1 << 40, ..HardState::default() };
+        let entry = |index, kind| Entry {
+            index,
+            term: 9,
+            entry_type: kind,
+            data: Bytes::from(vec![7; 300]),
+            context: Bytes::from_static(b"c"),
+            sync_log: index == 5,
+            ..Entry::default()
+        };
+        let entries =
+            vec![entry(5, EntryType::EntryNormal), entry(6, EntryType::EntryConfChangeV2)];
+        let conf = sorted(ConfState {
+            voters: vec![3, 1, 2],
+            learners: vec![9, 4],
+            auto_leave: true,
+            ..ConfState::default()
+        });
+        assert_eq!((&conf.voters[..], &conf.learners[..]), (&[1, 2, 3][..], &[4, 9][..]));
+
+        let mut out = Vec::new();
+        put_header(&mut out, 4, place);
+        put_hard_state(&mut out, &state);
+        let before = out.len();
+        put_entries(&mut out, &entries);
+        assert!(out.len() - before <= entries_bytes_max(&entries));
+        put_mark(&mut out, place);
+        put_install(&mut out, place);
+        put_founding(&mut out, &conf);
+        let items = [
+            Item::Header { sequence: 4, last: place },
+            Item::HardState(state),
+            Item::Entries(entries),
+            Item::Mark(place),
+            Item::Install(place),
+            Item::Founding(conf),
+        ];
+        assert_eq!(read_items(&out).unwrap(), items);
+        for len in 0..out.len() {
+            if let Ok(read) = read_items(&out[..len]) {
+                assert!(read.len() < items.len(), "cut to {len} bytes");
+            }
+        }
+    }
+}

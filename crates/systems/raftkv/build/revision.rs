@@ -1,0 +1,1 @@
+../../../tools/squall/build/revision.rs

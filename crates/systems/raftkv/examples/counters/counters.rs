@@ -1,0 +1,84 @@
+//! A state machine of one's own: named counters, which hand out each number once.
+//!
+//! This file is the whole service. The example `counters` serves it as a real cluster, and the example
+//! `keeper` runs it in the simulator (`--sut counters`), which judges it by the model `counter`.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use squall_node::{Records, StateMachine};
+use squall_system::{Calls, Digest, Key, Op, Output, Value};
+
+/// All counters.
+#[derive(Default)]
+pub(crate) struct Counters {
+    /// A snapshot shares the map, and the first change meanwhile copies it. A large state would share
+    /// smaller parts, as the key-value store does.
+    counts: Arc<BTreeMap<Key, i64>>,
+    /// A sum over the counters, so that a change hashes only one of them.
+    digest: u64,
+    bytes: u64,
+}
+
+impl Counters {
+    fn add(&mut self, name: &[u8], amount: i64) {
+        let hash = |count: i64| Digest::new().bytes(name).u64(count.cast_unsigned()).finish();
+        let count = self.counts.get(name).unwrap_or(&0).wrapping_add(amount);
+        self.digest = self.digest.wrapping_add(hash(count));
+        match Arc::make_mut(&mut self.counts).insert(Key::copy_from_slice(name), count) {
+            Some(old) => self.digest = self.digest.wrapping_sub(hash(old)),
+            None => self.bytes += name.len() as u64 + 8,
+        }
+    }
+}
+
+impl StateMachine for Counters {
+    fn calls() -> Calls {
+        Calls::Only("counter")
+    }
+
+    fn apply(&mut self, op: &Op) -> Output {
+        match op.call().map(|call| (call.kind.name, call.argument)) {
+            Some(("add", amount)) => {
+                let Ok(amount) = amount.parse() else {
+                    return Output::Value(Some("expected a whole number".into()));
+                };
+                self.add(op.key(), amount);
+                return Output::Done;
+            }
+            Some(("next", _)) => self.add(op.key(), 1),
+            // A read.
+            _ => {}
+        }
+        Output::Value(self.get(op.key()))
+    }
+
+    fn get(&self, name: &Key) -> Option<Value> {
+        self.counts.get(name).map(|count| count.to_string().into())
+    }
+
+    fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn write_snapshot(&self) -> Records {
+        let (counts, mut after) = (Arc::clone(&self.counts), Unbounded::<Key>);
+        let next = move || {
+            let (name, count) = counts.range((after.clone(), Unbounded)).next()?;
+            after = Excluded(name.clone());
+            Some((name.clone(), Value::copy_from_slice(&count.to_le_bytes())))
+        };
+        Records::new(self.counts.len() as u64, std::iter::from_fn(next))
+    }
+
+    fn read_record(&mut self, name: &[u8], count: &[u8]) -> bool {
+        let Ok(count) = count.try_into() else { return false };
+        self.add(name, i64::from_le_bytes(count));
+        true
+    }
+}

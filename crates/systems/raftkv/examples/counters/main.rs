@@ -1,0 +1,13 @@
+//! A counter service with the flags and commands of `raftkv`.
+//!
+//! ```text
+//! cargo run --example counters -- demo
+//! curl http://127.0.0.1:12380/v1/call/tickets -d counter.next
+//! curl http://127.0.0.1:22380/tickets
+//! ```
+
+mod counters;
+
+fn main() -> std::process::ExitCode {
+    squall_raftkv::main_with::<counters::Counters>("counters")
+}

@@ -1,0 +1,271 @@
+//! A node's data directory as a whole: its lock, and the node that it belongs to.
+//!
+//! ```text
+//! lock      held while a process uses the directory
+//! raftkv    what the directory is: format, node, cluster, disk, starts, whether it has lived, and
+//!           whether its state is sound
+//! wal/      the node's write-ahead log
+//! snap/     its snapshots
+//! ```
+//!
+//! * One process at a time: `lock` carries an exclusive lock, which the system lets go when the
+//!   process ends, however it ends.
+//! * A directory whose log is gone is not taken for a new one: `lived yes` is durable before the
+//!   node first sends or answers anything, and then an empty log is refused.
+//! * A directory that is gone as a whole leaves nothing behind. Its successor has another random number
+//!   as its `disk`, by which the other members notice it (see [`crate::address_book`]).
+
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use squall_system::{NodeId, Random};
+
+use crate::random::OsRandom;
+
+/// The version of the layout above. Version 1 had no `disk`, version 2 no `state`.
+const FORMAT: u64 = 3;
+
+/// A data directory that this process holds.
+pub(crate) struct DataDir {
+    path: PathBuf,
+    meta: Meta,
+    _lock: File,
+}
+
+/// The file `raftkv` of a data directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Meta {
+    /// The node whose directory it is.
+    pub(crate) id: NodeId,
+    /// The name of its cluster.
+    pub(crate) cluster: String,
+    /// A random number that names the directory, never 0.
+    pub(crate) disk: u64,
+    /// How often it was started before.
+    pub(crate) starts: u64,
+    /// Whether the node may have sent or answered anything.
+    pub(crate) lived: bool,
+    /// Whether the state was never found to differ from that of the other members.
+    pub(crate) is_sound: bool,
+}
+
+impl DataDir {
+    /// Takes the directory for this process, and makes it if it is absent.
+    ///
+    /// # Errors
+    ///
+    /// If another process holds it, if it belongs to another node or cluster, if its format is
+    /// not known, or if the disk fails: with the path and what was expected.
+    pub(crate) fn open(path: &Path, id: NodeId, cluster: &str) -> Result<Self, String> {
+        let failed = |what: &str, error| format!("{}: {what}: {error}", path.display());
+        // What is stored is nobody else's business.
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
+        made.map_err(|error| failed("cannot be made", error))?;
+        if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()) {
+            // It may have been made for this node. If another user owns it, its mode is that user's choice.
+            let _ = fs::set_permissions(path, Permissions::from_mode(0o700));
+        }
+        let lock = lock(path)?;
+        let meta = match Meta::read(path)? {
+            Some(meta) => meta,
+            None => {
+                sync_parent(path).map_err(|error| failed("cannot be synced", error))?;
+                let (cluster, disk) = (cluster.to_owned(), random_disk());
+                Meta { id, cluster, disk, starts: 0, lived: false, is_sound: true }
+            }
+        };
+        if meta.id != id {
+            let theirs = meta.id;
+            return Err(format!("{}: is the directory of node {theirs}, not {id}", path.display()));
+        }
+        if meta.cluster != cluster {
+            let theirs = &meta.cluster;
+            let path = path.display();
+            return Err(format!("{path}: belongs to cluster \"{theirs}\", not \"{cluster}\""));
+        }
+        if !meta.is_sound {
+            return Err(format!(
+                "{}: its state differed from that of the other members; remove node {id} from the \
+                 cluster, and add it under a new id and with a new directory",
+                path.display()
+            ));
+        }
+        Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
+    }
+
+    /// The content of the file `raftkv`.
+    pub(crate) fn meta(&self) -> &Meta {
+        &self.meta
+    }
+
+    /// Counts a start. Durable.
+    ///
+    /// # Errors
+    ///
+    /// With the path and the system's words.
+    pub(crate) fn count_start(&mut self) -> Result<(), String> {
+        self.meta.starts += 1;
+        self.meta.write(&self.path)
+    }
+
+    /// Records that the node sends and answers from now on. Durable.
+    ///
+    /// # Errors
+    ///
+    /// With the path and the system's words.
+    pub(crate) fn note_life(&mut self) -> Result<(), String> {
+        if self.meta.lived {
+            return Ok(());
+        }
+        self.meta.lived = true;
+        self.meta.write(&self.path)
+    }
+
+    /// Records that the state is not that of the other members: no node starts on it again. Durable.
+    ///
+    /// # Errors
+    ///
+    /// With the path and the system's words.
+    pub(crate) fn condemn(&mut self) -> Result<(), String> {
+        self.meta.is_sound = false;
+        self.meta.write(&self.path)
+    }
+}
+
+/// Whether a field says yes or no.
+fn flag(name: &str, text: &str, [yes, no]: [&str; 2]) -> Result<bool, String> {
+    if text != yes && text != no {
+        return Err(format!("`{name}` is {yes} or {no}, not {text}"));
+    }
+    Ok(text == yes)
+}
+
+fn random_disk() -> u64 {
+    OsRandom::new().next_u64().max(1)
+}
+
+fn lock(path: &Path) -> Result<File, String> {
+    let file = path.join("lock");
+    let failed = |error| format!("{}: {error}", file.display());
+    let lock = File::options().create(true).truncate(false).write(true).open(&file);
+    let lock = lock.map_err(failed)?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => {
+            Err(format!("{}: another process uses this directory", path.display()))
+        }
+        Err(TryLockError::Error(error)) => Err(failed(error)),
+    }
+}
+
+/// Makes the name of a directory durable.
+fn sync_parent(path: &Path) -> std::io::Result<()> {
+    let parent = path.canonicalize()?;
+    match parent.parent() {
+        Some(parent) => File::open(parent)?.sync_all(),
+        None => Ok(()),
+    }
+}
+
+impl Meta {
+    /// Reads the file of the directory at `path`; `None` if the directory is new.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read, or is not of the known format.
+    pub(crate) fn read(path: &Path) -> Result<Option<Meta>, String> {
+        let file = path.join("raftkv");
+        let text = match fs::read_to_string(&file) {
+            Ok(text) => text,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(format!("{}: {error}", file.display())),
+        };
+        Meta::parse(&text).map(Some).map_err(|reason| format!("{}: {reason}", file.display()))
+    }
+
+    fn parse(text: &str) -> Result<Meta, String> {
+        let mut lines = text.lines();
+        let mut field = |name: &str| {
+            let line = lines.next().unwrap_or_default();
+            let value = line.strip_prefix(name).and_then(|rest| rest.strip_prefix(' '));
+            value.map(str::to_owned).ok_or_else(|| format!("expected a line `{name} ...`"))
+        };
+        let number = |name: &str, text: String| {
+            text.parse::<u64>().map_err(|_| format!("`{name}` is not a number: {text}"))
+        };
+        let format = number("format", field("format")?)?;
+        if !(1..=FORMAT).contains(&format) {
+            return Err(format!("format {format} is not known; this program knows 1 to {FORMAT}"));
+        }
+        let id = number("node", field("node")?)?;
+        let cluster = field("cluster")?;
+        let disk = match format {
+            1 => random_disk(),
+            _ => {
+                let text = field("disk")?;
+                let disk = u64::from_str_radix(&text, 16).ok().filter(|&disk| disk != 0);
+                disk.ok_or_else(|| format!("`disk` is no hexadecimal number: {text}"))?
+            }
+        };
+        let starts = number("starts", field("starts")?)?;
+        let lived = flag("lived", &field("lived")?, ["yes", "no"])?;
+        let is_sound = match format {
+            1 | 2 => true,
+            _ => flag("state", &field("state")?, ["sound", "differs"])?,
+        };
+        Ok(Meta { id, cluster, disk, starts, lived, is_sound })
+    }
+
+    fn text(&self) -> String {
+        let Meta { id, cluster, disk, starts, lived, is_sound } = self;
+        let lived = if *lived { "yes" } else { "no" };
+        let state = if *is_sound { "sound" } else { "differs" };
+        format!(
+            "format {FORMAT}\nnode {id}\ncluster {cluster}\ndisk {disk:016x}\nstarts {starts}\n\
+             lived {lived}\nstate {state}\n"
+        )
+    }
+
+    fn write(&self, path: &Path) -> Result<(), String> {
+        let file = path.join("raftkv");
+        let temporary = path.join("raftkv.tmp");
+        let written = File::create(&temporary).and_then(|mut out| {
+            out.write_all(self.text().as_bytes())?;
+            out.sync_all()?;
+            fs::rename(&temporary, &file)?;
+            File::open(path)?.sync_all()
+        });
+        written.map_err(|error| format!("{}: {error}", file.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_directory_says_comes_back() {
+        let meta =
+            Meta { id: 3, cluster: "a b".into(), disk: 5, starts: 7, lived: true, is_sound: true };
+        assert_eq!(Meta::parse(&meta.text()), Ok(meta));
+    }
+
+    #[test]
+    fn other_formats_are_refused() {
+        let text =
+            Meta { id: 3, cluster: "a".into(), disk: 5, starts: 7, lived: true, is_sound: true }
+                .text();
+        let newer = text.replace("format 3", "format 4");
+        assert_eq!(
+            Meta::parse(&newer),
+            Err("format 4 is not known; this program knows 1 to 3".to_owned())
+        );
+        let older = "format 1\nnode 3\ncluster a\nstarts 7\nlived yes\n";
+        assert_eq!(Meta::parse(older).map(|meta| meta.starts), Ok(7));
+        for cut in 0..text.len() - 1 {
+            assert!(Meta::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! A node's files on the machine's file system: file effects performed one by one.
+//!
+//! * What [`Disk::perform`] has synced survives a loss of power: content by `fdatasync`, names by
+//!   `fsync` of their directory, and of the directory above, which may be as new.
+//! * A failed effect is reported with the file and the system's error. Part of it may have
+//!   happened.
+//!
+//! **Not done here:** deciding what to write. That is `squall_node::store`'s.
+
+mod directory;
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use squall_system::{
+    Called, DiskAnswer, DiskError, DiskFailure, Effect, FileEffect, FilePath, Files,
+};
+
+use crate::metrics::Metrics;
+
+pub(crate) use directory::{DataDir, Meta};
+
+/// Files kept open for appending: the segment that is written, and the one before.
+const OPEN_MAX: usize = 4;
+
+/// The files below one directory.
+pub(crate) struct Disk {
+    root: PathBuf,
+    open: RefCell<BTreeMap<FilePath, File>>,
+    metrics: Arc<Metrics>,
+    log: slog::Logger,
+}
+
+impl Disk {
+    /// The files below `root`, which exists.
+    pub(crate) fn new(root: &Path, metrics: Arc<Metrics>, log: slog::Logger) -> Self {
+        Disk { root: root.to_owned(), open: RefCell::default(), metrics, log }
+    }
+
+    /// Performs a file effect.
+    ///
+    /// # Errors
+    ///
+    /// The error of the system, as the node knows it.
+    ///
+    /// # Panics
+    ///
+    /// If the effect is not about files.
+    pub(crate) fn perform<M>(&self, effect: &Effect<M>) -> Result<(), DiskFailure> {
+        let path = effect.path();
+        let result = match effect {
+            Effect::Append { path, data } => self.append(path, data),
+            Effect::Write { path, offset, data } => self.write(path, *offset, data),
+            Effect::Truncate { path, len } => {
+                self.existing(path).and_then(|file| file.set_len(*len))
+            }
+            Effect::Sync { path } => self.sync(path),
+            Effect::Rename { from, to } => self.rename(from, to),
+            Effect::Remove { path } => self.remove(path),
+            Effect::SyncDir { dir } => self.sync_dir(dir),
+            Effect::Called(called) => return answered(called),
+            _ => unreachable!("{} is no file effect", effect.name()),
+        };
+        result.map_err(|error| {
+            self.open.borrow_mut().clear();
+            let file = self.root.join(&**path);
+            slog::error!(self.log, "{} of {} failed: {error}", effect.name(), file.display());
+            DiskFailure::of(effect, disk_error(&error))
+        })
+    }
+
+    fn append(&self, path: &FilePath, data: &[u8]) -> io::Result<()> {
+        self.metrics.written_bytes.add(data.len() as u64);
+        let mut open = self.open.borrow_mut();
+        if let Some(mut file) = open.get(path) {
+            return file.write_all(data);
+        }
+        let mut file = self.create(path, OpenOptions::new().append(true))?;
+        file.write_all(data)?;
+        if open.len() >= OPEN_MAX {
+            open.clear();
+        }
+        open.insert(path.clone(), file);
+        Ok(())
+    }
+
+    fn write(&self, path: &FilePath, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.metrics.written_bytes.add(data.len() as u64);
+        self.create(path, OpenOptions::new().write(true))?.write_all_at(data, offset)
+    }
+
+    fn sync(&self, path: &FilePath) -> io::Result<()> {
+        let start = Instant::now();
+        match self.open.borrow().get(path) {
+            Some(file) => file.sync_data()?,
+            None => self.existing(path)?.sync_data()?,
+        }
+        let is_snapshot = path.starts_with("snap/");
+        let syncs =
+            if is_snapshot { &self.metrics.snapshot_syncs } else { &self.metrics.file_syncs };
+        syncs.record(start.elapsed());
+        Ok(())
+    }
+
+    fn rename(&self, from: &FilePath, to: &FilePath) -> io::Result<()> {
+        self.close(from);
+        self.close(to);
+        fs::rename(self.root.join(&**from), self.root.join(&**to))
+    }
+
+    fn remove(&self, path: &FilePath) -> io::Result<()> {
+        self.close(path);
+        match fs::remove_file(self.root.join(&**path)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn sync_dir(&self, dir: &FilePath) -> io::Result<()> {
+        let start = Instant::now();
+        let path = self.root.join(&**dir);
+        fs::create_dir_all(&path)?;
+        File::open(&path)?.sync_all()?;
+        if !dir.is_empty() {
+            File::open(&self.root)?.sync_all()?;
+        }
+        self.metrics.directory_syncs.record(start.elapsed());
+        Ok(())
+    }
+
+    fn close(&self, path: &FilePath) {
+        self.open.borrow_mut().remove(path);
+    }
+
+    /// What was read of a file, or `None` if it is not there.
+    fn found<T>(&self, path: &str, read: io::Result<T>) -> Result<Option<T>, DiskError> {
+        match read {
+            Ok(content) => Ok(Some(content)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => {
+                slog::error!(self.log, "{}/{path}: {error}", self.root.display());
+                Err(disk_error(&error))
+            }
+        }
+    }
+
+    /// Opens a file that must be there, for writing.
+    fn existing(&self, path: &FilePath) -> io::Result<File> {
+        OpenOptions::new().write(true).open(self.root.join(&**path))
+    }
+
+    /// Opens a file, and makes it and its directory if they are absent.
+    fn create(&self, path: &FilePath, options: &mut OpenOptions) -> io::Result<File> {
+        let path = self.root.join(&**path);
+        if let Some(parent) = path.parent() {
+            fs::create_dir_all(parent)?;
+        }
+        options.create(true).open(path)
+    }
+}
+
+/// What was performed when the node called. A failure that the node does not know of is reported now.
+fn answered(called: &Called) -> Result<(), DiskFailure> {
+    match called.error {
+        Some(error) if !called.is_answered => Err(DiskFailure::of(&called.effect, error)),
+        _ => Ok(()),
+    }
+}
+
+/// Nothing that is performed here waits: a call is performed when it is made. Messages that were
+/// pushed before it leave after it, which promises nothing too early.
+impl Files for Disk {
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
+        self.found(path, fs::read(self.root.join(path)))
+    }
+
+    fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
+        let failed = |error: io::Error| {
+            slog::error!(self.log, "{}/{dir}: {error}", self.root.display());
+            disk_error(&error)
+        };
+        let entries = match fs::read_dir(self.root.join(dir)) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(failed(error)),
+        };
+        let mut paths: Vec<FilePath> = Vec::new();
+        for entry in entries {
+            let entry = entry.map_err(failed)?;
+            // A name that is no text is not one of the node's.
+            let Ok(name) = entry.file_name().into_string() else { continue };
+            if entry.file_type().map_err(failed)?.is_file() {
+                let path = if dir.is_empty() { name } else { format!("{dir}/{name}") };
+                paths.push(path.into());
+            }
+        }
+        paths.sort();
+        Ok(paths)
+    }
+
+    fn read_at(
+        &self,
+        path: &str,
+        offset: u64,
+        buffer: &mut [u8],
+    ) -> Result<Option<usize>, DiskError> {
+        let read = File::open(self.root.join(path));
+        self.found(path, read.and_then(|file| read_range(&file, offset, buffer)))
+    }
+
+    fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
+        let metadata = fs::metadata(self.root.join(path));
+        self.found(path, metadata.map(|metadata| metadata.len()))
+    }
+
+    fn call(&self, effect: &FileEffect) -> DiskAnswer {
+        DiskAnswer { number: 0, result: self.perform(effect).map_err(|failure| failure.error) }
+    }
+}
+
+/// Fills the buffer as far as the file goes.
+fn read_range(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+    let mut len = 0;
+    while len < buffer.len() {
+        match file.read_at(&mut buffer[len..], offset + len as u64) {
+            Ok(0) => break,
+            Ok(read) => len += read,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(len)
+}
+
+fn disk_error(error: &io::Error) -> DiskError {
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => DiskError::Full,
+        ErrorKind::NotFound => DiskError::NotFound,
+        _ => DiskError::Io,
+    }
+}

@@ -1,0 +1,308 @@
+//! The meaning of a request, from its method and its target alone.
+//!
+//! | raftexample's paths | |
+//! |---|---|
+//! | `PUT /KEY`, `GET /KEY` | sets, reads a key |
+//! | `POST /ID`, `DELETE /ID` | adds a member whose peer address is the body, removes one |
+//!
+//! | path | |
+//! |---|---|
+//! | `GET`, `PUT`, `DELETE /v1/kv/KEY` | `GET ?consistency=read-index` (or `lease`, `log`, `local`); `PUT ?expect=VALUE` or `?expect-absent` compares first |
+//! | `POST /v1/kv/KEY` | appends the body |
+//! | `GET /v1/kv?prefix=TEXT` | all keys that begin so |
+//! | `POST /v1/call/KEY` | hands the body to a custom state machine |
+//! | `POST /v1/session` | opens a session |
+//! | `GET /v1/status`, `GET /v1/members` | |
+//! | `POST /v1/members/ID`, `DELETE /v1/members/ID` | as above; `?learner` adds one without a vote; `?force` also if the cluster would stop |
+//! | `POST /v1/transfer?to=ID` | hands over the leadership |
+//! | `GET /metrics`, `GET /health` | |
+//!
+//! An id that was removed may be added again for a node that starts on its old directory. An empty
+//! directory needs a new id: its node would not know the votes of the old one.
+//!
+//! Reserved: the short form does not reach keys named `metrics` or `health` or that begin with
+//! `v1/`, and `DELETE /KEY` is about members; `/v1/kv/KEY` reaches all keys but those that begin
+//! with a zero byte. In both forms `%XX` encodes a byte.
+
+use bytes::Bytes;
+use hyper::{Method, StatusCode, Uri};
+use percent_encoding::percent_decode_str;
+use squall_system::{NodeId, NodeSet, OpKind, ReadMode};
+
+/// Bytes of a key, at most: the node's own limit.
+pub(super) const KEY_BYTES_MAX: usize = 4 << 10;
+
+/// The meaning of a request, without its body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    Op { kind: OpKind, key: Bytes, expect: Option<Bytes>, read: Option<ReadMode> },
+    List { prefix: Bytes },
+    OpenSession,
+    Status,
+    Members,
+    AddMember { id: NodeId, learner: bool, force: bool },
+    RemoveMember { id: NodeId, force: bool },
+    Transfer { to: NodeId },
+    Metrics,
+    Health,
+}
+
+/// Why a request is not valid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct HttpError {
+    pub(super) status: StatusCode,
+    pub(super) reason: String,
+    /// The methods that the path takes, if it is the method that is wrong.
+    pub(super) allowed: String,
+}
+
+impl HttpError {
+    pub(super) fn new(status: StatusCode, reason: impl Into<String>) -> Self {
+        HttpError { status, reason: reason.into(), allowed: String::new() }
+    }
+
+    pub(super) fn bad(reason: impl Into<String>) -> Self {
+        HttpError::new(StatusCode::BAD_REQUEST, reason)
+    }
+}
+
+/// Reads a request's target.
+///
+/// # Errors
+///
+/// What is wrong with it, and what was expected.
+pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
+    let path = uri.path();
+    let mut query = Query::parse(uri.query().unwrap_or_default())?;
+    let route = match path {
+        "/metrics" => only(method, &Method::GET, Route::Metrics)?,
+        "/health" => only(method, &Method::GET, Route::Health)?,
+        "/v1/session" => only(method, &Method::POST, Route::OpenSession)?,
+        "/v1/kv" => {
+            let prefix = query.take("prefix").unwrap_or_default();
+            only(method, &Method::GET, Route::List { prefix })?
+        }
+        "/v1/status" => only(method, &Method::GET, Route::Status)?,
+        "/v1/members" => only(method, &Method::GET, Route::Members)?,
+        "/v1/transfer" => {
+            let to = query.take("to").ok_or_else(|| HttpError::bad("expected ?to=ID"))?;
+            only(method, &Method::POST, Route::Transfer { to: node(&to)? })?
+        }
+        _ => {
+            if let Some(id) = path.strip_prefix("/v1/members/") {
+                member(method, id, &mut query)?
+            } else if let Some(key) = path.strip_prefix("/v1/kv/") {
+                pair(method, key, &mut query)?
+            } else if let Some(key) = path.strip_prefix("/v1/call/") {
+                let (kind, key) = (OpKind::Call, checked(decode(key)?)?);
+                only(method, &Method::POST, Route::Op { kind, key, expect: None, read: None })?
+            } else if path == "/v1" || path.starts_with("/v1/") {
+                return Err(HttpError::new(StatusCode::NOT_FOUND, "no such path below /v1"));
+            } else {
+                short(method, path.strip_prefix('/').unwrap_or(path), &mut query)?
+            }
+        }
+    };
+    query.finish()?;
+    Ok(route)
+}
+
+fn only(method: &Method, allowed: &Method, route: Route) -> Result<Route, HttpError> {
+    if method == allowed { Ok(route) } else { Err(not_allowed(&[allowed])) }
+}
+
+fn not_allowed(allowed: &[&Method]) -> HttpError {
+    let names: Vec<&str> = allowed.iter().map(|method| method.as_str()).collect();
+    let allowed = names.join(", ");
+    let reason = format!("expected {allowed}");
+    HttpError { status: StatusCode::METHOD_NOT_ALLOWED, reason, allowed }
+}
+
+/// The paths of raftexample.
+fn short(method: &Method, rest: &str, query: &mut Query) -> Result<Route, HttpError> {
+    match *method {
+        Method::GET | Method::PUT => pair(method, rest, query),
+        Method::POST | Method::DELETE => member(method, rest, query),
+        _ => Err(not_allowed(&[&Method::GET, &Method::PUT, &Method::POST, &Method::DELETE])),
+    }
+}
+
+fn member(method: &Method, id: &str, query: &mut Query) -> Result<Route, HttpError> {
+    let id = node(id.as_bytes())?;
+    match *method {
+        Method::POST => {
+            let learner = query.flag("learner")?;
+            Ok(Route::AddMember { id, learner, force: query.flag("force")? })
+        }
+        Method::DELETE => Ok(Route::RemoveMember { id, force: query.flag("force")? }),
+        _ => Err(not_allowed(&[&Method::POST, &Method::DELETE])),
+    }
+}
+
+fn pair(method: &Method, key: &str, query: &mut Query) -> Result<Route, HttpError> {
+    let key = checked(decode(key)?)?;
+    let mut kinds = OpKind::ALL.into_iter().filter(|kind| kind.method() == Some(method.as_str()));
+    let (Some(plain), comparing) = (kinds.next(), kinds.next()) else {
+        return Err(not_allowed(&[&Method::GET, &Method::PUT, &Method::POST, &Method::DELETE]));
+    };
+    let (kind, expect) = match comparing {
+        Some(comparing) => match (query.take("expect"), query.take("expect-absent")) {
+            (None, None) => (plain, None),
+            (Some(value), None) => (comparing, Some(value)),
+            (None, Some(value)) if value.is_empty() => (comparing, None),
+            (None, Some(_)) => return Err(HttpError::bad("expect-absent: expected no value")),
+            (Some(_), Some(_)) => {
+                return Err(HttpError::bad("expected one of expect and expect-absent"));
+            }
+        },
+        None => (plain, None),
+    };
+    let mode = if *method == Method::GET { query.take("consistency") } else { None };
+    let read = mode.map(|mode| read_mode(&mode)).transpose()?;
+    Ok(Route::Op { kind, key, expect, read })
+}
+
+fn checked(key: Bytes) -> Result<Bytes, HttpError> {
+    if key.is_empty() {
+        return Err(HttpError::bad("expected a key after the last /"));
+    }
+    if key[0] == 0 {
+        return Err(HttpError::bad("keys that begin with a zero byte are reserved"));
+    }
+    if key.len() > KEY_BYTES_MAX {
+        let reason = format!("a key of {} bytes; expected at most {KEY_BYTES_MAX}", key.len());
+        return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
+    }
+    Ok(key)
+}
+
+fn read_mode(text: &[u8]) -> Result<ReadMode, HttpError> {
+    let modes = [ReadMode::ReadIndex, ReadMode::Lease, ReadMode::Log, ReadMode::Local];
+    let mode = modes.into_iter().find(|mode| mode.name().as_bytes() == text);
+    mode.ok_or_else(|| HttpError::bad("consistency: expected read-index, lease, log or local"))
+}
+
+fn node(text: &[u8]) -> Result<NodeId, HttpError> {
+    let id = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
+    let id = id.filter(|id| (1..=NodeSet::MAX).contains(id));
+    id.ok_or_else(|| HttpError::bad("expected the id of a node, from 1 to 63"))
+}
+
+/// Decodes `%XX`.
+fn decode(text: &str) -> Result<Bytes, HttpError> {
+    let is_byte = |rest: &str| {
+        rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
+    };
+    if !text.split('%').skip(1).all(is_byte) {
+        return Err(HttpError::bad("expected two hexadecimal digits after %"));
+    }
+    Ok(percent_decode_str(text).collect())
+}
+
+/// The options after `?`.
+struct Query(Vec<(Bytes, Bytes)>);
+
+impl Query {
+    fn parse(text: &str) -> Result<Query, HttpError> {
+        let parts = text.split('&').filter(|part| !part.is_empty());
+        let pair = |part: &str| {
+            let (name, value) = part.split_once('=').unwrap_or((part, ""));
+            Ok((decode(name)?, decode(value)?))
+        };
+        parts.map(pair).collect::<Result<_, _>>().map(Query)
+    }
+
+    fn take(&mut self, name: &str) -> Option<Bytes> {
+        let position = self.0.iter().position(|(known, _)| known == name.as_bytes())?;
+        Some(self.0.swap_remove(position).1)
+    }
+
+    fn flag(&mut self, name: &str) -> Result<bool, HttpError> {
+        match self.take(name).as_deref() {
+            None | Some(b"false") => Ok(false),
+            Some(b"" | b"true") => Ok(true),
+            Some(_) => Err(HttpError::bad(format!("{name}: expected true or false"))),
+        }
+    }
+
+    /// Refuses options that were not taken: a misspelt one must not be ignored.
+    fn finish(&self) -> Result<(), HttpError> {
+        match self.0.first() {
+            None => Ok(()),
+            Some((name, _)) => {
+                let name = String::from_utf8_lossy(name);
+                Err(HttpError::bad(format!("the option {name} is not known here")))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(method: &str, target: &str) -> Result<Route, HttpError> {
+        route(&method.parse().unwrap(), &target.parse().unwrap())
+    }
+
+    #[test]
+    fn short_and_long_paths_name_the_same_keys() {
+        let key = Bytes::from_static(b"a/b \xff");
+        let route = |kind| Ok(Route::Op { kind, key: key.clone(), expect: None, read: None });
+        assert_eq!(of("GET", "/a/b%20%fF"), route(OpKind::Get));
+        assert_eq!(of("GET", "/v1/kv/a/b%20%FF"), route(OpKind::Get));
+        assert_eq!(of("PUT", "/a/b%20%ff"), route(OpKind::Put));
+    }
+
+    #[test]
+    fn members_are_named_by_number() {
+        assert_eq!(of("POST", "/4"), Ok(Route::AddMember { id: 4, learner: false, force: false }));
+        assert_eq!(
+            of("POST", "/v1/members/4?learner&force"),
+            Ok(Route::AddMember { id: 4, learner: true, force: true })
+        );
+        assert_eq!(of("DELETE", "/63"), Ok(Route::RemoveMember { id: 63, force: false }));
+        for bad in ["/0", "/64", "/x", "/v1/members/", "/4?learner=perhaps"] {
+            assert_eq!(of("POST", bad).unwrap_err().status, StatusCode::BAD_REQUEST, "{bad}");
+        }
+    }
+
+    #[test]
+    fn options_are_read_or_refused() {
+        let key = Bytes::from_static(b"k");
+        let route = |kind, expect, read| Ok(Route::Op { kind, key: key.clone(), expect, read });
+        let lease = Some(ReadMode::Lease);
+        assert_eq!(of("GET", "/k?consistency=lease"), route(OpKind::Get, None, lease));
+        let cas = |expect| route(OpKind::Cas, expect, None);
+        assert_eq!(of("PUT", "/v1/kv/k?expect=%41b"), cas(Some("Ab".into())));
+        assert_eq!(of("PUT", "/v1/kv/k?expect="), cas(Some(Bytes::new())));
+        assert_eq!(of("PUT", "/v1/kv/k?expect-absent"), cas(None));
+        assert_eq!(of("POST", "/v1/transfer?to=2"), Ok(Route::Transfer { to: 2 }));
+        let bad = [
+            ("GET", "/k?consistancy=lease"),
+            ("GET", "/k?consistency=eventual"),
+            ("PUT", "/k?expect=a&expect-absent"),
+            ("PUT", "/k?expect=a&expect=b"),
+            ("GET", "/"),
+            ("GET", "/v1/kv/"),
+            ("GET", "/k%4"),
+            ("GET", "/%00k"),
+            ("POST", "/v1/transfer"),
+        ];
+        for (method, target) in bad {
+            assert_eq!(of(method, target).unwrap_err().status, StatusCode::BAD_REQUEST, "{target}");
+        }
+    }
+
+    #[test]
+    fn what_is_not_there_says_so() {
+        assert_eq!(of("GET", "/v1/nothing").unwrap_err().status, StatusCode::NOT_FOUND);
+        for (method, target) in [("PUT", "/metrics"), ("PATCH", "/k"), ("GET", "/v1/session")] {
+            let error = of(method, target).unwrap_err();
+            assert_eq!(error.status, StatusCode::METHOD_NOT_ALLOWED, "{method} {target}");
+            assert!(!error.allowed.contains(method) && !error.allowed.is_empty(), "{error:?}");
+        }
+        let long = format!("/{}", "k".repeat(KEY_BYTES_MAX + 1));
+        assert_eq!(of("PUT", &long).unwrap_err().status, StatusCode::PAYLOAD_TOO_LARGE);
+    }
+}

@@ -1,0 +1,148 @@
+//! The receiving end: connections of peers. Nothing is accepted from one before the handshake.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use squall_system::NodeId;
+use tokio::io::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::Stream;
+use super::handshake::{self, HandshakeError};
+use super::stream::{self, ConnectionError, FrameReader};
+use super::tls::Tls;
+use super::wire::Frame;
+use crate::metrics::DropReason;
+use crate::shared::{Event, Shared};
+
+/// Connections of peers at the same time, including those before the handshake.
+const CONNECTIONS_MAX: usize = 256;
+/// For the handshake.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
+
+/// Takes connections of peers. Runs until it is dropped.
+pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
+    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    loop {
+        let stream = match listener.accept().await {
+            Ok((stream, _)) => stream,
+            Err(error) => {
+                // Perhaps out of file descriptors: others must end first.
+                slog::warn!(shared.log, "cannot accept a peer's connection: {error}");
+                sleep(Duration::from_millis(100)).await;
+                continue;
+            }
+        };
+        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+            shared.metrics.peers_refused.add(1);
+            continue;
+        };
+        let (shared, tls) = (Arc::clone(&shared), tls.clone());
+        tokio::spawn(async move {
+            serve(&shared, tls, stream).await;
+            drop(permit);
+        });
+    }
+}
+
+async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream) {
+    let from = stream.peer_addr();
+    let place = from.map_or_else(|_| "an unknown place".to_owned(), |from| from.to_string());
+    let (peer, reader, writer) =
+        match timeout(HANDSHAKE_TIME, authenticate(shared, tls, stream)).await {
+            Ok(Ok(accepted)) => accepted,
+            Ok(Err(failure)) => {
+                if let HandshakeError::Connection(ConnectionError::Bad(why)) = failure {
+                    shared.metrics.drop_frame(why);
+                }
+                return refuse(shared, &place, &failure.to_string());
+            }
+            Err(_) => return refuse(shared, &place, "no handshake in time"),
+        };
+    if let Err(ConnectionError::Bad(why)) = receive(shared, peer, reader, writer).await {
+        shared.metrics.drop_frame(why);
+        slog::warn!(shared.log, "cut off node {}: bad frame ({})", peer.0, why.name());
+    }
+}
+
+/// Counts a refused connection, and logs it unless strangers have filled the log already.
+fn refuse(shared: &Shared, place: &str, reason: &str) {
+    shared.metrics.peers_refused.add(1);
+    shared.log_stranger(format_args!("a peer from {place}: {reason}"));
+}
+
+/// A peer, its disk, and its connection.
+type AcceptedPeer = ((NodeId, u64), FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
+
+async fn authenticate(
+    shared: &Shared,
+    tls: Option<Tls>,
+    stream: TcpStream,
+) -> Result<AcceptedPeer, HandshakeError> {
+    let closed = |error| HandshakeError::Connection(ConnectionError::Closed(error));
+    stream.set_nodelay(true).map_err(closed)?;
+    let stream: Stream = match tls {
+        Some(tls) => tls.accept(stream).await.map_err(closed)?,
+        None => Box::pin(stream),
+    };
+    let (reader, mut writer) = tokio::io::split(stream);
+    let mut reader = FrameReader::new(reader);
+    let hello = handshake::accept(shared, &mut reader, &mut writer).await?;
+    shared.update_book(|book| book.take_hello(hello.from, &hello.peer, &hello.client));
+    Ok(((hello.from, hello.disk), reader, writer))
+}
+
+/// Hands over what a peer sends, until the connection breaks.
+async fn receive(
+    shared: &Shared,
+    (peer, disk): (NodeId, u64),
+    mut reader: FrameReader<ReadHalf<Stream>>,
+    mut writer: WriteHalf<Stream>,
+) -> Result<(), ConnectionError> {
+    let mut out = Vec::new();
+    let mut book = shared.watch_book();
+    loop {
+        let (kind, content) = tokio::select! {
+            frame = reader.next() => frame?,
+            // The peer connects again, and the handshake reports why it is refused.
+            _ = book.wait_for(|_| shared.expulsion(peer, disk).is_some()) => return Ok(()),
+        };
+        shared.metrics.frames_received.add(1);
+        shared.metrics.bytes_received.add(content.len() as u64 + 9);
+        let Some(frame) = Frame::decode(kind, &content) else {
+            return Err(ConnectionError::Bad(DropReason::Malformed));
+        };
+        match frame {
+            Frame::Message { message, report } => {
+                if message.from != peer || message.to != shared.settings.id {
+                    return Err(ConnectionError::Bad(DropReason::Forged));
+                }
+                let taken = shared.post_message(peer, message);
+                if let Some(token) = report.filter(|_| taken) {
+                    Frame::Taken { token }.encode(&mut out);
+                }
+            }
+            Frame::Admin { id, admin } => {
+                shared.post(Event::ForwardedAdmin { from: peer, id, admin });
+            }
+            Frame::AdminAnswer { id, reply } => {
+                shared.post(Event::AdminReply { id, reply });
+            }
+            Frame::Digest { index, digest } => {
+                shared.post(Event::Digest { from: peer, index, digest });
+            }
+            Frame::Ping => {
+                Frame::Pong.encode(&mut out);
+            }
+            Frame::Pong | Frame::Taken { .. } => {
+                return Err(ConnectionError::Bad(DropReason::Malformed));
+            }
+        }
+        if !out.is_empty() {
+            stream::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
+            out.clear();
+        }
+    }
+}

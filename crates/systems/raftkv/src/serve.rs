@@ -1,0 +1,210 @@
+//! One node as a process: everything is opened, started, and ended in order.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::Duration;
+
+use squall_system::{Halt, HaltReason};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::args::ServeArgs;
+use crate::disk::DataDir;
+use crate::driver;
+use crate::http;
+use crate::metrics::Metrics;
+use crate::peers::tls::Tls;
+use crate::peers::{accept, links};
+use crate::service::Service;
+use crate::settings::Settings;
+use crate::shared::{Event, MAILBOX_EVENTS, Shared};
+
+/// The node has ended itself because its disk, its files or its library failed it.
+const ENDED: u8 = 1;
+/// An argument, a file or an address is not usable.
+const BAD_INPUT: u8 = 2;
+/// A defect of this program.
+const DEFECT: u8 = 101;
+
+/// For a leader that stops to hand over.
+const RESIGN_TIME: Duration = Duration::from_secs(2);
+
+/// Serves until the node ends, or is asked to.
+pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
+    match prepared(args, service) {
+        Ok(code) => code,
+        Err(reason) => {
+            eprintln!("raftkv: {reason}");
+            ExitCode::from(BAD_INPUT)
+        }
+    }
+}
+
+fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
+    let settings = Settings::new(args, service)?;
+    let log = crate::log::logger(settings.id, args.quiet, args.log_format);
+    let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
+    let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
+    check_age(args, directory.meta().starts == 0)
+        .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
+    if args.bootstrap {
+        directory.count_start()?;
+        slog::info!(log, "the directory is made; start the node without --bootstrap");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let disk = directory.meta().disk;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
+    let result = runtime.block_on(async {
+        let peers = bind(settings.listen_peers.clone(), "peers").await?;
+        let client_address =
+            (settings.client_address.ip().to_string(), settings.client_address.port());
+        let clients = bind(client_address, "clients").await?;
+        let (sender, mailbox) = sync_channel(MAILBOX_EVENTS);
+        let shared =
+            Arc::new(Shared::new(settings, disk, Arc::new(Metrics::default()), log, sender));
+        run(shared, tls, directory, mailbox, (peers, clients), args.stop_with_stdin).await
+    });
+    // Tasks in the background are no longer needed.
+    runtime.shutdown_background();
+    result
+}
+
+/// Refuses a directory that is new although it must not be, or the other way round.
+fn check_age(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
+    match (is_new, args.bootstrap) {
+        (false, true) => Err("is a member's directory already; --bootstrap is given once"),
+        (true, false) if args.force_new_cluster => {
+            Err("is empty; --force-new-cluster needs the directory of a surviving member")
+        }
+        (true, false) if args.require_bootstrap => Err(
+            "is empty; a new member needs --bootstrap once, and a member that has lost its disk \
+             must be removed and added under a new id",
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Talks to peers, as soon as the node knows whom it must refuse.
+async fn meet_peers(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
+    shared.members_known.notified().await;
+    tokio::spawn(accept::listen(Arc::clone(&shared), tls.clone(), listener));
+    links::keep(shared, tls).await;
+}
+
+async fn bind((host, port): (String, u16), users: &str) -> Result<TcpListener, String> {
+    let listener = TcpListener::bind((host.as_str(), port)).await;
+    listener.map_err(|error| format!("cannot listen for {users} at {host}:{port}: {error}"))
+}
+
+async fn run(
+    shared: Arc<Shared>,
+    tls: Option<Tls>,
+    directory: DataDir,
+    mailbox: Receiver<Event>,
+    (peers, clients): (TcpListener, TcpListener),
+    stop_with_stdin: bool,
+) -> Result<ExitCode, String> {
+    let mut ended = start_node(&shared, directory, mailbox)?;
+    if shared.settings.config.forced_members.is_empty() {
+        tokio::spawn(meet_peers(Arc::clone(&shared), tls, peers));
+    }
+    let (stop, stopped) = watch::channel(false);
+    let serving = tokio::spawn(http::serve(Arc::clone(&shared), clients, stopped));
+    let settings = &shared.settings;
+    let scheme = settings.access.scheme();
+    slog::info!(shared.log, "serving clients at {scheme}://{}", settings.client_address);
+
+    let asked = asked_to_stop(stop_with_stdin);
+    tokio::pin!(asked);
+    let code = tokio::select! {
+        end = &mut ended => {
+            let code = exit_code(&shared, end);
+            if shared.comparison().is_in_doubt {
+                // The process stays, so that /health can say why the node has ended.
+                asked.await;
+            }
+            code
+        }
+        reason = &mut asked => {
+            slog::info!(shared.log, "stopping: {reason}");
+            let (answer, resigned) = oneshot::channel();
+            shared.post(Event::Resign { answer });
+            // It stops whether or not the leadership has moved.
+            let _ = timeout(RESIGN_TIME, resigned).await;
+            while !shared.post(Event::Stop) && !ended.is_terminated() {
+                sleep(Duration::from_millis(10)).await;
+            }
+            exit_code(&shared, ended.await)
+        }
+    };
+    let _ = stop.send(true);
+    let _ = serving.await;
+    code
+}
+
+/// Starts the thread of the node. The receiver gets its end.
+fn start_node(
+    shared: &Arc<Shared>,
+    directory: DataDir,
+    mailbox: Receiver<Event>,
+) -> Result<oneshot::Receiver<Result<Halt, String>>, String> {
+    let (sender, receiver) = oneshot::channel();
+    let shared = Arc::clone(shared);
+    std::thread::Builder::new()
+        .name("node".into())
+        .spawn(move || drop(sender.send(driver::run(shared, directory, &mailbox))))
+        .map_err(|error| format!("no thread for the node: {error}"))?;
+    Ok(receiver)
+}
+
+/// Waits for a reason to stop.
+async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
+    let listen = |kind| signal(kind).expect("signals can be listened to");
+    let (mut terminate, mut interrupt) =
+        (listen(SignalKind::terminate()), listen(SignalKind::interrupt()));
+    let input_end = Arc::new(Notify::new());
+    if stop_with_stdin {
+        let input_end = Arc::clone(&input_end);
+        // It blocks, and ends with the process.
+        std::thread::spawn(move || {
+            let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+            input_end.notify_one();
+        });
+    }
+    tokio::select! {
+        _ = terminate.recv() => "SIGTERM",
+        _ = interrupt.recv() => "SIGINT",
+        () = input_end.notified() => "the standard input has ended",
+    }
+}
+
+/// What the thread of the node has left.
+type End = Result<Result<Halt, String>, oneshot::error::RecvError>;
+
+/// Logs the end of the node, and says what it means for the process.
+fn exit_code(shared: &Shared, end: End) -> Result<ExitCode, String> {
+    // The thread's panic has been printed.
+    let Ok(end) = end else { return Ok(ExitCode::from(DEFECT)) };
+    let Halt { reason, detail } = end?;
+    Ok(match reason {
+        HaltReason::Stopped => {
+            slog::info!(shared.log, "stopped: {detail}");
+            ExitCode::SUCCESS
+        }
+        HaltReason::Removed => {
+            slog::info!(shared.log, "the cluster has removed this node: {detail}");
+            ExitCode::SUCCESS
+        }
+        HaltReason::DiskFailed
+        | HaltReason::Corrupt
+        | HaltReason::Inconsistent
+        | HaltReason::Library => {
+            slog::crit!(shared.log, "the node has ended itself ({}): {detail}", reason.name());
+            ExitCode::from(ENDED)
+        }
+    })
+}

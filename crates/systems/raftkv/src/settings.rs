@@ -1,0 +1,294 @@
+//! What the arguments mean, checked as a whole before anything is opened.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use squall_node::Config;
+use squall_system::{NodeId, NodeSet, Start};
+
+use crate::access::Access;
+use crate::args::{Compat, ServeArgs};
+use crate::peers::tls::TlsFiles;
+use crate::secret;
+use crate::service::Service;
+use crate::url::Url;
+
+/// Ticks between heartbeats.
+pub(crate) const HEARTBEAT_TICKS: u64 = 5;
+
+/// A node's settings.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) id: NodeId,
+    pub(crate) service: Service,
+    /// Peer addresses of the nodes 1, 2, ...
+    pub(crate) cluster: Vec<Url>,
+    pub(crate) cluster_name: String,
+    pub(crate) start: Start,
+    pub(crate) data_dir: PathBuf,
+    /// Where clients are served.
+    pub(crate) client_address: SocketAddr,
+    /// Where clients find this node, for hints.
+    pub(crate) client_url: String,
+    /// Names under which clients may ask, beside addresses and `localhost`.
+    pub(crate) client_names: Vec<String>,
+    pub(crate) access: Access,
+    /// Where peers are found if the cluster's address will not do.
+    pub(crate) peers: Vec<(NodeId, Url)>,
+    /// Where to listen for peers.
+    pub(crate) listen_peers: (String, u16),
+    /// What peers must have; empty for nothing.
+    pub(crate) token: Vec<u8>,
+    pub(crate) tls: Option<TlsFiles>,
+    /// Whether peers beyond this machine need neither token nor TLS.
+    pub(crate) insecure_peers: bool,
+    pub(crate) compat: Option<Compat>,
+    pub(crate) config: Config,
+    /// Bytes of all keys and values beyond which clients cannot write.
+    pub(crate) state_bytes_max: u64,
+    /// Bytes per second; at least one piece.
+    pub(crate) snapshot_receive_rate: u64,
+    pub(crate) request_time: Duration,
+    pub(crate) connections_max: usize,
+}
+
+impl Settings {
+    /// Checks the arguments.
+    ///
+    /// # Errors
+    ///
+    /// The argument, what is wrong with it, and what was expected.
+    pub(crate) fn new(args: &ServeArgs, service: Service) -> Result<Settings, String> {
+        let cluster = args.cluster.clone();
+        check_cluster(&cluster)?;
+        let own = match usize::try_from(args.id).ok().and_then(|id| cluster.get(id.checked_sub(1)?))
+        {
+            Some(url) => url.clone(),
+            None => {
+                let count = cluster.len();
+                return Err(format!(
+                    "--id {}: --cluster names the nodes 1 to {count}; expected one of them",
+                    args.id
+                ));
+            }
+        };
+        let access = Access::read(&args.access, args.host)?;
+        let token = args.token_file.as_ref().map(|path| secret::token("--token-file", path));
+        let client_address = SocketAddr::new(args.host, args.port);
+        let client_url = match &args.client_url {
+            Some(url) => url.to_string(),
+            None => format!("{}://{client_address}", access.scheme()),
+        };
+        let named = args.client_url.iter().map(|url| url.host.clone());
+        let client_names = args.allow_host.iter().cloned().chain(named).collect();
+        let listen_peers = match args.listen_peers {
+            Some(address) => (address.ip().to_string(), address.port()),
+            None => (own.host.clone(), own.port),
+        };
+        let voters = NodeSet::first(cluster.len() as u64);
+        let start =
+            if args.join { Start::Join } else { Start::Found { voters, learners: NodeSet::EMPTY } };
+        let name = args.cluster_name.as_deref().or(service.custom).unwrap_or("raftkv");
+        let data_dir = args.data_dir.clone();
+        let settings = Settings {
+            id: args.id,
+            service,
+            cluster_name: cluster_name(name)?,
+            start,
+            data_dir: data_dir.unwrap_or_else(|| format!("raftexample-{}", args.id).into()),
+            client_address,
+            client_url,
+            client_names,
+            peers: args.peer.clone(),
+            listen_peers,
+            access,
+            token: token.transpose()?.unwrap_or_default(),
+            tls: tls(args),
+            insecure_peers: args.insecure_peers,
+            compat: args.compat,
+            config: config(args)?,
+            state_bytes_max: args.state_bytes_max,
+            snapshot_receive_rate: receive_rate(args)?,
+            request_time: Duration::from_millis(args.request_millis.max(1)),
+            connections_max: args.connections_max.max(1),
+            cluster,
+        };
+        settings.check_addresses()?;
+        args.tls_key.iter().try_for_each(|path| secret::private("--tls-key", path))?;
+        Ok(settings)
+    }
+
+    /// The own peer address.
+    pub(crate) fn own_url(&self) -> &Url {
+        &self.cluster[self.id as usize - 1]
+    }
+
+    /// Whether a peer may be dialed.
+    ///
+    /// # Errors
+    ///
+    /// Why not.
+    pub(crate) fn may_dial(&self, url: &Url) -> Result<(), String> {
+        if url.tls && self.tls.is_none() {
+            return Err(format!("{url} needs --tls-cert, --tls-key and --tls-ca"));
+        }
+        if !url.tls && self.tls.is_some() {
+            return Err(format!("{url}: with --tls-cert, peer addresses begin with https://"));
+        }
+        if url.is_loopback() || self.peers_prove_themselves() || self.insecure_peers {
+            return Ok(());
+        }
+        Err(format!(
+            "{url} is beyond this machine: expected --token-file, --tls-cert or --insecure-peers"
+        ))
+    }
+
+    fn peers_prove_themselves(&self) -> bool {
+        !self.token.is_empty() || self.tls.is_some()
+    }
+
+    fn check_addresses(&self) -> Result<(), String> {
+        for url in &self.cluster {
+            self.may_dial(url).map_err(|reason| format!("--cluster {reason}"))?;
+        }
+        for (_, url) in &self.peers {
+            self.may_dial(url).map_err(|reason| format!("--peer {reason}"))?;
+        }
+        let (host, port) = &self.listen_peers;
+        let listen = Url { tls: self.tls.is_some(), host: host.clone(), port: *port };
+        self.may_dial(&listen).map_err(|reason| format!("--listen-peers {reason}"))?;
+        Ok(())
+    }
+}
+
+fn check_cluster(urls: &[Url]) -> Result<(), String> {
+    if urls.len() as u64 > NodeSet::MAX {
+        return Err(format!("--cluster: {} nodes; expected at most {}", urls.len(), NodeSet::MAX));
+    }
+    for (place, url) in urls.iter().enumerate() {
+        if urls[..place].contains(url) {
+            return Err(format!("--cluster: {url} is there twice"));
+        }
+    }
+    Ok(())
+}
+
+/// Reads a value of `--peer`.
+pub(crate) fn peer(text: &str) -> Result<(NodeId, Url), String> {
+    let (id, url) = text.split_once('=').ok_or("expected ID=URL")?;
+    let id = id.parse().ok().filter(|id| (1..=NodeSet::MAX).contains(id));
+    Ok((id.ok_or("expected an ID from 1 to 63")?, Url::parse(url)?))
+}
+
+/// Checks a value of `--cluster-name`.
+pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
+    let fits = (1..=64).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic());
+    if fits {
+        Ok(text.to_owned())
+    } else {
+        Err("expected 1 to 64 printable characters without spaces".to_owned())
+    }
+}
+
+fn tls(args: &ServeArgs) -> Option<TlsFiles> {
+    Some(TlsFiles {
+        certificate: args.tls_cert.clone()?,
+        key: args.tls_key.clone()?,
+        authority: args.tls_ca.clone()?,
+    })
+}
+
+fn config(args: &ServeArgs) -> Result<Config, String> {
+    let base = match args.compat {
+        Some(Compat::Raftexample) => Config::raftexample(),
+        None => Config::default(),
+    };
+    let tick_millis = args.heartbeat_millis / HEARTBEAT_TICKS;
+    let election_ticks = args.election_millis / tick_millis;
+    if !(2 * HEARTBEAT_TICKS..=100_000).contains(&election_ticks) {
+        let (given, least) = (args.election_millis, 2 * args.heartbeat_millis);
+        return Err(format!(
+            "--election-millis {given}: expected at least two heartbeats, {least}"
+        ));
+    }
+    Ok(Config {
+        tick: tick_millis * 1_000_000,
+        heartbeat_ticks: HEARTBEAT_TICKS as u32,
+        election_ticks: election_ticks as u32,
+        snapshot_every: args.snapshot_every,
+        snapshot_bytes: args.snapshot_bytes,
+        snapshot_piece_bytes: args.snapshot_piece_bytes,
+        catch_up_entries: args.catch_up_entries,
+        catch_up_bytes: args.catch_up_bytes,
+        segment_bytes: args.segment_bytes,
+        uncommitted_bytes_max: 16 << 20,
+        sessions_max: 1_024,
+        forced_members: args.force_new_cluster.then_some(args.id).into_iter().collect(),
+        ..base
+    })
+}
+
+/// A leader gives up on a follower that is silent for long.
+fn receive_rate(args: &ServeArgs) -> Result<u64, String> {
+    let (rate, piece) = (args.snapshot_receive_rate, args.snapshot_piece_bytes);
+    if rate < piece {
+        return Err(format!("--snapshot-receive-rate {rate}: expected at least a piece, {piece}"));
+    }
+    Ok(rate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args::Args;
+    use clap::Parser;
+
+    fn settings(arguments: &str) -> Result<Settings, String> {
+        let words = ["raftkv"].into_iter().chain(arguments.split_whitespace());
+        let args = Args::try_parse_from(words).map_err(|error| error.to_string())?;
+        Settings::new(&args.serve, Service::STORE)
+    }
+
+    #[test]
+    fn raftexamples_own_command_line_is_taken() {
+        let three = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
+        let settings = settings(&format!("--id 2 --cluster {three} --port 22380")).unwrap();
+        assert_eq!(settings.own_url().port, 22379);
+        assert_eq!(settings.client_url, "http://127.0.0.1:22380");
+        assert_eq!(settings.data_dir, PathBuf::from("raftexample-2"));
+        let Start::Found { voters, .. } = settings.start else { panic!("it founds") };
+        assert_eq!(voters, NodeSet::first(3));
+    }
+
+    #[test]
+    fn what_makes_no_sense_is_refused_with_the_argument() {
+        let far = "http://10.0.0.1:1";
+        let bad = [
+            ("--id 2", "--id 2"),
+            ("--id 0", "--id 0"),
+            ("--cluster nonsense", "--cluster"),
+            ("--cluster http://a:1,http://a:1", "twice"),
+            ("--host example.org", "--host"),
+            ("--host 0.0.0.0", "--host"),
+            (&format!("--cluster {far}"), "beyond this machine"),
+            (&format!("--peer 2={far}"), "beyond this machine"),
+            ("--listen-peers 0.0.0.0:1", "beyond this machine"),
+            ("--peer 64=http://a:1", "from 1 to 63"),
+            ("--cluster https://127.0.0.1:1", "needs --tls-cert"),
+            ("--token-file /nonexistent", "--token-file"),
+            ("--tls-cert x", "--tls-key"),
+            ("--heartbeat-millis 1", "--heartbeat-millis"),
+            ("--election-millis 150", "--election-millis"),
+            ("--segment-bytes 1", "--segment-bytes"),
+            ("--cluster-name a\u{7}b", "--cluster-name"),
+        ];
+        for (arguments, expected) in bad {
+            let error = settings(arguments).unwrap_err();
+            assert!(error.contains(expected), "{arguments}: {error}");
+        }
+        assert!(settings(&format!("--cluster {far} --insecure-peers")).is_ok());
+        assert!(settings("--host 0.0.0.0 --insecure-clients").is_ok());
+        assert!(settings("--host 0.0.0.0 --insecure-peers").is_err());
+    }
+}

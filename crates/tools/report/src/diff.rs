@@ -1,0 +1,203 @@
+//! What is the first difference of two runs, and what follows from it?
+//!
+//! Runs of one seed are equal up to an event, and then they are not: the order of events is total,
+//! so that event is found by comparing them one by one. What follows is listed by names that mean
+//! the same in both runs: operations, and who led in which term.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use squall_history::OpId;
+use squall_system::{Nanos, NodeId, Note, Role};
+use squall_trace::{Event, Kind, text};
+
+/// What two runs have in common, and what they do not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference<'a> {
+    /// So many events at the beginning are equal.
+    pub same: usize,
+    /// The first event of each run that is not; `None` if that run is over.
+    pub first: [Option<&'a Event>; 2],
+    /// What ended differently, in the order of time: its name, and how it ended in each run; `None` where
+    /// the run does not know it.
+    pub then: Vec<(String, [Option<String>; 2])>,
+    /// Numbers that differ: how many events of each kind.
+    pub totals: Vec<(String, [u64; 2])>,
+}
+
+impl Difference<'_> {
+    /// Whether the runs are one and the same.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        self.first == [None, None]
+    }
+}
+
+/// Compares two runs, given all their events in order.
+#[must_use]
+pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> Difference<'a> {
+    let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
+    let [ends_a, ends_b] = [ends(a), ends(b)];
+    let names: BTreeSet<&Name> = ends_a.keys().chain(ends_b.keys()).collect();
+    let mut then: Vec<(Nanos, String, [Option<String>; 2])> = Vec::new();
+    for name in names {
+        let [a, b] = [ends_a.get(name), ends_b.get(name)];
+        if a.map(|(_, end)| end) != b.map(|(_, end)| end) {
+            let at = a.into_iter().chain(b).map(|(at, _)| *at).min().unwrap_or_default();
+            let described = |end: Option<&(Nanos, String)>| {
+                end.map(|(at, end)| format!("{end} ({})", text::time(*at)))
+            };
+            then.push((at, name.to_string(), [described(a), described(b)]));
+        }
+    }
+    then.sort_by_key(|(at, ..)| *at);
+    Difference {
+        same,
+        first: [a.get(same), b.get(same)],
+        then: then.into_iter().map(|(_, name, ends)| (name, ends)).collect(),
+        totals: totals(a, b),
+    }
+}
+
+/// What means the same in two runs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Name {
+    Operation(OpId),
+    Leader(u64, NodeId),
+    Violation(u64),
+}
+
+impl std::fmt::Display for Name {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Name::Operation(id) => id.fmt(f),
+            Name::Leader(term, node) => write!(f, "n{node} in term {term}"),
+            Name::Violation(0) => f.write_str("violation"),
+            Name::Violation(number) => write!(f, "violation {}", number + 1),
+        }
+    }
+}
+
+/// How each name ended, and when.
+fn ends(events: &[Event]) -> BTreeMap<Name, (Nanos, String)> {
+    let mut ends = BTreeMap::new();
+    let mut violations = 0;
+    for event in events {
+        let name = match &event.kind {
+            Kind::Return { id, .. } => Name::Operation(*id),
+            Kind::Note { node, note: Note::Role { role: Role::Leader, term, .. } } => {
+                let end = "leads".to_owned();
+                ends.entry(Name::Leader(*term, *node)).or_insert((event.at, end));
+                continue;
+            }
+            Kind::Violation { .. } => {
+                violations += 1;
+                Name::Violation(violations - 1)
+            }
+            _ => continue,
+        };
+        ends.insert(name, (event.at, text::what(&event.kind)));
+    }
+    ends
+}
+
+fn totals(a: &[Event], b: &[Event]) -> Vec<(String, [u64; 2])> {
+    let count = |events: &[Event]| {
+        let mut counts = BTreeMap::new();
+        events.iter().for_each(|event| squall_trace::count(&mut counts, event));
+        counts
+    };
+    let [a, b] = [count(a), count(b)];
+    let kinds: BTreeSet<_> = a.keys().chain(b.keys()).collect();
+    let number = |counts: &BTreeMap<_, u64>, kind| counts.get(kind).copied().unwrap_or(0);
+    let both =
+        kinds.into_iter().map(|kind| (kind.to_string(), [number(&a, kind), number(&b, kind)]));
+    both.filter(|(_, [a, b])| a != b).collect()
+}
+
+/// The difference as text, with at most so many lines for what follows.
+#[must_use]
+pub fn render(found: &Difference<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> String {
+    let mut out = String::new();
+    let _ = write!(out, "    same  {} events", found.same);
+    if let Some(last) = found.same.checked_sub(1).and_then(|last| a.get(last)) {
+        let _ = write!(out, ", to sim {}", text::exact_time(last.at));
+    }
+    let _ = writeln!(out, "  (A has {}, B {})", a.len(), b.len());
+    if found.is_none() {
+        return out;
+    }
+    let line = |event: Option<&Event>| match event {
+        Some(event) => text::event_line(event),
+        None => "the run is over".to_owned(),
+    };
+    let [first, second] = found.first.map(line);
+    let _ = writeln!(out, "   first  A  {first}\n          B  {second}");
+    let width = found.then.iter().take(lines_max).map(|(name, _)| name.len()).max().unwrap_or(0);
+    for (place, (name, ends)) in found.then.iter().take(lines_max).enumerate() {
+        let label = if place == 0 { "then" } else { "" };
+        let [a, b] = ends.clone().map(|end| end.unwrap_or_else(|| "-".to_owned()));
+        let _ =
+            writeln!(out, "{label:>8}  {name:<width$}  A  {a}\n{:width$}            B  {b}", "");
+    }
+    if let Some(more) = found.then.len().checked_sub(lines_max).filter(|more| *more > 0) {
+        let _ = writeln!(out, "          and {more} more");
+    }
+    let totals = found.totals.iter().map(|(kind, [a, b])| format!("{kind} {a} / {b}"));
+    for (place, chunk) in totals.collect::<Vec<_>>().chunks(3).enumerate() {
+        let label = if place == 0 { "totals" } else { "" };
+        let _ = writeln!(out, "{label:>8}  {}", chunk.join("   "));
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use squall_system::{Op, Output, ReadPath};
+
+    fn event(seq: u64, kind: Kind) -> Event {
+        Event { seq, at: seq * 1_000_000, cause: Event::NO_CAUSE, kind }
+    }
+
+    fn run(answer: Option<&'static str>, leader: NodeId) -> Vec<Event> {
+        let id = OpId { client: 1, number: 1 };
+        let output = Output::Value(answer.map(Into::into));
+        let outcome = squall_history::Outcome::Ok { output, path: ReadPath::Local, index: 3 };
+        let note = Note::Role { role: Role::Leader, term: 2, leader };
+        vec![
+            event(0, Kind::Invoke { id, op: Box::new(Op::Get { key: "x".into() }) }),
+            event(1, Kind::Note { node: leader, note }),
+            event(2, Kind::Return { id, outcome: Box::new(outcome), node: 1 }),
+        ]
+    }
+
+    #[test]
+    fn equal_runs_have_no_difference() {
+        let (a, b) = (run(None, 1), run(None, 1));
+        let found = diff(&a, &b);
+        assert!(found.is_none() && found.then.is_empty() && found.totals.is_empty(), "{found:?}");
+        assert_eq!(
+            render(&found, [&a, &b], 9),
+            "    same  3 events, to sim 0.002s  (A has 3, B 3)\n"
+        );
+    }
+
+    #[test]
+    fn what_follows_has_its_name_and_both_ends() {
+        let (a, b) = (run(Some("7"), 1), run(None, 3));
+        let found = diff(&a, &b);
+        assert_eq!(found.same, 1);
+        assert_eq!(found.first.map(|event| event.map(|event| event.seq)), [Some(1), Some(1)]);
+        let names: Vec<&str> = found.then.iter().map(|(name, _)| name.as_str()).collect();
+        assert_eq!(names, ["n1 in term 2", "n3 in term 2", "c1.1"]);
+        assert_eq!(found.then[0].1[1], None, "{found:?}");
+        let text = render(&found, [&a, &b], 2);
+        assert!(
+            text.contains("and 1 more") && text.contains("then  n1 in term 2  A  leads"),
+            "{text}"
+        );
+        let cut = diff(&a, &a[..2]);
+        assert_eq!(cut.first[1], None);
+    }
+}

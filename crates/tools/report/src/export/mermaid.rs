@@ -1,0 +1,107 @@
+//! A sequence diagram of the moments before a violation, in Mermaid's language. Hosts of code draw it in
+//! issues and pull requests.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use squall_system::{Note, Role};
+use squall_trace::{Event, Kind, text};
+
+use super::{host, is_routine};
+
+/// A diagram with more arrows and notes is not read.
+const LINES_MAX: usize = 40;
+
+/// Letters of one line.
+const TEXT_MAX: usize = 70;
+
+/// Writes the last lines up to the first violation; of a run without one, up to its end.
+///
+/// # Errors
+///
+/// What `out` errs with.
+pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
+    let is_violation = |event: &Event| matches!(event.kind, Kind::Violation { .. });
+    let end = events.iter().position(is_violation).map_or(events.len(), |at| at + 1);
+    let mut lines: Vec<(Vec<String>, String)> = events[..end]
+        .iter()
+        .rev()
+        .filter(|event| !is_routine(event))
+        .filter_map(line)
+        .take(LINES_MAX)
+        .collect();
+    lines.reverse();
+    let hosts: BTreeSet<&String> = lines.iter().flat_map(|(hosts, _)| hosts).collect();
+    writeln!(out, "sequenceDiagram")?;
+    for host in &hosts {
+        writeln!(out, "    participant {host}")?;
+    }
+    let last = hosts.last().map_or("nemesis", |host| host.as_str());
+    let first = hosts.first().map_or("nemesis", |host| host.as_str());
+    for (hosts, line) in &lines {
+        // What concerns everybody is written across.
+        let over =
+            if hosts.is_empty() { format!("Note over {first},{last}: ") } else { String::new() };
+        writeln!(out, "    {over}{line}")?;
+    }
+    Ok(())
+}
+
+/// An event as a line, with the participants that it names.
+fn line(event: &Event) -> Option<(Vec<String>, String)> {
+    let what = plain(&format!("{} {}", text::time(event.at), text::what(&event.kind)));
+    match &event.kind {
+        Kind::Receive { message, .. } => {
+            let [from, to] = [format!("n{}", message.from), format!("n{}", message.to)];
+            let line = format!("{from}->>{to}: {what}");
+            Some((vec![from, to], line))
+        }
+        Kind::Drop { message, .. } => {
+            let [from, to] = [format!("n{}", message.from), format!("n{}", message.to)];
+            let line = format!("{from}-x{to}: {what}");
+            Some((vec![from, to], line))
+        }
+        Kind::Attempt { id, to, .. } => {
+            let [from, to] = [format!("c{}", id.client), format!("n{to}")];
+            let line = format!("{from}->>{to}: {what}");
+            Some((vec![from, to], line))
+        }
+        Kind::Return { id, node, .. } if *node > 0 => {
+            let [from, to] = [format!("n{node}"), format!("c{}", id.client)];
+            let line = format!("{from}-->>{to}: {what}");
+            Some((vec![from, to], line))
+        }
+        Kind::Note { note: Note::Role { role: Role::Leader, .. }, .. }
+        | Kind::Start { .. }
+        | Kind::Crash { .. }
+        | Kind::Halt { .. }
+        | Kind::Panic { .. }
+        | Kind::DiskFault { .. }
+        | Kind::Return { .. } => {
+            let host = host(&event.kind);
+            let line = format!("Note over {host}: {what}");
+            Some((vec![host], line))
+        }
+        Kind::FaultStart { .. } | Kind::FaultEnd { .. } | Kind::Violation { .. } => {
+            Some((Vec::new(), what))
+        }
+        _ => None,
+    }
+}
+
+/// Signs that mean something to Mermaid are replaced, and long texts are cut.
+fn plain(text: &str) -> String {
+    let sign = |c: char| match c {
+        ';' => ',',
+        '#' | '\n' | '\r' => ' ',
+        '<' => '(',
+        '>' => ')',
+        c => c,
+    };
+    let text = text.replace("->", "→");
+    let mut plain: String = text.chars().map(sign).take(TEXT_MAX).collect();
+    if text.chars().count() > TEXT_MAX {
+        plain.push_str("..");
+    }
+    plain
+}

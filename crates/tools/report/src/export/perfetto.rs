@@ -1,0 +1,159 @@
+//! A timeline for Perfetto and `chrome://tracing`: JSON in the trace event format.
+//!
+//! Each node has a track with its roles and one with its messages, which are joined by arrows.
+//! Operations and faults overlap, so they are asynchronous. Terms and indexes are counters.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use serde_json::{Value, json};
+use squall_system::{Nanos, NodeId, Note};
+use squall_trace::{Event, Kind, MessageId, text};
+
+use super::is_routine;
+
+/// The process of everything: tools group tracks by process.
+const CLUSTER: u64 = 1;
+
+/// Writes the events.
+///
+/// # Errors
+///
+/// What `out` errs with.
+pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
+    let mut timeline = Timeline { out, is_first: true, roles: BTreeMap::new() };
+    write!(timeline.out, "{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[")?;
+    timeline.name("process_name", 0, "cluster")?;
+    let nodes: std::collections::BTreeSet<NodeId> =
+        events.iter().filter_map(|event| event.kind.about().node).collect();
+    for node in nodes {
+        timeline.name("thread_name", role_track(node), &format!("n{node}"))?;
+        timeline.name("thread_name", message_track(node), &format!("n{node} messages"))?;
+    }
+    for event in events {
+        timeline.event(event)?;
+    }
+    let end = events.last().map_or(0, |event| event.at);
+    for node in timeline.roles.keys().copied().collect::<Vec<_>>() {
+        timeline.end_role(node, end)?;
+    }
+    writeln!(timeline.out, "\n]}}")
+}
+
+fn role_track(node: NodeId) -> u64 {
+    2 * node
+}
+
+fn message_track(node: NodeId) -> u64 {
+    2 * node + 1
+}
+
+struct Timeline<'a> {
+    out: &'a mut dyn Write,
+    is_first: bool,
+    /// What each node is, and since when.
+    roles: BTreeMap<NodeId, (Nanos, String)>,
+}
+
+impl Timeline<'_> {
+    /// One entry. Times are microseconds, with three digits after the point.
+    fn put(&mut self, at: Nanos, phase: &str, mut fields: Value) -> io::Result<()> {
+        fields["ph"] = phase.into();
+        fields["pid"] = CLUSTER.into();
+        let text = fields.to_string();
+        let comma = if self.is_first { "" } else { "," };
+        self.is_first = false;
+        let rest = text.strip_prefix('{').expect("an object");
+        write!(self.out, "{comma}\n{{\"ts\":{}.{:03},{rest}", at / 1_000, at % 1_000)
+    }
+
+    fn name(&mut self, what: &str, track: u64, name: &str) -> io::Result<()> {
+        self.put(0, "M", json!({ "name": what, "tid": track, "args": { "name": name } }))
+    }
+
+    fn event(&mut self, event: &Event) -> io::Result<()> {
+        let at = event.at;
+        match &event.kind {
+            Kind::Note { node, note: Note::Role { role, term, .. } } => {
+                self.end_role(*node, at)?;
+                self.roles.insert(*node, (at, format!("{} T{term}", role.name())));
+                self.count(*node, at, "term", *term)
+            }
+            Kind::Note { node, note: Note::Commit { index } } => {
+                self.count(*node, at, "commit", *index)
+            }
+            Kind::Note { node, note: Note::Apply { index, .. } } => {
+                self.count(*node, at, "applied", *index)
+            }
+            Kind::Crash { node, .. } | Kind::Halt { node, .. } | Kind::Panic { node, .. } => {
+                self.end_role(*node, at)?;
+                self.instant(at, role_track(*node), &event.kind)
+            }
+            Kind::Send { message, .. } if !is_routine(event) => {
+                self.message(at, message.from, *message, "s", &event.kind)
+            }
+            Kind::Receive { message, .. } if !is_routine(event) => {
+                self.message(at, message.to, *message, "f", &event.kind)
+            }
+            Kind::Drop { message, .. } if !is_routine(event) => {
+                self.instant(at, message_track(message.from), &event.kind)
+            }
+            Kind::Invoke { id, .. } => self.lasting(at, "b", "operation", id.to_string(), event),
+            Kind::Return { id, .. } => self.lasting(at, "e", "operation", id.to_string(), event),
+            Kind::FaultStart { fault, .. } => {
+                self.lasting(at, "b", "fault", format!("f{fault}"), event)
+            }
+            Kind::FaultEnd { fault, .. } => {
+                self.lasting(at, "e", "fault", format!("f{fault}"), event)
+            }
+            Kind::Violation { .. } => self.instant(at, 0, &event.kind),
+            _ => Ok(()),
+        }
+    }
+
+    fn end_role(&mut self, node: NodeId, at: Nanos) -> io::Result<()> {
+        let Some((since, name)) = self.roles.remove(&node) else { return Ok(()) };
+        // Microseconds, rounded up: a slice of no length is not drawn.
+        let lasts = (at - since).div_ceil(1_000).max(1);
+        self.put(since, "X", json!({ "name": name, "tid": role_track(node), "dur": lasts }))
+    }
+
+    fn count(&mut self, node: NodeId, at: Nanos, what: &str, value: u64) -> io::Result<()> {
+        self.put(at, "C", json!({ "name": format!("n{node} {what}"), "args": { what: value } }))
+    }
+
+    fn instant(&mut self, at: Nanos, track: u64, kind: &Kind) -> io::Result<()> {
+        let scope = if track == 0 { "g" } else { "t" };
+        self.put(at, "i", json!({ "name": text::what(kind), "tid": track, "s": scope }))
+    }
+
+    /// A message at one of its ends: a slice of a microsecond, which the arrow is bound to.
+    fn message(
+        &mut self,
+        at: Nanos,
+        node: NodeId,
+        message: MessageId,
+        end: &str,
+        kind: &Kind,
+    ) -> io::Result<()> {
+        let track = message_track(node);
+        self.put(at, "X", json!({ "name": text::what(kind), "tid": track, "dur": 1 }))?;
+        let arrow = json!({
+            "name": "message", "cat": "message", "id": message.to_string(), "tid": track, "bp": "e",
+        });
+        self.put(at, end, arrow)
+    }
+
+    fn lasting(
+        &mut self,
+        at: Nanos,
+        end: &str,
+        category: &str,
+        id: String,
+        event: &Event,
+    ) -> io::Result<()> {
+        // Both ends need one name.
+        let args = json!({ "what": text::what(&event.kind) });
+        self.put(at, end, json!({ "name": id, "cat": category, "id": id, "tid": 0, "args": args }))
+    }
+}

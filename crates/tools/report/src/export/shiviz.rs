@@ -1,0 +1,48 @@
+//! A log for ShiViz: each event with the vector clock of its host.
+//!
+//! The parser that ShiViz proposes by itself reads it: `(?<event>.*)\n(?<host>\S*) (?<clock>{.*})`.
+//! ShiViz draws about five thousand events in a few seconds, and needs a minute for twenty thousand, so
+//! ticks, heartbeats and the work of disks are left out.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::rc::Rc;
+
+use squall_trace::{Event, text};
+
+use super::{host, is_routine};
+
+/// How many events of each host are known.
+type Clock = BTreeMap<String, u64>;
+
+/// Writes the events.
+///
+/// # Errors
+///
+/// What `out` errs with.
+pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
+    let mut hosts: BTreeMap<String, Rc<Clock>> = BTreeMap::new();
+    let mut known: Vec<Rc<Clock>> = Vec::with_capacity(events.len());
+    let first = events.first().map_or(0, |event| event.seq);
+    for event in events {
+        let host = host(&event.kind);
+        let mut clock = Rc::clone(hosts.entry(host.clone()).or_default());
+        let cause = event.cause.checked_sub(first).and_then(|at| known.get(at as usize));
+        if let Some(cause) = cause.filter(|cause| !Rc::ptr_eq(cause, &clock)) {
+            let own = Rc::make_mut(&mut clock);
+            for (other, count) in cause.iter() {
+                let entry = own.entry(other.clone()).or_default();
+                *entry = (*entry).max(*count);
+            }
+        }
+        if !is_routine(event) {
+            *Rc::make_mut(&mut clock).entry(host.clone()).or_default() += 1;
+            let what = text::what(&event.kind).replace('\n', " ");
+            let clock = serde_json::to_string(&*clock)?;
+            writeln!(out, "{} {what}\n{host} {clock}", text::time(event.at))?;
+        }
+        hosts.insert(host, Rc::clone(&clock));
+        known.push(clock);
+    }
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! Why did a node end itself or panic, and why can an acknowledged write not be read at the end?
+
+use squall_history::Violation;
+use squall_system::{MessageKind, NodeId, Note};
+use squall_trace::{Event, Kind};
+
+use super::loss;
+use super::past::{Past, nodes};
+use super::reason::{Reason, Why};
+use super::refused::{mistake, refused};
+use super::states;
+
+/// A node ended itself or refused to start.
+pub(crate) fn halted(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let halt = past.event(*violation.core.first()?)?;
+    let Kind::Halt { node, detail, .. } = &halt.kind else {
+        return None;
+    };
+    let mut why = refused(past, *node, halt, detail);
+    why.reasons.insert(0, Reason::of(halt));
+    Some(why)
+}
+
+/// The code of a node panicked: what had it lost or received before?
+pub(crate) fn panicked(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let panic = past.event(*violation.core.first()?)?;
+    let node = panic.kind.about().node?;
+    let why = states::accepted_damage(past, panic.seq).or_else(|| shorter(past, node, panic));
+    let mut why = why.unwrap_or_else(|| {
+        let last = past.event(panic.cause).map(Reason::of);
+        Why::new(
+            format!("n{node} panicked over what it was given last."),
+            last.into_iter().collect(),
+        )
+    });
+    why.reasons.insert(0, Reason::of(panic));
+    Some(why)
+}
+
+/// The log of a node ends before what it had made durable, or had acknowledged.
+fn shorter(past: &Past<'_>, node: NodeId, panic: &Event) -> Option<Why> {
+    let start = past.start(node, panic.seq)?;
+    let now = past.last_index(node, panic.seq);
+    let mut before = past.at_node(node, 0..start.seq).rev();
+    let (held, had) = before.find_map(|event| match &event.kind {
+        Kind::Note { note: Note::Persisted { last_index, .. }, .. } if *last_index > now => {
+            Some((event, *last_index))
+        }
+        Kind::Send { summary, .. }
+            if summary.kind == MessageKind::AppendResponse
+                && !summary.reject
+                && summary.index > now =>
+        {
+            Some((event, summary.index))
+        }
+        _ => None,
+    })?;
+    let mut why = loss::forgotten(past, node, held, start.seq)?;
+    let more = format!(" Its log had reached {had}, and now ends at {now}.");
+    why.sentence.push_str(&more);
+    why.reasons.push(Reason::of(held));
+    Some(why)
+}
+
+/// What the disks hold at the end lacks what was acknowledged.
+pub(crate) fn unreadable(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let disks = violation.core.iter().filter_map(|seq| past.event(*seq));
+    let refusals: Vec<(&Event, NodeId, &str)> = disks
+        .filter_map(|event| match &event.kind {
+            Kind::Autopsy { node, found } => Some((event, *node, found.refused.as_deref()?)),
+            _ => None,
+        })
+        .collect();
+    // Some disks may have been damaged by faults: the one that its node spoiled says more.
+    let spoiled =
+        refusals.iter().find_map(|(event, node, detail)| mistake(past, *node, event, detail));
+    let mut why = match (spoiled, refusals.first()) {
+        (Some(why), _) => why,
+        (None, Some((event, node, detail))) => refused(past, *node, event, detail),
+        (None, None) => return None,
+    };
+    let all = nodes(refusals.iter().map(|(_, node, _)| *node));
+    let disks = if refusals.len() == 1 { "its disk" } else { "their disks" };
+    why.sentence = format!("At the end {all} cannot read {disks}. {}", why.sentence);
+    let read = refusals.iter().rev().map(|(event, ..)| Reason::of(event));
+    why.reasons.splice(0..0, read);
+    Some(why)
+}

@@ -1,0 +1,98 @@
+//! Why does a node not catch up with its leader?
+
+use squall_system::{MessageKind, NodeId, NodeSet, Note};
+use squall_trace::{Event, Kind};
+
+use super::reason::{Reason, Why};
+use super::scene::Scene;
+
+impl Scene<'_, '_> {
+    /// A node that lacks entries, and a leader that does not send them, or in vain.
+    pub(super) fn behind(&self, named: &[NodeId]) -> Option<Why> {
+        let (leader, _) = self.leader()?;
+        let newest = self.last_index(leader);
+        let lags = |node: &NodeId| {
+            let runs = self.state(*node).is_some_and(|other| other.up);
+            *node != leader && runs && self.last_index(*node) < newest
+        };
+        let others = self.states.iter().map(|(node, _)| *node);
+        let node = named.iter().copied().chain(others).find(|node| lags(node))?;
+        let last = self.last_index(node);
+        let (event, summary) = self.sent(leader, node).find(|(_, summary)| {
+            summary.kind == MessageKind::Snapshot
+                || summary.kind == MessageKind::Append && summary.entries > 0
+        })?;
+        if event.seq >= self.from {
+            return self.refuses(leader, node);
+        }
+        let Kind::Send { message, .. } = &event.kind else {
+            return None;
+        };
+        let fate = self.past.fate(*message);
+        let answer = self.sent(node, leader).filter(|(answer, summary)| {
+            answer.seq > event.seq && summary.kind == MessageKind::AppendResponse
+        });
+        let answer = answer
+            .last()
+            .and_then(|(answer, _)| Some((answer, self.past.fate(answer.kind.about().message?)?)));
+        let what = summary.kind.name();
+        let lost = |event: &Event| matches!(event.kind, Kind::Drop { .. });
+        let how = match (fate, answer) {
+            (Some(fate), _) if lost(fate) => format!("that {what} was lost"),
+            (_, Some((_, fate))) if lost(fate) => format!("the answer to that {what} was lost"),
+            (_, None) => format!("that {what} was never answered"),
+            _ => format!("that {what} was answered"),
+        };
+        let sentence = format!(
+            "n{leader} has sent no entries to n{node} since its {what} of {}: {how}, and n{leader} waits \
+             for a report on it for ever. n{node} stays at {last}.",
+            squall_trace::text::time(event.at)
+        );
+        let reasons = [
+            self.sent(leader, node).next().map(|(event, _)| Reason::of(event)),
+            Some(Reason::absent(
+                format!("n{leader}"),
+                format!("no entries for n{node} since then"),
+            )),
+            answer.map(|(event, fate)| Reason::of(fate).because([Reason::of(event)])),
+            fate.map(Reason::of),
+            Some(Reason::of(event)),
+        ];
+        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+    }
+
+    /// A node that gets snapshots again and again, and installs none.
+    fn refuses(&self, leader: NodeId, node: NodeId) -> Option<Why> {
+        let snapshots = self.past.received(node, MessageKind::Snapshot, self.from..self.seq);
+        let snapshots: Vec<_> = snapshots.collect();
+        let last = snapshots.last()?;
+        let taken = self
+            .past
+            .notes(leader, 0..self.seq)
+            .rev()
+            .find(|(_, note)| matches!(note, Note::SnapshotTaken { .. }));
+        let members = taken.and_then(|(event, _)| self.past.members(leader, event.seq));
+        let then = members.filter(|members| {
+            let all = members.voters.union(members.outgoing).union(members.learners);
+            node <= NodeSet::MAX && !all.contains(node)
+        });
+        let why = match then {
+            Some(members) => format!(
+                " n{leader} took its own last snapshot when the members were {}, without n{node}; a node \
+                 refuses a snapshot that does not name it.",
+                members.voters
+            ),
+            None => String::new(),
+        };
+        let sentence = format!(
+            "n{node} gets a snapshot from n{leader} again and again and installs none of them.{why}"
+        );
+        let reasons = [
+            Some(Reason::of(last.event).and_others(snapshots.len() - 1)),
+            Some(Reason::absent(format!("n{node}"), "no snapshot installed")),
+            taken.map(|(event, _)| Reason::of(event)),
+            then.map(|members| Reason::of(members.event)),
+        ];
+        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+    }
+}

@@ -1,0 +1,242 @@
+//! Why does a node not hold any more what it had promised, or not read its own disk?
+//!
+//! The answer is the first of these that the events show: a disk that was emptied, a failed write
+//! or sync that the node did not take for one, something called durable that was never synced, a
+//! message that left before the sync, damage that recovery cut away.
+
+use squall_system::{DiskFault, EffectKind, NodeId, Note};
+use squall_trace::{CrashKind, Event, Kind};
+
+use super::disk::{self, Failed, Unsynced};
+use super::past::{Past, fault};
+use super::reason::{Reason, Why};
+
+/// Why a node started at `start` without what it had had at `promise`, an event that bound it.
+pub(crate) fn forgotten(past: &Past<'_>, node: NodeId, promise: &Event, start: u64) -> Option<Why> {
+    wiped(past, node, promise.seq, start)
+        .or_else(|| ignored(past, node, start))
+        .or_else(|| never_synced(past, node, promise.seq, start))
+        .or_else(|| sent_first(past, node, promise, start))
+        .or_else(|| cut(past, node, start))
+}
+
+/// How the life before `start` ended, as a reason.
+pub(crate) fn end(past: &Past<'_>, node: NodeId, start: u64) -> Option<Reason> {
+    past.end(node, start).map(|event| Reason::of(event).because(cause_of(past, event)))
+}
+
+/// The fault that is behind an event.
+pub(crate) fn cause_of(past: &Past<'_>, event: &Event) -> Option<Reason> {
+    let id = event.kind.about().fault.filter(|fault| *fault != 0)?;
+    let before = past.range(0..event.seq.saturating_add(1)).iter().rev();
+    let mut starts = before.filter(|event| matches!(event.kind, Kind::FaultStart { .. }));
+    starts.find(|event| event.kind.about().fault == Some(id)).map(Reason::of)
+}
+
+/// The words for how a life ended: `f20 cut its power`.
+pub(crate) fn ended_by(past: &Past<'_>, node: NodeId, start: u64) -> String {
+    let Some(event) = past.end(node, start) else {
+        return "It ended".into();
+    };
+    match (&event.kind, fault(event)) {
+        (Kind::Crash { how: CrashKind::Power, .. }, Some(fault)) => {
+            format!("{fault} cut its power")
+        }
+        (Kind::Crash { how: CrashKind::Power, .. }, None) => "Its power was cut".into(),
+        (Kind::Crash { .. }, Some(fault)) => format!("{fault} killed it"),
+        (Kind::Crash { .. }, None) => "It was killed".into(),
+        (Kind::Autopsy { .. }, _) => "The power was cut at the end".into(),
+        _ => "It stopped".into(),
+    }
+}
+
+/// The disk was emptied, and the node went on as if it were new.
+pub(crate) fn wiped(past: &Past<'_>, node: NodeId, from: u64, start: u64) -> Option<Why> {
+    let is_wipe =
+        |event: &&Event| matches!(event.kind, Kind::DiskFault { what: DiskFault::Wipe, .. });
+    let wipe = past.at_node(node, from..start).rev().find(is_wipe)?;
+    let who = fault(wipe).unwrap_or_else(|| "A fault".into());
+    let sentence = format!(
+        "{who} emptied the disk of n{node}, and n{node} started again under its old name as if it \
+         were new: all that it had promised is forgotten."
+    );
+    Some(Why::new(sentence, vec![Reason::of(wipe).because(cause_of(past, wipe))]))
+}
+
+/// A write or sync failed, and the node relied on it.
+pub(crate) fn ignored(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+    let Failed { event, path, went_on, believed } = disk::ignored(past, node, start)?;
+    let Kind::Disk { act, error: Some(error), .. } = &event.kind else {
+        return None;
+    };
+    let (act, error) = (act.name(), error.name());
+    let failed = Reason::of(event).because(strike(past, node, event));
+    let what = format!("The {act} of {path} failed on n{node} ({error})");
+    Some(match (believed, went_on) {
+        (Some(sync), _) => Why::new(
+            format!(
+                "{what} and dropped what was to be saved. n{node} did not write it again: the next \
+                 sync succeeded and saved nothing."
+            ),
+            vec![
+                Reason::described(sync, format!("syncs {path} again, and it succeeds")),
+                Reason::absent(format!("n{node}"), format!("no new write to {path} in between")),
+                failed,
+            ],
+        ),
+        (None, Some(next)) => Why::new(
+            format!("{what}, and n{node} went on as if it had succeeded."),
+            vec![Reason::of(next), Reason::absent(format!("n{node}"), "no end, no retry"), failed],
+        ),
+        (None, None) => return None,
+    })
+}
+
+/// The fault of the disk at the moment of a failed effect.
+fn strike(past: &Past<'_>, node: NodeId, failed: &Event) -> Option<Reason> {
+    let mut before = past.at_node(node, 0..failed.seq).rev().take(3);
+    before.find(|event| matches!(event.kind, Kind::DiskFault { .. })).map(Reason::of)
+}
+
+/// Something was called durable that no sync had saved, and the power was cut after `from`.
+pub(crate) fn never_synced(past: &Past<'_>, node: NodeId, from: u64, start: u64) -> Option<Why> {
+    let is_cut = |event: &&Event| {
+        matches!(event.kind, Kind::Crash { how: CrashKind::Power, .. })
+            || matches!(event.kind, Kind::Autopsy { .. })
+    };
+    let cuts = past.at_node(node, from..start.saturating_add(1)).rev().filter(is_cut);
+    let (cut, found) =
+        cuts.into_iter().find_map(|cut| Some((cut, disk::believed(past, node, cut.seq)?)))?;
+    let Unsynced { path, write, believed } = found;
+    let note = believed?;
+    let synced = last_sync(past, node, path, cut.seq);
+    let what = decided(past, node, write.seq, note);
+    let ever = if synced.is_some() { "" } else { ", nor ever synced that file" };
+    let by = match (&cut.kind, fault(cut)) {
+        (Kind::Autopsy { .. }, _) => "When the power was cut at the end".to_owned(),
+        (_, Some(fault)) => format!("When {fault} cut the power"),
+        (_, None) => "When the power was cut".to_owned(),
+    };
+    let sentence = format!(
+        "n{node} took {what} for durable, and had not synced what it wrote to {path}{ever}. {by}, it \
+         was lost."
+    );
+    let reasons = [
+        Some(Reason::of(cut).because(cause_of(past, cut))),
+        Some(Reason::absent(format!("n{node}"), format!("no sync of {path} before that"))),
+        Some(Reason::of(note)),
+        Some(Reason::of(write)),
+        synced.map(|event| Reason::described(event, format!("last sync of {path}"))),
+    ];
+    Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+}
+
+/// What a node called durable by a note, of what it had decided since the note before, in words.
+fn decided(past: &Past<'_>, node: NodeId, write: u64, note: &Event) -> String {
+    if let Kind::Note { note: Note::SnapshotTaken { index, .. }, .. } = note.kind {
+        return format!("its snapshot up to {index}");
+    }
+    let before = past
+        .notes(node, 0..write)
+        .rev()
+        .find(|(_, note)| matches!(note, Note::Persisted { .. } | Note::Recovered { .. }));
+    let from = before.map_or(0, |(event, _)| event.seq);
+    let (mut vote, mut entries) = (None, None::<(u64, u64)>);
+    // A node that starts tells the entries that its disk has.
+    let mut reads = false;
+    for (_, note) in past.notes(node, from..note.seq) {
+        reads = match note {
+            Note::Recovered { .. } => true,
+            Note::Append { .. } | Note::Conf { .. } => reads,
+            _ => false,
+        };
+        match *note {
+            Note::Vote { term, candidate } if candidate == node => {
+                vote = Some(format!("its vote for itself in term {term}"));
+            }
+            Note::Vote { term, candidate } => {
+                vote = Some(format!("its vote for n{candidate} in term {term}"));
+            }
+            Note::Append { index, .. } if !reads => {
+                let (first, last) = entries.unwrap_or((index, index));
+                entries = Some((first.min(index), last.max(index)));
+            }
+            _ => {}
+        }
+    }
+    let entries = entries.map(|(first, last)| match first == last {
+        true => format!("entry {first}"),
+        false => format!("the entries {first} to {last}"),
+    });
+    match (vote, entries) {
+        (Some(vote), Some(entries)) => format!("{vote} and {entries}"),
+        (Some(one), None) | (None, Some(one)) => one,
+        (None, None) => "its state".to_owned(),
+    }
+}
+
+fn last_sync<'a>(past: &Past<'a>, node: NodeId, file: &str, seq: u64) -> Option<&'a Event> {
+    past.at_node(node, 0..seq).rev().find(|event| {
+        matches!(&event.kind, Kind::Disk { act: EffectKind::Sync, path, error: None, .. }
+            if **path == *file)
+    })
+}
+
+/// A message left, and the write that it speaks of came later or never.
+fn sent_first(past: &Past<'_>, node: NodeId, promise: &Event, start: u64) -> Option<Why> {
+    let Kind::Send { message, summary } = &promise.kind else {
+        return None;
+    };
+    // It may have started more than once since then.
+    let is_start = |event: &&Event| matches!(event.kind, Kind::Start { .. });
+    let next = past.at_node(node, promise.seq..start).find(is_start).map_or(start, |next| next.seq);
+    let end = past.end(node, next)?;
+    let (decided, _) = past.notes(node, 0..promise.seq).rev().find(|(_, note)| {
+        matches!(note, Note::Vote { .. } | Note::Append { .. } | Note::SnapshotInstalled { .. })
+    })?;
+    let is_sync = |event: &&Event| {
+        matches!(event.kind, Kind::Disk { act: EffectKind::Sync, error: None, .. })
+    };
+    if past.at_node(node, decided.seq..promise.seq).any(|event| is_sync(&event)) {
+        return None;
+    }
+    let what = summary.kind.name();
+    let sentence = format!(
+        "n{node} sent its {what} of term {} to n{} before what it promises was on the disk. {} \
+         before the sync, and it started again without it.",
+        summary.term,
+        message.to,
+        ended_by(past, node, next),
+    );
+    let reasons = vec![
+        Reason::of(end).because(cause_of(past, end)),
+        Reason::absent(format!("n{node}"), "no sync between the decision and the message"),
+        Reason::of(promise),
+        Reason::of(decided),
+    ];
+    Some(Why::new(sentence, reasons))
+}
+
+/// Recovery cut away more than a tail that was never durable.
+pub(crate) fn cut(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+    let after = start..start.saturating_add(1_000);
+    let life = past.start(node, start).map_or(start, |event| event.seq);
+    let from = life.min(after.start);
+    let mut notes = past.notes(node, from..after.end);
+    let tail = notes.find(|(_, note)| matches!(note, Note::TailCut { .. }));
+    let (strike, what) = disk::damage(past, node, after.end)?;
+    let by = fault(strike).map_or("chance".into(), |fault| fault);
+    let what = what.name();
+    let (cut, how) = match tail {
+        Some((event, Note::TailCut { bytes })) => {
+            (Some(Reason::of(event)), format!("cut its log there, {bytes} bytes in all,"))
+        }
+        _ => (None, "read its log only up to there".to_owned()),
+    };
+    let sentence = format!(
+        "The disk of n{node} was damaged ({what}, {by}). n{node} {how} and took part again, without \
+         what it had promised."
+    );
+    let reasons = cut.into_iter().chain([Reason::of(strike).because(cause_of(past, strike))]);
+    Some(Why::new(sentence, reasons.collect()))
+}

@@ -1,0 +1,159 @@
+//! Why do nodes disagree on the members of the cluster?
+
+use squall_history::Violation;
+use squall_system::{Admin, NodeId, NodeSet, Note};
+use squall_trace::{Event, Kind};
+
+use super::loss;
+use super::past::{Members, Past, members, nodes};
+use super::reason::{Reason, Why};
+
+/// Whether a node started again with older members than it had known: who counts as a voter then
+/// decides elections and commits.
+pub(crate) fn stale(past: &Past<'_>, node: NodeId, seq: u64) -> Option<Why> {
+    let now = past.members(node, seq)?;
+    let start = past.start(node, seq)?;
+    let known =
+        past.notes(node, 0..start.seq).filter_map(members).max_by_key(|known| known.index)?;
+    if known.index <= now.index || known.voters == now.voters {
+        return None;
+    }
+    let sentence = format!(
+        "n{node} started again with the members {} of index {}, although it had known {} since index \
+         {}. It counts votes and copies by the old ones.",
+        now.voters, now.index, known.voters, known.index
+    );
+    let reasons = vec![
+        Reason::of(now.event),
+        Reason::absent(
+            format!("n{node}"),
+            format!("the change of index {} is not applied when it starts", known.index),
+        ),
+        Reason::of(start).because(loss::end(past, node, start.seq)),
+        Reason::of(known.event),
+    ];
+    Some(Why::new(sentence, reasons))
+}
+
+/// A node went back to earlier members.
+pub(crate) fn went_back(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let last = past.event(*violation.core.last()?)?;
+    stale(past, last.kind.about().node?, last.seq)
+}
+
+/// Two nodes hold different members as of one index.
+pub(crate) fn diverged(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let last = past.event(*violation.core.last()?)?;
+    let node = last.kind.about().node?;
+    let now = past.members(node, last.seq)?;
+    let other = violation.core.first().and_then(|seq| past.event(*seq));
+    let reported = other.filter(|event| matches!(event.kind, Kind::Note { .. })).map(Reason::of);
+    let mut reasons = vec![Reason::of(last)];
+    let installed =
+        past.notes(node, 0..last.seq).rev().take(3).find_map(|(event, note)| match note {
+            Note::SnapshotInstalled { .. } => Some(event),
+            _ => None,
+        });
+    if let Some(installed) = installed {
+        let from = past.event(installed.cause).and_then(|event| event.kind.about().message);
+        let from = from.map_or("the leader".to_owned(), |message| format!("n{}", message.from));
+        reasons.push(Reason::of(installed).because(past.event(installed.cause).map(Reason::of)));
+        reasons.extend(reported);
+        let sentence = format!(
+            "The snapshot up to {} that n{node} took from {from} has the members {}, which were no \
+             longer in force at that index.",
+            now.index, now.voters
+        );
+        return Some(Why::new(sentence, reasons));
+    }
+    reasons.extend(reported);
+    let start = past.start(node, last.seq)?;
+    let is_new = past.at_node(node, 0..start.seq).next().is_none();
+    let how = match (is_new, now.index) {
+        (true, 0) => format!(
+            "n{node} joined the cluster and took itself for one of its founders: it begins with the \
+             members {} instead of learning them from the leader.",
+            now.voters
+        ),
+        _ => format!(
+            "n{node} works out the members {} from the change at index {}, because it did not know \
+             the members before it.",
+            now.voters, now.index
+        ),
+    };
+    reasons.push(Reason::of(start).because(past.event(start.cause).map(Reason::of)));
+    reasons.extend(before(past, node, now).map(|known| Reason::of(known.event)));
+    Some(Why::new(how, reasons))
+}
+
+/// The members that a node knew before.
+fn before<'a>(past: &Past<'a>, node: NodeId, now: Members<'a>) -> Option<Members<'a>> {
+    past.notes(node, 0..now.event.seq).rev().find_map(members)
+}
+
+/// A change that was proposed during another one.
+pub(crate) fn two_at_once(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let [first, .., second] = violation.core[..] else {
+        return None;
+    };
+    let (first, second) = (past.event(first)?, past.event(second)?);
+    let node = second.kind.about().node?;
+    let index = |event: &Event| event.kind.about().index.unwrap_or_default();
+    let sentence = format!(
+        "n{node} proposed the change of members at {} while the one at {} was not committed yet; it \
+         should have refused until then.",
+        index(second),
+        index(first),
+    );
+    let asked = past.range(0..second.seq).iter().rev().filter(|event| {
+        matches!(&event.kind, Kind::AdminInvoke { admin, .. }
+            if matches!(**admin, Admin::Reconfigure { .. }))
+    });
+    let absent = format!("no commit of {} in between", index(first));
+    let mut reasons =
+        vec![Reason::of(second), Reason::absent(format!("n{node}"), absent), Reason::of(first)];
+    reasons.extend(asked.take(2).map(Reason::of));
+    Some(Why::new(sentence, reasons))
+}
+
+/// A change that was called done and is not.
+pub(crate) fn answered(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let done = past.event(*violation.core.last()?)?;
+    let id = done.kind.about().op?;
+    let events = past.range(0..done.seq.saturating_add(1));
+    let asked = events
+        .iter()
+        .rev()
+        .find(|event| matches!(event.kind, Kind::AdminInvoke { id: other, .. } if other == id))?;
+    let answering =
+        past.range(asked.seq..done.seq).iter().rev().find_map(|event| match &event.kind {
+            Kind::Request { node, id: other } if *other == id => Some((event, *node)),
+            _ => None,
+        });
+    let (taken, node) = answering?;
+    let conf = past.notes(node, taken.seq..done.seq).find(|(_, note)| {
+        matches!(note, Note::Append { kind: squall_system::EntryKind::Conf, .. })
+    });
+    let mut reasons = vec![Reason::of(done)];
+    let end = past
+        .at_node(node, taken.seq..u64::MAX)
+        .find(|event| matches!(event.kind, Kind::Crash { .. } | Kind::Halt { .. }));
+    let (entry, Note::Append { index, .. }) = conf? else {
+        return None;
+    };
+    let synced = past
+        .notes(node, entry.seq..done.seq)
+        .any(|(_, note)| matches!(note, Note::Persisted { last_index, .. } if last_index >= index));
+    reasons.extend(end.map(|event| Reason::of(event).because(loss::cause_of(past, event))));
+    let voters = past.members(node, entry.seq).map_or(NodeSet::EMPTY, |members| members.voters);
+    let what = if synced { "committed" } else { "on its own disk" };
+    let sentence = format!(
+        "n{node} answered that the change was done before its entry {index} was {what}; the voters \
+         were {}. Then the entry was lost.",
+        nodes(voters.iter())
+    );
+    let absent = format!("entry {index} was not {what} before the answer");
+    reasons.push(Reason::absent(format!("n{node}"), absent));
+    reasons.extend([Reason::of(entry), Reason::of(taken), Reason::of(asked)]);
+    Some(Why::new(sentence, reasons))
+}

@@ -1,0 +1,300 @@
+//! Why did a read answer from an old state? How it was served tells what should have made it safe
+//! (*thesis §6.4*).
+
+use squall_history::{OpId, Violation};
+use squall_system::{MessageKind, NodeId, Note, ReadPath, Role};
+use squall_trace::{Event, Kind, text};
+
+use super::loss;
+use super::past::{Past, Received};
+use super::reason::{Reason, Why};
+use super::votes::Election;
+
+/// A read as the node that served it reports it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Read<'a> {
+    /// Where it was answered.
+    pub(crate) event: &'a Event,
+    pub(crate) node: NodeId,
+    op: OpId,
+    path: ReadPath,
+    /// The applied index that the answer reflects.
+    index: u64,
+    /// Where the node took the request.
+    taken: &'a Event,
+}
+
+impl<'a> Read<'a> {
+    /// The read that a note reports.
+    pub(crate) fn of(past: &Past<'a>, event: &'a Event) -> Option<Read<'a>> {
+        let Kind::Note { node, note: Note::Read { request, path, index } } = event.kind else {
+            return None;
+        };
+        let op = OpId::of(request);
+        let taken = past
+            .at_node(node, 0..event.seq)
+            .rev()
+            .find(|event| matches!(event.kind, Kind::Request { id, .. } if id == op))?;
+        Some(Read { event, node, op, path, index, taken })
+    }
+
+    /// The last read by a node for an operation.
+    pub(crate) fn by(past: &Past<'a>, node: NodeId, op: OpId, until: u64) -> Option<Read<'a>> {
+        let (event, _) = past.notes(node, 0..until).rev().find(
+            |(_, note)| matches!(note, Note::Read { request, .. } if OpId::of(*request) == op),
+        )?;
+        Read::of(past, event)
+    }
+
+    /// The operation, where the node took it.
+    fn reason(&self) -> Reason {
+        let what = format!("answers {} from the state at {}", self.op, self.index);
+        Reason::described(self.event, what).because([Reason::of(self.taken)])
+    }
+}
+
+/// The highest index that a node had reported as committed before a moment.
+fn committed<'a>(past: &Past<'a>, seq: u64) -> Option<(&'a Event, NodeId, u64)> {
+    let commits = past.range(0..seq).iter().filter_map(|event| match event.kind {
+        Kind::Note { node, note: Note::Commit { index } } => Some((event, node, index)),
+        _ => None,
+    });
+    commits.rev().max_by_key(|(_, _, index)| *index)
+}
+
+/// Why a read was not safe, if it was not.
+pub(crate) fn not_safe(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+    let known = committed(past, read.taken.seq);
+    let is_stale = known.is_some_and(|(_, _, index)| index > read.index);
+    let newer = known.filter(|_| is_stale).map(|(event, ..)| Reason::of(event));
+    let mut why = match read.path {
+        ReadPath::Local => Some(local(past, read, known.map_or(0, |(_, _, index)| index))),
+        ReadPath::Lease => lease(past, read),
+        ReadPath::FollowerReadIndex if is_stale => follower(past, read),
+        ReadPath::ReadIndex if is_stale => leader(past, read),
+        _ => None,
+    }?;
+    why.reasons.insert(0, read.reason());
+    why.reasons.extend(newer);
+    Some(why)
+}
+
+fn local(past: &Past<'_>, read: &Read<'_>, committed: u64) -> Why {
+    let Read { node, op, index, .. } = *read;
+    let role = past.role(node, read.event.seq);
+    let newer = match committed > index {
+        true => format!(" {committed} was committed before that, and n{node} had not applied it."),
+        false => String::new(),
+    };
+    let sentence = format!(
+        "n{node} ({role}) answered {op} from its own state at {index} without asking whether that \
+         is the latest.{newer}"
+    );
+    let absent = "no question to the leader, and no round of heartbeats, before the answer";
+    Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
+}
+
+/// A follower that asked the leader for an index.
+fn follower(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+    let Read { node, op, index, .. } = *read;
+    let answers = past.received(node, MessageKind::ReadIndexResponse, 0..read.event.seq);
+    let answer = answers.into_iter().next_back()?;
+    let confirmed = answer.summary.index;
+    if answer.sent.seq < read.taken.seq {
+        let sentence = format!(
+            "n{node} took an old answer of n{} for the answer to {op}: n{} sent it before the client \
+             asked. The two questions have the same number.",
+            answer.from, answer.from
+        );
+        let absent = format!("no answer to a question for {op} itself");
+        let reasons = vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)];
+        return Some(Why::new(sentence, reasons));
+    }
+    (confirmed > index).then(|| {
+        let sentence = format!(
+            "n{} confirmed index {confirmed} for {op}, but n{node} answered from its state at {index}: it \
+             did not wait until it had applied {confirmed}.",
+            answer.from
+        );
+        let absent = format!("{confirmed} was not applied before the answer");
+        Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)])
+    })
+}
+
+fn arrived(message: &Received<'_>) -> Reason {
+    Reason::of(message.event).because([Reason::of(message.sent)])
+}
+
+/// A leader that confirmed itself by heartbeats.
+fn leader(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+    let Read { node, op, index, .. } = *read;
+    let state = past.state(node, read.event.seq);
+    (state.commit > index).then(|| {
+        let sentence = format!(
+            "n{node} knew that {} was committed and answered {op} from the state at {index}: it did \
+             not wait until it had applied the rest.",
+            state.commit
+        );
+        let absent = format!("{} was not applied before the answer", state.commit);
+        Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
+    })
+}
+
+/// Explains a read that no majority had confirmed: who was silent, and who answered instead.
+pub(crate) fn unconfirmed(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let proof = violation.core.iter().rev().filter_map(|seq| past.event(*seq));
+    let read = proof.into_iter().find_map(|event| Read::of(past, event))?;
+    let Read { node, op, .. } = read;
+    let members = past.members(node, read.event.seq)?;
+    let answer = |from: NodeId| {
+        past.at_node(node, read.taken.seq..read.event.seq).rev().find(|event| match event.kind {
+            Kind::Receive { message, .. } if message.from == from => {
+                past.sent(message).is_some_and(|(sent, _)| sent.seq > read.taken.seq)
+            }
+            _ => false,
+        })
+    };
+    let voters = members.voters.union(members.outgoing);
+    let silent = voters.iter().filter(|id| *id != node && answer(*id).is_none());
+    let silent = super::past::nodes(silent);
+    let learner = members.learners.iter().find_map(|id| Some((id, answer(id)?)));
+    let other = match learner {
+        Some((id, _)) => format!(" n{id} did, but it is a learner and counts for no majority."),
+        None => String::new(),
+    };
+    let sentence = format!(
+        "n{node} answered {op} without a majority that still followed it: {silent} sent it nothing \
+         after it had taken the request.{other}"
+    );
+    let absent = format!("no message of {silent} that left after the request had arrived");
+    let mut reasons = vec![read.reason(), Reason::absent(format!("n{node}"), absent)];
+    reasons.push(Reason::of(members.event));
+    reasons.extend(learner.map(|(_, event)| Reason::of(event)));
+    Some(Why::new(sentence, reasons))
+}
+
+/// A leader that trusted its lease while another one led.
+fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+    let Read { node, .. } = *read;
+    let (other, term, elected) =
+        past.leader(read.event.seq).filter(|(other, ..)| *other != node)?;
+    let start = past.start(node, read.event.seq).map_or(0, |event| event.seq);
+    let reign = past
+        .notes(node, start..read.event.seq)
+        .rev()
+        .find(|(_, note)| matches!(note, Note::Role { role: Role::Leader, .. }))?;
+    let election = Election::of(past, elected)?;
+    let leads = election.reason(past, elected);
+    let transfer = past
+        .notes(node, reign.0.seq..elected.seq)
+        .rev()
+        .find(|(_, note)| matches!(note, Note::Transfer { .. }));
+    if let Some((event, _)) = transfer {
+        let sentence = format!(
+            "n{node} had itself begun to hand the leadership to n{other}, and went on to answer reads \
+             by its lease. A transfer does not wait until the lease is over."
+        );
+        return Some(Why::new(sentence, vec![leads, Reason::of(event)]));
+    }
+    let broken = election.votes.iter().find_map(|(&voter, vote)| {
+        let heard = heard(past, voter, node, vote.seq)?;
+        let start = past.start(voter, vote.seq).filter(|start| start.seq > heard.event.seq)?;
+        Some((voter, *vote, heard, start))
+    });
+    let last = last_round(past, node, reign.0.seq, read.event.seq);
+    let gap = |from: &Event, to: &Event| text::time(to.at.saturating_sub(from.at));
+    if let Some((voter, vote, heard, start)) = broken
+        && last.is_none_or(|last| heard.event.at <= last.at.max(heard.event.at))
+    {
+        let sentence = format!(
+            "n{voter} voted for n{other} {} after a message from n{node}, although the lease of n{node} \
+             relies on its not voting. It had restarted in between and forgotten its promise.",
+            gap(heard.event, vote)
+        );
+        let restart = Reason::of(start).because(loss::end(past, voter, start.seq));
+        let reasons = vec![leads, restart, Reason::of(heard.event)];
+        return Some(Why::new(sentence, reasons));
+    }
+    let since = last?;
+    let clocks = clocks(past, node, read.event.seq);
+    let clock = match clocks.is_empty() {
+        true => String::new(),
+        false => format!(
+            ": its clock was wrong ({})",
+            clocks
+                .iter()
+                .filter_map(|event| super::past::fault(event))
+                .collect::<Vec<_>>()
+                .join(", ")
+        ),
+    };
+    let sentence = format!(
+        "n{node} still believed in its lease {} after a majority had last answered it{clock}. n{other} \
+         led term {term} by then.",
+        gap(since, read.event)
+    );
+    let absent = "no answer of a majority to a heartbeat since then";
+    let mut reasons = vec![leads, Reason::absent(format!("n{node}"), absent), Reason::of(since)];
+    reasons.extend(clocks.into_iter().map(Reason::of));
+    Some(Why::new(sentence, reasons))
+}
+
+/// The last message of a leader that a voter had received.
+fn heard<'a>(past: &Past<'a>, voter: NodeId, leader: NodeId, seq: u64) -> Option<Received<'a>> {
+    let kinds = [MessageKind::Heartbeat, MessageKind::Append];
+    let last = kinds.into_iter().filter_map(|kind| {
+        past.received(voter, kind, 0..seq).rev().find(|message| message.from == leader)
+    });
+    last.max_by_key(|message| message.event.seq)
+}
+
+/// When a majority had last answered a leader.
+fn last_round<'a>(past: &Past<'a>, leader: NodeId, from: u64, to: u64) -> Option<&'a Event> {
+    let members = past.members(leader, to)?;
+    let mut heard: Vec<&Event> = members
+        .voters
+        .iter()
+        .filter(|voter| *voter != leader)
+        .filter_map(|voter| {
+            let kinds = [MessageKind::HeartbeatResponse, MessageKind::AppendResponse];
+            let answers = kinds.into_iter().filter_map(|kind| {
+                past.received(leader, kind, from..to).rev().find(|message| message.from == voter)
+            });
+            answers.map(|message| message.event).max_by_key(|event| event.seq)
+        })
+        .collect();
+    heard.sort_by_key(|event| std::cmp::Reverse(event.seq));
+    heard.get(members.voters.majority().saturating_sub(2)).copied()
+}
+
+/// The faults of clocks that a node had and that are not over.
+fn clocks<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
+    const CLOCKS: [&str; 4] = ["drift", "jump", "tick-stall", "pause"];
+    let name = format!("n{node}");
+    let mut on: Vec<&Event> = Vec::new();
+    for event in past.range(0..seq) {
+        match &event.kind {
+            Kind::FaultStart { name: kind, detail, .. } if CLOCKS.contains(&&**kind) => {
+                let detail = detail.to_string();
+                if detail.split(|c: char| !c.is_alphanumeric()).any(|word| word == name) {
+                    on.push(event);
+                }
+            }
+            Kind::FaultEnd { fault, .. } => {
+                // A clock that did not run for a while stays late.
+                on.retain(|event| {
+                    event.kind.about().fault != Some(*fault) || is_recent(event, past, seq)
+                });
+            }
+            _ => {}
+        }
+    }
+    let mut recent: Vec<&Event> = on.into_iter().rev().take(3).collect();
+    recent.sort_by_key(|event| std::cmp::Reverse(event.seq));
+    recent
+}
+
+/// Whether an event happened within a second before another one.
+fn is_recent(event: &Event, past: &Past<'_>, seq: u64) -> bool {
+    past.event(seq).is_some_and(|now| event.at + 1_000_000_000 >= now.at)
+}

@@ -1,0 +1,234 @@
+//! Why does a node refuse to start on its own disk?
+
+use std::collections::BTreeSet;
+
+use squall_system::{EffectKind, NodeId, Note};
+use squall_trace::{Event, Kind};
+
+use super::disk;
+use super::loss;
+use super::past::{Past, fault};
+use super::reason::{Reason, Why};
+
+/// Explains a refusal at an event, for which the node gave the reason `detail`.
+pub(crate) fn refused(past: &Past<'_>, node: NodeId, event: &Event, detail: &str) -> Why {
+    let start = moment(past, node, event);
+    let found = mistake(past, node, event, detail)
+        .or_else(|| damaged(past, node, start))
+        .or_else(|| torn(past, node, start));
+    found.unwrap_or_else(|| nothing_lost(past, node, start, detail))
+}
+
+/// What the node itself did wrong before its disk was as it is, if the events show it.
+pub(crate) fn mistake(past: &Past<'_>, node: NodeId, event: &Event, detail: &str) -> Option<Why> {
+    let start = moment(past, node, event);
+    loss::ignored(past, node, start)
+        .or_else(|| loss::never_synced(past, node, 0, start))
+        .or_else(|| ahead(past, node, start, detail))
+        .or_else(|| removed(past, node, start, detail))
+}
+
+/// Until when the disk was written that is refused: to the start that failed, or, if the disk was
+/// read without its node, to the end.
+fn moment(past: &Past<'_>, node: NodeId, event: &Event) -> u64 {
+    match event.kind {
+        Kind::Autopsy { .. } => event.seq,
+        _ => past.start(node, event.seq).map_or(event.seq, |event| event.seq),
+    }
+}
+
+/// Two numbers that the text of a refusal compares.
+fn numbers(detail: &str) -> Vec<u64> {
+    let words = detail.split(|c: char| !c.is_ascii_digit()).filter(|word| !word.is_empty());
+    words.filter_map(|word| word.parse().ok()).collect()
+}
+
+/// The commit index on the disk and the log on the disk do not fit.
+fn ahead(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why> {
+    let text = &detail[detail.find("commit ")?..];
+    let &[commit, first, ..] = &numbers(text)[..] else {
+        return None;
+    };
+    let end = past.end(node, start)?;
+    let notes = || past.notes(node, 0..end.seq).rev();
+    let when = loss::ended_by(past, node, start);
+    let ended = Reason::of(end).because(loss::cause_of(past, end));
+    if commit < first {
+        let (taken, index) = notes().find_map(|(event, note)| match note {
+            Note::SnapshotTaken { index, .. } if *index > commit => Some((event, *index)),
+            _ => None,
+        })?;
+        let sentence = format!(
+            "n{node} saved a snapshot up to {index} while the commit index on its disk was still \
+             {commit}. {when}, and the two do not fit together."
+        );
+        let absent = format!("no write of a commit index of {index} or more before that");
+        let reasons = vec![ended, Reason::absent(format!("n{node}"), absent), Reason::of(taken)];
+        return Some(Why::new(sentence, reasons));
+    }
+    let (first_report, what) = notes().find_map(|(event, note)| match note {
+        Note::SnapshotInstalled { index, .. } if *index >= commit => Some((event, "the snapshot")),
+        Note::Append { index, .. } if *index == commit => Some((event, "the entry")),
+        _ => None,
+    })?;
+    let write = past.at_node(node, first_report.seq..end.seq).find(|event| is_write(event));
+    let sentence = format!(
+        "n{node} wrote to its disk that {commit} is committed before it wrote {what} itself, which \
+         reaches {commit}: the disk has the log only up to {first}. {when} in between."
+    );
+    let absent = Reason::absent(format!("n{node}"), format!("no write of {what} before that"));
+    let reasons =
+        [Some(ended), Some(absent), write.map(Reason::of), Some(Reason::of(first_report))];
+    Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+}
+
+fn is_write(event: &Event) -> bool {
+    let writes = [EffectKind::Append, EffectKind::Write];
+    matches!(&event.kind, Kind::Disk { act, error: None, .. } if writes.contains(act))
+}
+
+/// The log begins after an index that no snapshot on the disk reaches.
+fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why> {
+    if !detail.contains("no snapshot reaches") {
+        return None;
+    }
+    let end = past.end(node, start)?;
+    let ended = Reason::of(end).because(loss::cause_of(past, end));
+    let when = loss::ended_by(past, node, start);
+    let who = format!("n{node}");
+    let acts = |wanted: EffectKind| {
+        past.at_node(node, 0..end.seq).rev().filter_map(move |event| match &event.kind {
+            Kind::Disk { act, path, error: None, .. } if *act == wanted => Some((event, &**path)),
+            _ => None,
+        })
+    };
+    let named: BTreeSet<&str> = acts(EffectKind::Rename).map(|(_, path)| path).collect();
+    let gone: BTreeSet<&str> = acts(EffectKind::Remove).map(|(_, path)| path).collect();
+    if let Some((event, path)) = acts(EffectKind::Remove).find(|(_, path)| named.contains(path))
+        && named.difference(&gone).next().is_none()
+    {
+        let sentence = format!(
+            "n{node} removed {path}, the only snapshot that it had, before the next one was complete. \
+             {when} in between."
+        );
+        let absent = Reason::absent(who, "no other snapshot with its final name on the disk");
+        return Some(Why::new(sentence, vec![ended, absent, Reason::of(event)]));
+    }
+    let installed = past.notes(node, 0..end.seq).rev().find_map(|(event, note)| match note {
+        Note::SnapshotInstalled { index, .. } => Some((event, *index)),
+        _ => None,
+    });
+    let renamed = acts(EffectKind::Rename).next();
+    if let Some((event, index)) = installed
+        && renamed.is_none_or(|(rename, _)| rename.seq < event.seq)
+        && detail_index(detail) == Some(index)
+    {
+        let sentence = format!(
+            "n{node} took a snapshot up to {index} from the leader and began its log after it before \
+             the file of the snapshot was on the disk. {when} in between."
+        );
+        let absent = Reason::absent(who, format!("no snapshot file up to {index} before that"));
+        return Some(Why::new(sentence, vec![ended, absent, Reason::of(event)]));
+    }
+    if renamed.is_none() {
+        let (event, path) = acts(EffectKind::Remove).next()?;
+        let others = acts(EffectKind::Remove).count() - 1;
+        let sentence = format!(
+            "n{node} removed old parts of its log, {path} the last, before a snapshot that replaces \
+             them was on the disk. {when} in between."
+        );
+        let absent = Reason::absent(who, "no snapshot was ever complete on this disk");
+        let reasons = vec![ended, absent, Reason::of(event).and_others(others)];
+        return Some(Why::new(sentence, reasons));
+    }
+    None
+}
+
+/// The index after which the log begins.
+fn detail_index(detail: &str) -> Option<u64> {
+    let rest = detail.split("begins behind ").nth(1).or(detail.split("begins after ").nth(1))?;
+    numbers(rest).first().copied()
+}
+
+/// A fault took what was durable.
+fn damaged(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+    let (event, what) = disk::damage(past, node, start)?;
+    let by = fault(event).map_or("chance".into(), |fault| fault);
+    let sentence = format!(
+        "The disk of n{node} was damaged ({}, {by}), and n{node} refuses to start on it.",
+        what.name()
+    );
+    Some(Why::new(sentence, vec![Reason::of(event).because(loss::cause_of(past, event))]))
+}
+
+/// Only what was never promised is gone.
+fn torn(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+    let end = past.end(node, start)?;
+    let Kind::Crash { lost_bytes, torn_writes, .. } = end.kind else {
+        return None;
+    };
+    if lost_bytes == 0 && torn_writes == 0 {
+        return None;
+    }
+    let last = disk::unsynced(past, node, end.seq).into_iter().next_back()?;
+    let sentence = format!(
+        "{} in the middle of a write to {}, of which nothing was promised yet. A start has to cut off \
+         such a tail; n{node} takes it for damage and refuses to start.",
+        loss::ended_by(past, node, start),
+        last.path,
+    );
+    let reasons = vec![
+        Reason::of(end).because(loss::cause_of(past, end)),
+        Reason::absent(format!("n{node}"), "nothing that was lost had been called durable"),
+        Reason::of(last.write),
+    ];
+    Some(Why::new(sentence, reasons))
+}
+
+/// The disk holds all that was written.
+fn nothing_lost(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Why {
+    let who = format!("n{node}");
+    let end = loss::end(past, node, start);
+    let absent = Reason::absent(&*who, "no fault of this disk, and no bytes lost");
+    let taken = past.notes(node, 0..start).rev().find_map(|(event, note)| match note {
+        Note::SnapshotTaken { index, .. } | Note::SnapshotInstalled { index, .. } => {
+            Some((event, *index))
+        }
+        _ => None,
+    });
+    if let Some((event, index)) = taken.filter(|_| detail.contains("no snapshot reaches")) {
+        let sentence = format!(
+            "n{node} does not use its own snapshot: the one up to {index} is complete on the disk, and the \
+             start reads the log as if there were none."
+        );
+        let reasons = end.into_iter().chain([absent, Reason::of(event)]).collect();
+        return Why::new(sentence, reasons);
+    }
+    let writes = past.at_node(node, 0..start).rev().filter_map(|event| match &event.kind {
+        Kind::Disk {
+            act: EffectKind::Append | EffectKind::Write,
+            bytes,
+            path,
+            error: None,
+            ..
+        } => Some((event, *bytes, &**path)),
+        _ => None,
+    });
+    let sizes = numbers(detail);
+    let refused = writes.into_iter().find(|(_, bytes, path)| {
+        detail.contains(*path)
+            && sizes.iter().any(|size| *size > 1_000 && size.abs_diff(*bytes) < 64)
+    });
+    let sentence = match refused {
+        Some((_, bytes, path)) => format!(
+            "The disk of n{node} lost nothing. n{node} refuses a record of {path} that it wrote itself, \
+             {bytes} bytes long: its recovery accepts less than it writes."
+        ),
+        None => format!(
+            "The disk of n{node} lost nothing: all that n{node} wrote and synced is there, and its \
+             recovery does not accept it."
+        ),
+    };
+    let refused = refused.map(|(event, ..)| Reason::of(event));
+    Why::new(sentence, end.into_iter().chain([absent]).chain(refused).collect())
+}

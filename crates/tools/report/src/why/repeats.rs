@@ -1,0 +1,108 @@
+//! Did a request take effect twice? A client that gets no answer sends it again, and a session has to
+//! recognise that (*thesis §6.3*).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use squall_history::{OpId, Outcome};
+use squall_system::{Key, MessageKind, NodeId, Note, ReadPath};
+use squall_trace::{Event, Kind};
+
+use super::past::{Past, listed, nodes};
+use super::reason::{Reason, Why};
+
+/// A request that a node handed to the log, and the entry that it became.
+#[derive(Clone, Copy, Debug)]
+struct Proposed<'a> {
+    event: &'a Event,
+    node: NodeId,
+    index: u64,
+}
+
+/// An operation, its requests, and the entry that the answer came from.
+struct RetriedOp<'a> {
+    key: &'a Key,
+    requests: Vec<(&'a Event, NodeId)>,
+    answered_at: Option<u64>,
+}
+
+/// An operation on the keys of `ops` of which two requests took effect. Those of `ops` come first, then
+/// the latest.
+///
+/// A session answers a repeated request with what it remembers. So an answer that comes from a later
+/// entry than the first one shows that no session remembered the request.
+pub(crate) fn twice(past: &Past<'_>, ops: &[OpId]) -> Option<Why> {
+    let mut asked: BTreeMap<OpId, RetriedOp<'_>> = BTreeMap::new();
+    for event in past.events() {
+        match &event.kind {
+            Kind::Invoke { id, op } => {
+                let (key, requests) = (op.key(), Vec::new());
+                asked.insert(*id, RetriedOp { key, requests, answered_at: None });
+            }
+            Kind::Note { node, note: Note::Proposed { request, .. } } => {
+                if let Some(asked) = asked.get_mut(&OpId::of(*request)) {
+                    asked.requests.push((event, *node));
+                }
+            }
+            Kind::Return { id, outcome, .. } => {
+                if let (Some(asked), Outcome::Ok { path: ReadPath::Log, index, .. }) =
+                    (asked.get_mut(id), &**outcome)
+                {
+                    asked.answered_at = Some(*index);
+                }
+            }
+            _ => {}
+        }
+    }
+    let keys: BTreeSet<&Key> = ops.iter().filter_map(|op| Some(asked.get(op)?.key)).collect();
+    asked.retain(|_, asked| asked.requests.len() > 1 && keys.contains(asked.key));
+    let mut candidates: Vec<(OpId, RetriedOp<'_>)> = asked.into_iter().collect();
+    candidates.sort_by_key(|(op, asked)| {
+        (!ops.contains(op), Reverse(asked.requests.last().map(|(event, _)| event.seq)))
+    });
+    candidates.into_iter().find_map(|(op, asked)| {
+        let requests = asked.requests.into_iter();
+        let entries: Vec<Proposed<'_>> = requests
+            .filter_map(|(event, node)| Some(Proposed { event, node, index: entry(past, event)? }))
+            .collect();
+        let first = entries.iter().map(|entry| entry.index).min()?;
+        (asked.answered_at? > first).then(|| explain(past, op, &entries))
+    })
+}
+
+fn explain(past: &Past<'_>, op: OpId, entries: &[Proposed<'_>]) -> Why {
+    let who = nodes(entries.iter().map(|entry| entry.node).collect::<BTreeSet<_>>());
+    let places: BTreeSet<u64> = entries.iter().map(|entry| entry.index).collect();
+    let places = listed(places.iter().map(u64::to_string));
+    let sentence = format!(
+        "The client got no answer to {op} and sent it again. {who} put it into the log each time, as \
+         entries {places}. Nothing recognised the repetition: the answer is that of the last one."
+    );
+    let reasons = entries.iter().rev().map(|entry| {
+        let what = format!("proposes {op}, which becomes entry {}", entry.index);
+        Reason::described(entry.event, what).because(past.event(entry.event.cause).map(Reason::of))
+    });
+    let absent = Reason::absent("--", format!("no answer from a session to the repeated {op}"));
+    Why::new(sentence, [absent].into_iter().chain(reasons).collect())
+}
+
+/// The index that a request got in the log.
+fn entry(past: &Past<'_>, proposed: &Event) -> Option<u64> {
+    let after = past.range(proposed.seq..proposed.seq.saturating_add(5_000));
+    let forwarded = after.iter().take(100).find_map(|event| match &event.kind {
+        Kind::Send { message, summary }
+            if summary.kind == MessageKind::Propose && event.cause == proposed.cause =>
+        {
+            Some(*message)
+        }
+        _ => None,
+    });
+    let cause = match forwarded {
+        Some(message) => past.fate(message)?.seq,
+        None => proposed.cause,
+    };
+    after.iter().find_map(|event| match event.kind {
+        Kind::Note { note: Note::Append { index, .. }, .. } if event.cause == cause => Some(index),
+        _ => None,
+    })
+}

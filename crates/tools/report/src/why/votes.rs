@@ -1,0 +1,221 @@
+//! Why did two nodes lead one term, why did a node vote twice, why did a leader lack an entry?
+
+use std::collections::BTreeMap;
+
+use squall_history::Violation;
+use squall_system::{MessageKind, NodeId, NodeSet, Note};
+use squall_trace::{Event, Kind};
+
+use super::loss;
+use super::members;
+use super::past::{Past, nodes};
+use super::reason::{Reason, Why};
+
+/// A node started without a vote, a term or entries that it had had.
+pub(crate) fn forgotten(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let (&first, &last) = (violation.core.first()?, violation.core.last()?);
+    let (promise, now) = (past.event(first)?, past.event(last)?);
+    let node = now.kind.about().node?;
+    let start = past.start(node, last).filter(|start| start.seq > promise.seq)?.seq;
+    let mut why = loss::forgotten(past, node, promise, start)?;
+    why.reasons.insert(0, Reason::of(now));
+    why.reasons.push(promised(past, promise));
+    Some(why)
+}
+
+/// The promise that bound a node, and the decision that made it.
+fn promised(past: &Past<'_>, promise: &Event) -> Reason {
+    let decided = past.event(promise.cause);
+    Reason::of(promise).because(decided.map(Reason::of))
+}
+
+/// Two leaders of one term: who elected them?
+pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let elected = |seq: &u64| Some((past.event(*seq)?, Election::of(past, past.event(*seq)?)?));
+    let all: Vec<(&Event, Election<'_>)> = violation.core.iter().filter_map(elected).collect();
+    let [(_, one), (_, other)] = &all[..] else {
+        return None;
+    };
+    let mut reasons: Vec<Reason> =
+        all.iter().rev().map(|(event, election)| election.reason(past, event)).collect();
+    if let Some(mut why) = all.iter().find_map(|(event, election)| election.old_vote(past, event)) {
+        reasons.append(&mut why.reasons);
+        return Some(Why::new(why.sentence, reasons));
+    }
+    let twice = one.voters().intersection(other.voters());
+    if let Some(voter) = twice.iter().next() {
+        let vote = one.votes.get(&voter).or(other.votes.get(&voter))?;
+        let later = violation.core.last().copied()?;
+        let start = past.start(voter, later).filter(|start| start.seq > vote.seq);
+        let why = start.and_then(|start| loss::forgotten(past, voter, vote, start.seq));
+        let sentence = format!(
+            "n{voter} voted for n{} and for n{} in term {}.",
+            one.node, other.node, one.term
+        );
+        return Some(match why {
+            Some(why) => {
+                reasons.extend(why.reasons);
+                Why::new(format!("{sentence} {}", why.sentence), reasons)
+            }
+            None => Why::new(sentence, reasons),
+        });
+    }
+    let by_node = [(other, &all[1]), (one, &all[0])];
+    let stale = by_node
+        .into_iter()
+        .find_map(|(election, (event, _))| members::stale(past, election.node, event.seq));
+    let mut sentence = format!(
+        "n{} was elected by {}, and n{} by {}: no node voted twice, but they counted the votes of \
+         different clusters.",
+        one.node,
+        nodes(one.voters().iter()),
+        other.node,
+        nodes(other.voters().iter()),
+    );
+    if let Some(why) = stale {
+        sentence = why.sentence;
+        reasons.extend(why.reasons);
+    }
+    Some(Why::new(sentence, reasons))
+}
+
+/// A leader that too few members had voted for.
+pub(crate) fn too_few(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let events = violation.core.iter().rev().filter_map(|seq| past.event(*seq));
+    let (leads, election) =
+        events.into_iter().find_map(|event| Some((event, Election::of(past, event)?)))?;
+    let mut reasons = vec![election.reason(past, leads)];
+    if let Some(why) = members::stale(past, election.node, leads.seq) {
+        reasons.extend(why.reasons);
+        return Some(Why::new(why.sentence, reasons));
+    }
+    let known = past.members(election.node, leads.seq);
+    let sentence = format!(
+        "n{} became leader of term {} with the votes of {}, which are not a majority of {}.",
+        election.node,
+        election.term,
+        nodes(election.voters().iter()),
+        known.map_or(NodeSet::EMPTY, |members| members.voters),
+    );
+    Some(Why::new(sentence, reasons))
+}
+
+/// An election that was won.
+#[derive(Debug)]
+pub(crate) struct Election<'a> {
+    pub(crate) node: NodeId,
+    pub(crate) term: u64,
+    /// The vote of each node, where it was sent or decided.
+    pub(crate) votes: BTreeMap<NodeId, &'a Event>,
+}
+
+impl<'a> Election<'a> {
+    /// The votes that made a node leader at an event.
+    pub(crate) fn of(past: &Past<'a>, leads: &Event) -> Option<Election<'a>> {
+        let Kind::Note { node, note: Note::Role { term, .. } } = leads.kind else {
+            return None;
+        };
+        let from = past.start(node, leads.seq).map_or(0, |event| event.seq);
+        let mut votes = BTreeMap::new();
+        for (event, note) in past.notes(node, from..leads.seq) {
+            if matches!(*note, Note::Vote { term: of, candidate } if of == term && candidate == node)
+            {
+                votes.insert(node, event);
+            }
+        }
+        for vote in past.received(node, MessageKind::VoteResponse, from..leads.seq) {
+            if vote.summary.term == term && !vote.summary.reject {
+                votes.insert(vote.from, vote.sent);
+            }
+        }
+        Some(Election { node, term, votes })
+    }
+
+    /// The node became leader when a vote of an earlier term arrived.
+    fn old_vote(&self, past: &Past<'_>, leads: &Event) -> Option<Why> {
+        let Election { node, term, .. } = *self;
+        let vote = past.received(node, MessageKind::VoteResponse, 0..leads.seq).next_back()?;
+        let (from, given) = (vote.from, vote.summary.term);
+        let is_cause = vote.event.seq == leads.cause && !vote.summary.reject;
+        let sentence = format!(
+            "n{node} became leader of term {term} by a vote that n{from} had given in term {given}."
+        );
+        (is_cause && (1..term).contains(&given))
+            .then(|| Why::new(sentence, vec![Reason::of(vote.sent)]))
+    }
+
+    /// Who voted. A leader has its own vote, also if it reports none.
+    pub(crate) fn voters(&self) -> NodeSet {
+        self.votes.keys().copied().chain([self.node]).filter(|node| *node <= NodeSet::MAX).collect()
+    }
+
+    /// The election as a reason, with its votes and the members that the winner knew.
+    pub(crate) fn reason(&self, past: &Past<'_>, leads: &Event) -> Reason {
+        let Election { node, term, .. } = *self;
+        let members = past.members(node, leads.seq);
+        let counted = members.map(|members| {
+            let of = Reason::of(members.event);
+            Reason { what: format!("counts votes of the {}", of.what), ..of }
+        });
+        let mut votes: Vec<Reason> = self.votes.values().map(|event| Reason::of(event)).collect();
+        votes.sort_by_key(|vote| std::cmp::Reverse(vote.seq));
+        // Without a vote of another node, the messages of the system may have no kinds.
+        let elected = match self.voters().len() {
+            1 => format!("leads term {term}; no vote of another node is known"),
+            _ => format!("leads term {term}, elected by {}", nodes(self.voters().iter())),
+        };
+        Reason::described(leads, elected).because(votes).because(counted)
+    }
+}
+
+/// A leader without an entry that was committed.
+pub(crate) fn incomplete(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+    let events: Vec<&Event> = violation.core.iter().filter_map(|seq| past.event(*seq)).collect();
+    let leads = *events
+        .iter()
+        .find(|event| matches!(event.kind, Kind::Note { note: Note::Role { .. }, .. }))?;
+    let index = events.iter().find_map(|event| match event.kind {
+        Kind::Note { note: Note::Commit { index }, .. } => Some(index),
+        _ => None,
+    });
+    let election = Election::of(past, leads)?;
+    let mut reasons = vec![election.reason(past, leads)];
+    let others = events.iter().filter(|event| event.seq != leads.seq);
+    reasons.extend(others.map(|event| Reason::of(event)));
+    if let Some(why) = members::stale(past, election.node, leads.seq) {
+        reasons.extend(why.reasons);
+        return Some(Why::new(why.sentence, reasons));
+    }
+    if let Some(why) = outdated(past, &election, leads) {
+        reasons.extend(why.reasons);
+        return Some(Why::new(why.sentence, reasons));
+    }
+    // A voter that had the entry would not have voted for a log without it.
+    let lost = election.votes.iter().find_map(|(&voter, vote)| {
+        let had = past.notes(voter, 0..vote.seq).rev().find_map(|(event, note)| match note {
+            Note::Persisted { last_index, .. } if Some(*last_index) >= index => Some(event),
+            _ => None,
+        })?;
+        let start = past.start(voter, vote.seq).filter(|start| start.seq > had.seq)?;
+        loss::forgotten(past, voter, had, start.seq)
+    });
+    let why = lost?;
+    reasons.extend(why.reasons);
+    Some(Why::new(why.sentence, reasons))
+}
+
+/// A vote for a candidate whose log is older than that of the voter (*Raft §5.4.1*).
+fn outdated(past: &Past<'_>, election: &Election<'_>, leads: &Event) -> Option<Why> {
+    let node = election.node;
+    let (term, index, own) = past.last_entry(node, leads.seq)?;
+    let newer = |(&voter, vote): (&NodeId, &&Event)| {
+        let last = past.last_entry(voter, vote.seq)?;
+        ((last.0, last.1) > (term, index)).then_some((voter, last))
+    };
+    let (voter, (its_term, its_index, held)) = election.votes.iter().find_map(newer)?;
+    let sentence = format!(
+        "n{voter} voted for n{node} although its own log is newer: it ended with entry {its_index} of \
+         term {its_term}, and that of n{node} with entry {index} of term {term}."
+    );
+    Some(Why::new(sentence, vec![Reason::of(held), Reason::of(own)]))
+}

@@ -1,0 +1,51 @@
+//! Operations of one's own: accounts, and money that moves between them.
+
+use std::collections::BTreeMap;
+
+use squall_system::Random;
+use squall_system::model::{CallKind, Model};
+
+/// What an account holds at first.
+const OPENING: i64 = 100;
+
+/// Three accounts. What the bank holds is the text `a=70 b=130`; accounts that were not touched are left
+/// out.
+pub(crate) struct Bank;
+
+impl Model for Bank {
+    fn name(&self) -> &'static str {
+        "bank"
+    }
+
+    fn about(&self) -> &'static str {
+        "a bank: money moves from one account to another if there is enough"
+    }
+
+    fn calls(&self) -> &'static [CallKind] {
+        const { &[CallKind::asks("transfer")] }
+    }
+
+    fn step(&self, held: &str, _call: &str, argument: &str) -> (String, String) {
+        let pairs = held.split(' ').filter_map(|pair| pair.split_once('='));
+        let mut accounts: BTreeMap<&str, i64> =
+            pairs.map(|(name, sum)| (name, sum.parse().expect("it is a sum"))).collect();
+        let mut words = argument.split(' ');
+        let mut next = || words.next().expect("from, to, amount");
+        let (from, to, amount) = (next(), next(), next().parse::<i64>().expect("an amount"));
+        let is_enough = *accounts.entry(from).or_insert(OPENING) >= amount;
+        if is_enough {
+            *accounts.entry(from).or_insert(OPENING) -= amount;
+            *accounts.entry(to).or_insert(OPENING) += amount;
+        }
+        let held: Vec<String> =
+            accounts.iter().map(|(name, sum)| format!("{name}={sum}")).collect();
+        (held.join(" "), is_enough.to_string())
+    }
+
+    fn draw(&self, random: &mut dyn Random, _client: u64, _number: u64) -> String {
+        let from = random.below(3) as usize;
+        let to = (from + 1 + random.below(2) as usize) % 3;
+        let name = |place: usize| ["a", "b", "c"][place];
+        format!("transfer {} {} {}", name(from), name(to), 1 + random.below(90))
+    }
+}

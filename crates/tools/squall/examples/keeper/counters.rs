@@ -1,0 +1,1 @@
+../../../../systems/raftkv/examples/counters/counters.rs

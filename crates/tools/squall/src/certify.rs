@@ -1,0 +1,239 @@
+//! `squall certify`: a short run, crashed at each of its effects.
+//!
+//! `squall_testbed::certify` decides what is covered. This file decides what is printed and kept: the first run of
+//! each failure becomes a trace, so that `replay`, `shrink` and `report` take it from there.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args as ClapArgs;
+use serde_json::{Value, json};
+use squall_scenario::{Crash, CrashHow, CrashPoint, Fault, Plan, Target};
+use squall_testbed::certify::{Certificate, Extent, Unfit};
+
+use crate::args::{OutputArgs, OverrideArgs, SeedArgs, duration};
+use crate::find::Subject;
+use crate::output::{self, ChangingLine, Color, CommandError, Format, Style, label};
+use crate::seed::Seed;
+use crate::sweep::Signals;
+use crate::{exit, find, program, record, runs, words};
+
+/// What is to be certified, and how much of it.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CertifyArgs {
+    /// A scenario file, or the name of a scenario in ./scenarios or built in. Its faults happen, too.
+    #[arg(value_name = "SCENARIO")]
+    scenario: String,
+    #[command(flatten)]
+    seed: SeedArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
+    /// Operations of the run: the first ones of the scenario.
+    #[arg(long, value_name = "N", default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    operations: u64,
+    /// Outcomes of each loss of power. What was not synced can end in 2 ways per write, or in 4; of more
+    /// outcomes than N, so many are taken at equal distances.
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    outcomes: u64,
+    /// Runs in which two nodes crash, at effects that are drawn.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pairs: u64,
+    /// How long a node stays down.
+    #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = duration)]
+    down: Duration,
+    /// Cover only this part of the effects, such as 2/8, so that machines can share the work.
+    #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = part)]
+    part: (u64, u64),
+    /// Write the certificate as JSON to this file, too.
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    print: OutputArgs,
+}
+
+fn part(text: &str) -> Result<(u64, u64), String> {
+    let parts = text.split_once('/').and_then(|(i, n)| Some((i.parse().ok()?, n.parse().ok()?)));
+    let is_one = |(i, n): &(u64, u64)| (1..=*n).contains(i) && *n <= 10_000;
+    parts.filter(is_one).ok_or_else(|| format!("`{text}` is not a part: expected M/N, such as 1/8"))
+}
+
+/// The first run that failed in some way.
+struct Kept {
+    signature: String,
+    count: u64,
+    crash: String,
+    trace: PathBuf,
+}
+
+/// Certifies, reports, and returns the exit code.
+pub(crate) fn certify(args: &CertifyArgs, color: Color) -> Result<u8, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let overrides = args.overrides.all();
+    let Subject { scenario, seed: own, .. } = find::subject(&args.scenario, &overrides, color)?;
+    let seed = args.seed.seed.or(own.map(Seed::of_case)).unwrap_or_else(Seed::random);
+    let plan = squall_testbed::plan(&scenario, seed.value);
+    let mut run = program::run;
+    let plan = squall_testbed::certify::script(&plan, args.operations as usize, &mut run)
+        .map_err(|unfit| stop(unfit, &args.scenario, seed.value, &overrides))?;
+    if !args.print.quiet {
+        let label = label("certify", Style::Plain, color.on_stderr());
+        output::note(&format!("{label}  {}", about(&plan)));
+    }
+    let extent = Extent {
+        outcomes: args.outcomes,
+        pairs: args.pairs,
+        down: u64::try_from(args.down.as_nanos()).unwrap_or(u64::MAX),
+        part: args.part,
+    };
+    let started = Instant::now();
+    let mut line = ChangingLine::new(args.print.quiet);
+    let mut go_on = |runs: u64| {
+        line.draw(|| format!("{} crash points", words::grouped(runs)));
+        !signals.came()
+    };
+    let found = squall_testbed::certify::certify(&plan, extent, &mut run, &mut go_on);
+    line.clear();
+    let kept =
+        found.failures.iter().map(|(signature, (count, plan))| keep(signature, *count, plan));
+    let kept = kept.collect::<Result<Vec<Kept>, CommandError>>()?;
+    let document = document(&plan, args, &found, &kept);
+    if let Some(path) = &args.output {
+        runs::write_whole(path, |out| writeln!(out, "{document:#}"))?;
+    }
+    output::result(&match args.print.result.format {
+        Format::Human => human(&found, &kept, started.elapsed(), color.on_stdout()),
+        Format::Json => format!("{document}\n"),
+    })?;
+    Ok(signals.exit().unwrap_or_else(|| code(&found)))
+}
+
+/// A run that fails anyway needs no crash points.
+fn stop(unfit: Unfit, scenario: &str, seed: u64, overrides: &[(String, String)]) -> CommandError {
+    match unfit {
+        Unfit::Fails(signature) => {
+            let command = program::reproduce(scenario, seed, overrides);
+            let message =
+                format!("error: it fails without any further crash: {signature}\n  {command}");
+            CommandError { code: exit::FAIL, message }
+        }
+        Unfit::Idle => CommandError::bad_input(format!("{scenario}: clients ask for nothing")),
+    }
+}
+
+fn code(found: &Certificate) -> u8 {
+    if !found.failures.is_empty() {
+        exit::FAIL
+    } else if found.undecided.0 > 0 {
+        exit::UNKNOWN
+    } else if found.runs() == 0 {
+        exit::NOTHING
+    } else {
+        exit::PASS
+    }
+}
+
+fn about(plan: &Plan) -> String {
+    let scenario = &plan.scenario;
+    let cluster = &scenario.cluster;
+    let operations = scenario.workload.script.len() as u64;
+    format!(
+        "{}  seed {}  {}, {}",
+        scenario.name,
+        plan.seed,
+        words::count(cluster.nodes + cluster.learners, "node", "nodes"),
+        words::count(operations, "operation", "operations"),
+    )
+}
+
+/// Keeps the trace of a run that failed.
+fn keep(signature: &str, count: u64, plan: &Plan) -> Result<Kept, CommandError> {
+    let header = record::header(plan, &[]);
+    let hash = program::run(plan, &mut |_| {}).hash;
+    let trace = runs::directory(hash).join(format!("{}.zst", runs::TRACE));
+    record::traced_to(&trace, plan, &header, &mut |_| {})?;
+    runs::tidy();
+    let crashes = plan.faults.iter().filter(|fault| fault.id.starts_with("crash"));
+    let crashes: Vec<String> = crashes.map(|crash| in_words(&crash.fault)).collect();
+    Ok(Kept { signature: signature.to_owned(), count, crash: crashes.join("; "), trace })
+}
+
+/// `n1 loses power inside its effect 15, outcome 1`.
+fn in_words(fault: &Fault) -> String {
+    let Fault::Crash(Crash { target: Target::Node(node), how, point }) = fault else {
+        return fault.kind().to_owned();
+    };
+    let CrashPoint::Effect { n, place, outcome, .. } = point else {
+        return format!("n{node} crashes");
+    };
+    let ends = if *how == CrashHow::Power { "loses power" } else { "is killed" };
+    let outcome = outcome.map_or(String::new(), |outcome| format!(", outcome {outcome}"));
+    format!("n{node} {ends} {} its effect {n}{outcome}", place.name())
+}
+
+fn human(found: &Certificate, kept: &[Kept], wall: Duration, color: bool) -> String {
+    let runs = found.runs();
+    let points = format!("{} crash points", words::grouped(runs));
+    let mut text = match kept {
+        [] if found.is_stopped => {
+            format!("{}  {points} pass so far\n", label("stopped", Style::Open, color))
+        }
+        [] if found.undecided.0 > 0 => {
+            let (count, why) = &found.undecided;
+            let label = label("UNKNOWN", Style::Open, color);
+            format!("{label}  {} of {points} have no verdict: {why}\n", words::grouped(*count))
+        }
+        [] => format!("{}  {points}: all pass\n", label("PASS", Style::Good, color)),
+        _ => String::new(),
+    };
+    for Kept { signature, count, crash, trace } in kept {
+        let id = trace.parent().and_then(Path::file_name).unwrap_or_default();
+        let [id, program] = [id.to_string_lossy().into_owned(), program::command()];
+        let label = label("FAIL", Style::Bad, color);
+        text.push_str(&format!(
+            "{label}  {signature}  at {} of {points}\n          first: {crash}\n          \
+             {program} report {id}\n          {program} shrink {id}\n",
+            words::grouped(*count),
+        ));
+    }
+    let effects: Vec<String> =
+        found.effects.iter().map(|(node, effects)| format!("n{node} {effects}")).collect();
+    text.push_str(&output::detail("effects", &effects.join(", ")));
+    let kinds =
+        found.points.iter().map(|(kind, points)| format!("{kind} {}", words::grouped(*points)));
+    let kinds = kinds.collect::<Vec<_>>().join(", ");
+    text.push_str(&output::detail("points", &words::folded(&kinds, 13, 13)));
+    if found.pairs > 0 {
+        text.push_str(&output::detail("pairs", &words::grouped(found.pairs)));
+    }
+    let left = format!("{} outcomes beyond --outcomes", words::grouped(found.left_out));
+    if found.left_out > 0 {
+        text.push_str(&output::detail("left out", &left));
+    }
+    text + &output::detail("wall", &words::wall(wall))
+}
+
+fn document(plan: &Plan, args: &CertifyArgs, found: &Certificate, kept: &[Kept]) -> Value {
+    let failures = kept.iter().map(|kept| {
+        json!({ "sig": kept.signature, "points": kept.count, "first": kept.crash, "trace": kept.trace })
+    });
+    let effects = found.effects.iter().map(|(node, effects)| (format!("n{node}"), *effects));
+    json!({
+        "type": "certificate",
+        "v": "1.0",
+        "squall": crate::VERSION,
+        "scenario": plan.scenario.name,
+        "seed": plan.seed,
+        "overrides": args.overrides.all().into_iter().collect::<BTreeMap<_, _>>(),
+        "operations": plan.scenario.workload.script.len(),
+        "part": [args.part.0, args.part.1],
+        "complete": !found.is_stopped,
+        "effects": effects.collect::<BTreeMap<_, _>>(),
+        "points": found.points,
+        "pairs": found.pairs,
+        "runs": found.runs(),
+        "left_out": found.left_out,
+        "undecided": found.undecided.0,
+        "failures": failures.collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,182 @@
+//! `squall check`: judges what was recorded, here or elsewhere, without running anything. And
+//! `squall export`: the same history for others.
+
+mod args;
+mod result;
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use args::ExportFormat;
+pub(crate) use args::{CheckArgs, Effort, ExportArgs};
+pub(crate) use result::CheckResult;
+use squall_checker::{Founding, Judge};
+use squall_history::foreign::{self, Foreign, FormatHints, HISTORY_BYTES_MAX};
+use squall_history::linearizability::{Explained, Limits, explain};
+use squall_history::{History, HistoryBuilder, Outcome};
+use squall_report::export;
+use squall_system::NodeSet;
+use squall_trace::{Event, Verdict};
+
+use crate::output::{self, Color, CommandError, Format, Style};
+use crate::{exit, inspect, progress, record, runs, words};
+
+/// Checks, prints the result, and returns the exit code.
+pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
+    let (path, bytes) = read(&args.target)?;
+    let found = parse(&path, &bytes, &args.hints())?;
+    let started = Instant::now();
+    if !args.output.quiet {
+        output::note(&result::banner(&path, &found, color.on_stderr()));
+    }
+    let explained = decide(&found, args.effort);
+    let others = match found.format {
+        foreign::Format::Trace => invariants(&path, &bytes)?,
+        _ => Vec::new(),
+    };
+    let result =
+        CheckResult { path: &path, found: &found, explained, others, wall: started.elapsed() };
+    let text = match args.output.result.format {
+        Format::Human => result.human(color.on_stdout()),
+        Format::Json => result.json(),
+    };
+    output::result(&text)?;
+    Ok(result.exit())
+}
+
+/// Writes a history in another format.
+pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError> {
+    match args.to {
+        ExportFormat::JepsenEdn => export_history(args, foreign::write_jepsen_edn, color),
+        ExportFormat::Porcupine => export_history(args, foreign::write_porcupine_json, color),
+        ExportFormat::History => export_history(args, foreign::write_history_lines, color),
+        ExportFormat::Shiviz => export_events(args, export::shiviz::write, color),
+        ExportFormat::Perfetto => export_events(args, export::perfetto::write, color),
+        ExportFormat::Mermaid => export_events(args, export::mermaid::write, color),
+    }
+}
+
+/// Writes all operations of a trace or a history.
+fn export_history(
+    args: &ExportArgs,
+    write: fn(&History, &mut dyn Write) -> io::Result<()>,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let (path, bytes) = read(&args.target)?;
+    let found = parse(&path, &bytes, &FormatHints { format: args.from, ..FormatHints::default() })?;
+    let count = words::count(found.history.operations.len() as u64, "operation", "operations");
+    written(args, &count, &|out| write(&found.history, out), color)
+}
+
+/// Writes the events of a trace.
+fn export_events(
+    args: &ExportArgs,
+    write: fn(&[Event], &mut dyn Write) -> io::Result<()>,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let events = inspect::read(&runs::trace_of(&args.target)?, color)?;
+    let count = words::count(events.len() as u64, "event", "events");
+    written(args, &count, &|out| write(&events, out), color)
+}
+
+fn written(
+    args: &ExportArgs,
+    count: &str,
+    write: &dyn Fn(&mut dyn Write) -> io::Result<()>,
+    color: Color,
+) -> Result<u8, CommandError> {
+    match &args.out {
+        Some(file) => {
+            runs::write_whole(file, |out| write(out))?;
+            let label = output::label("export", Style::Plain, color.on_stderr());
+            output::note(&format!("{label}  {count} to {}", file.display()));
+        }
+        None => {
+            let mut text = Vec::new();
+            write(&mut text)
+                .map_err(|error| CommandError::environment(format!("cannot write: {error}")))?;
+            output::file(&String::from_utf8_lossy(&text))?;
+        }
+    }
+    Ok(exit::PASS)
+}
+
+/// The file that is meant, and what it holds. `-` is stdin.
+pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
+    let mut bytes = Vec::new();
+    let path = if target == "-" { PathBuf::from("-") } else { runs::trace_of(target)? };
+    let unreadable =
+        |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
+    let limit = HISTORY_BYTES_MAX + 1;
+    if target == "-" {
+        std::io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
+    } else {
+        let file = File::open(&path).map_err(unreadable)?;
+        file.take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
+    }
+    if bytes.len() as u64 > HISTORY_BYTES_MAX {
+        let max = HISTORY_BYTES_MAX >> 20;
+        return Err(CommandError::bad_input(format!(
+            "{} is larger than {max} MiB",
+            path.display()
+        )));
+    }
+    let mark = bytes.len() - foreign::without_mark(&bytes).len();
+    bytes.drain(..mark);
+    Ok((path, bytes))
+}
+
+/// The history that a file holds.
+pub(crate) fn parse(
+    path: &Path,
+    bytes: &[u8],
+    hints: &FormatHints,
+) -> Result<Foreign, CommandError> {
+    squall_trace::recorded::read_history(bytes, hints)
+        .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))
+}
+
+/// Decides within a time and so much memory.
+pub(crate) fn decide(found: &Foreign, effort: Effort) -> Explained {
+    decide_unless(&AtomicBool::new(false), found, effort)
+}
+
+/// As [`decide`], but gives up when `stop` becomes true.
+pub(crate) fn decide_unless(stop: &AtomicBool, found: &Foreign, effort: Effort) -> Explained {
+    let history = &found.history;
+    if !history.operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { .. })) {
+        return Explained::Unknown("no operation succeeded: nothing was checked".to_owned());
+    }
+    let started = Instant::now();
+    let limits = Limits { bytes_max: effort.check_memory, ..Limits::new(u64::MAX) };
+    explain(history, limits, &mut |done, all| {
+        progress::CHECKED.note(done, all);
+        started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
+    })
+}
+
+/// The violations of invariants in a trace.
+fn invariants(path: &Path, bytes: &[u8]) -> Result<Vec<squall_history::Violation>, CommandError> {
+    let reader = squall_trace::reader(bytes).map_err(CommandError::bad_input)?;
+    let cluster = record::plan(path, reader.header())?.scenario.cluster;
+    let voters = NodeSet::first(cluster.nodes);
+    let members = NodeSet::first(cluster.nodes + cluster.learners);
+    let founding = Founding { voters, learners: members.difference(voters) };
+    let mut judge = Judge::new(founding);
+    let mut builder = HistoryBuilder::new();
+    for line in reader {
+        if let Some(event) = line.map_err(CommandError::bad_input)?.event {
+            judge.observe(&event);
+            squall_trace::recorded::observe(&mut builder, &event);
+        }
+    }
+    Ok(match judge.finish(&builder.finish(), Limits::new(1)) {
+        Verdict::Fail(violations) => {
+            violations.into_iter().filter(|v| v.check != "linearizable").collect()
+        }
+        _ => Vec::new(),
+    })
+}

@@ -1,0 +1,198 @@
+//! `squall corpus add`: a trace or a case becomes a case that is kept.
+//!
+//! The new case is read back and run before it is stored: a case that does not do what it expects is
+//! refused. A case that must pass may still fail, because it can be written before the bug is fixed;
+//! the command reports that.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::{Args as ClapArgs, ValueEnum};
+use squall_scenario::{Case, CaseExpect, Recorded, Scenario};
+use squall_testbed::Report;
+
+use super::{ENDING, KNOWN_BUGS, REGRESSIONS};
+use crate::case::{self, CaseOutcome};
+use crate::output::{self, Color, CommandError, Style};
+use crate::{exit, find, program, record, replay, runs, words};
+
+/// How a case must end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Expected {
+    /// It passes: what was fixed stays fixed.
+    Pass,
+    /// It fails as it was recorded: what was found is found again.
+    Fail,
+}
+
+/// A run that is to be kept.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusAddArgs {
+    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// How the case must end; if not given, as it was recorded.
+    #[arg(long, value_name = "VERDICT")]
+    pub(crate) expect: Option<Expected>,
+    /// What the case shows, in a sentence; if not given, the sentence of the checker.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) title: Option<String>,
+}
+
+/// The copy of the schema that editors look for.
+const SCHEMA: &str = "case.schema.json";
+
+/// Characters of a title that is made from the sentence of a checker.
+const TITLE_MAX: usize = 160;
+
+/// Makes the case and prints its path.
+pub(crate) fn add(
+    args: &CorpusAddArgs,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let source = runs::trace_of(&args.target)?;
+    let name = source.display().to_string();
+    let mut case = match squall_scenario::is_case(&name, &find::head(&source)?) {
+        true => of_case(args, &source, color)?,
+        false => of_trace(args, &source)?,
+    };
+    let (outcome, report) = proved(&case, color)?;
+    if let (CaseExpect::Fail { signature }, CaseOutcome::Gone) = (&case.expect, outcome) {
+        let now = case::ending(&report);
+        let message = format!(
+            "error: {name} does not reproduce: {signature} was expected, and the verdict of this build is \
+             {now}; if that is the fix: --expect pass"
+        );
+        return Err(CommandError { code: exit::GONE, message });
+    }
+    if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Differs {
+        let message = format!("error: {name}: the verdict of this build is {}", outcome.name());
+        return Err(CommandError { code: outcome.exit(), message });
+    }
+    case.recorded = Some(recorded(&case.scenario, &report));
+    let path = directory.join(place(&case, &report));
+    if path.exists() {
+        return Err(CommandError::bad_input(format!("{} is there already", path.display())));
+    }
+    // For editors, where the schema lies beside the cases.
+    let schema = directory.join(SCHEMA).is_file();
+    let head = if schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
+    let text = format!("{head}{}", case.to_text());
+    runs::write_whole(&path, |out| out.write_all(text.as_bytes()))?;
+    runs::mark(&source);
+    let mut text = format!(
+        "{}  {}  {}\n",
+        output::label("added", Style::Good, color.on_stdout()),
+        path.display(),
+        case::expectation(&case.expect)
+    );
+    if moves(&source, directory, &case) {
+        fs::remove_file(&source)
+            .map_err(|error| CommandError::environment(format!("cannot remove {name}: {error}")))?;
+        text.push_str(&format!("          instead of {name}\n"));
+    }
+    if outcome == CaseOutcome::Failed {
+        let now = case::ending(&report);
+        text.push_str(&format!(
+            "          it does not hold yet: the verdict of this build is {now}\n"
+        ));
+    }
+    output::result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// The case of a trace.
+fn of_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
+    let (plan, footer) = replay::ends(path)?;
+    let (name, seed) = (&plan.scenario.name, plan.seed);
+    let expect = expectation(args, footer.signature.clone())?;
+    let reason = words::cut(&words::one_line(&footer.reason), TITLE_MAX);
+    let title = match &args.title {
+        Some(title) => title.clone(),
+        None if reason.is_empty() => format!("{name} with seed {seed}"),
+        None => reason,
+    };
+    let run = (seed, plan.faults.as_slice());
+    let report = program::run(&plan, &mut |_| {});
+    let recorded = recorded(&plan.scenario, &report);
+    let case = Case::of_run(title, expect, &plan.scenario, run, recorded);
+    Ok(case)
+}
+
+/// A case again, with another expectation or title.
+fn of_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Case, CommandError> {
+    let mut case = case::load(path, &[], color)?;
+    if args.expect.is_some() {
+        case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
+    }
+    if let Some(title) = &args.title {
+        case.title.clone_from(title);
+    }
+    let report = program::run(&squall_testbed::plan(&case.scenario, case.seed), &mut |_| {});
+    case.recorded = Some(recorded(&case.scenario, &report));
+    Ok(case)
+}
+
+fn expectation(
+    args: &CorpusAddArgs,
+    signature: Option<String>,
+) -> Result<CaseExpect, CommandError> {
+    match (args.expect, signature) {
+        (Some(Expected::Pass), was) | (None, was @ None) => Ok(CaseExpect::Pass { was }),
+        (_, Some(signature)) => Ok(CaseExpect::Fail { signature }),
+        (Some(Expected::Fail), None) => {
+            Err(CommandError::bad_input("this run did not fail: there is no signature to expect"))
+        }
+    }
+}
+
+/// Reads the case back from its own text and runs that. It must be the run it was made from.
+fn proved(case: &Case, color: Color) -> Result<(CaseOutcome, Report), CommandError> {
+    let read = case::parse("the new case", case.to_text().as_bytes(), &[], color)?;
+    let (outcome, report) = case::run(&read)?;
+    let hash = squall_trace::hash_text(report.hash);
+    if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
+        return Err(CommandError::bad_input("this run depends on more than a case can hold"));
+    }
+    Ok((outcome, report))
+}
+
+fn recorded(scenario: &Scenario, report: &Report) -> Recorded {
+    let build = record::build(scenario);
+    Recorded {
+        squall: build.squall,
+        system: format!("{} {}", build.system, build.system_version),
+        hash: squall_trace::hash_text(report.hash),
+        events: report.events,
+    }
+}
+
+/// Where in the corpus it lies: `known-bugs/raftexample-stale-read-d90420.case.toml`.
+fn place(case: &Case, report: &Report) -> PathBuf {
+    let folder = match case.expect {
+        CaseExpect::Pass { .. } => REGRESSIONS,
+        CaseExpect::Fail { .. } => KNOWN_BUGS,
+    };
+    let kind = case.expect.signature().and_then(|signature| signature.split_once('/'));
+    let kind = match kind {
+        Some((check, "*")) => check,
+        Some((_, kind)) => kind.split('#').next().unwrap_or_default(),
+        None => "pass",
+    };
+    let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
+    let name: String = case.scenario.name.chars().map(plain).collect();
+    let hash = squall_trace::hash_text(report.hash);
+    Path::new(folder).join(format!("{name}-{kind}-{}{ENDING}", &hash[..6]))
+}
+
+/// Whether the case was in this corpus before, under another expectation.
+fn moves(source: &Path, directory: &Path, case: &Case) -> bool {
+    let old = match case.expect {
+        CaseExpect::Pass { .. } => KNOWN_BUGS,
+        CaseExpect::Fail { .. } => REGRESSIONS,
+    };
+    let real = |path: &Path| path.canonicalize().ok();
+    let parent = source.parent().and_then(real);
+    parent.is_some() && parent == real(&directory.join(old))
+}

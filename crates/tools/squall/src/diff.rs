@@ -1,0 +1,76 @@
+//! `squall diff`: the first difference of two runs, and what follows from it.
+//!
+//! Each run is a trace, or a case, which is run. So the same seed with another build, a flaw planted and
+//! not, a case and its shrunk form, or two seeds can be compared.
+
+use std::path::PathBuf;
+
+use clap::Args as ClapArgs;
+use serde_json::{Value, json};
+use squall_trace::Event;
+
+use crate::args::FormatArgs;
+use crate::output::{self, Color, CommandError, Format};
+use crate::{exit, inspect, page, runs};
+
+/// Two runs.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct DiffArgs {
+    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file, which is run.
+    #[arg(value_name = "A")]
+    pub(crate) first: String,
+    /// The other one.
+    #[arg(value_name = "B")]
+    pub(crate) second: String,
+    #[command(flatten)]
+    pub(crate) result: FormatArgs,
+    /// Lines at most for what follows from the first difference.
+    #[arg(long, value_name = "N", default_value_t = 12)]
+    pub(crate) limit: usize,
+    /// Also write a page with both runs, one below the other.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+    /// Print nothing: the exit code is 0 for equal runs and 100 for different ones.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+/// Compares, reports, and returns the exit code.
+pub(crate) fn diff(args: &DiffArgs, color: Color) -> Result<u8, CommandError> {
+    let [first, second] = [runs::trace_of(&args.first)?, runs::trace_of(&args.second)?];
+    let [a, b] = [inspect::read(&first, color)?, inspect::read(&second, color)?];
+    let found = squall_report::diff::diff(&a, &b);
+    if !args.quiet {
+        let text = match args.result.format {
+            Format::Human => squall_report::diff::render(&found, [&a, &b], args.limit),
+            Format::Json => format!("{}\n", document(args, &found)),
+        };
+        output::result(&text)?;
+    }
+    if let Some(file) = &args.html {
+        page::compare([&first, &second], file, color)?;
+    }
+    Ok(if found.is_none() { exit::PASS } else { exit::FAIL })
+}
+
+fn document(args: &DiffArgs, found: &squall_report::diff::Difference<'_>) -> Value {
+    let line = |event: Option<&Event>| {
+        event.map(|event| {
+            let mut line = String::new();
+            squall_trace::write_line(event, &mut line);
+            serde_json::from_str::<Value>(&line).expect("a line is JSON")
+        })
+    };
+    let then = found.then.iter().map(|(name, [a, b])| json!({ "name": name, "a": a, "b": b }));
+    let totals = found.totals.iter().map(|(kind, [a, b])| json!({ "kind": kind, "a": a, "b": b }));
+    json!({
+        "type": "diff",
+        "v": "1.0",
+        "a": args.first,
+        "b": args.second,
+        "same": found.same,
+        "first": { "a": line(found.first[0]), "b": line(found.first[1]) },
+        "then": then.collect::<Vec<_>>(),
+        "totals": totals.collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,240 @@
+//! `squall explain`: what a word means that the program prints: an error code, a check, a
+//! signature, a verdict, an exit code, a situation, a flaw, a key of a scenario or a kind of event.
+
+use squall_bugs::Flaw;
+use squall_scenario::RecoveryBounds;
+use squall_trace::Situation;
+
+use crate::output::{self, CommandError};
+use crate::{exit, keys, program, words};
+
+/// The signatures of a seed whose worker did not survive it.
+const OF_WORKERS: &[(&str, &str)] = &[
+    ("sut/aborted", "the process that ran the seed died of it, twice"),
+    ("sut/hung", "the seed took more real time than --wall-limit allows"),
+];
+
+/// Prints what a word means.
+pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {
+    output::result(&words::fitted(&meaning(word)?))?;
+    Ok(exit::PASS)
+}
+
+fn meaning(word: &str) -> Result<String, CommandError> {
+    if let Some(text) = of_sweep(word) {
+        return Ok(text);
+    }
+    match word.split_once('/') {
+        Some(("situation", name)) => return situation(name),
+        Some(("flaw", id)) => {
+            return squall_bugs::named(id).map(flaw).map_err(CommandError::bad_input);
+        }
+        _ => {}
+    }
+    let text = problem(word).or_else(|| exit_code(word)).or_else(|| check(word));
+    let text = text.or_else(|| signature(word)).or_else(|| keys::event(word));
+    text.or_else(|| keys::explained(word)).ok_or_else(|| unknown(word))
+}
+
+/// Every signature that a run can have, with its meaning.
+pub(crate) fn signatures() -> Vec<(String, &'static str)> {
+    let others = squall_torture::SIGNATURES.iter().chain(OF_WORKERS);
+    let others = others.map(|(signature, about)| ((*signature).to_owned(), *about));
+    squall_testbed::signatures().chain(others).collect()
+}
+
+/// Whether a run can have a signature, or one of a family such as `sut/*`.
+pub(crate) fn is_signature(text: &str) -> bool {
+    let text = squall_checker::without_place(text);
+    signatures().iter().any(|(known, _)| match text.strip_suffix('*') {
+        Some(beginning) => known.starts_with(beginning),
+        None => known == text,
+    })
+}
+
+/// What is meant by a word that nothing is named by, as the end of a sentence.
+pub(crate) fn hint(word: &str) -> String {
+    if squall_sweep::SIGNATURES.iter().any(|(known, _)| *known == word) {
+        return "; only a sweep can fail with it, not a single run".to_owned();
+    }
+    let known: Vec<String> = signatures().into_iter().map(|(signature, _)| signature).collect();
+    let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    if let Some(near) = squall_trace::nearest(squall_checker::without_place(word), &known) {
+        return format!("; there is `{near}`");
+    }
+    let check = word.split('/').next().unwrap_or(word);
+    let checks: Vec<&str> = squall_testbed::checks().map(|(name, _)| name).collect();
+    if let Some(near) = squall_trace::nearest(check, &checks).filter(|near| *near != check) {
+        return format!("; there is a check named `{near}`");
+    }
+    let beginning = format!("{check}/");
+    let kinds: Vec<&str> =
+        known.into_iter().filter(|signature| signature.starts_with(&beginning)).collect();
+    match kinds.is_empty() {
+        true => String::new(),
+        false => format!("; there are {}", kinds.join(", ")),
+    }
+}
+
+fn problem(word: &str) -> Option<String> {
+    let mut codes = squall_scenario::problem::CODES.iter();
+    let (code, meaning) = codes.find(|(known, _)| known.eq_ignore_ascii_case(word))?;
+    Some(format!("{code}: {meaning}\n"))
+}
+
+/// An exit code, or a verdict that leads to one.
+fn exit_code(word: &str) -> Option<String> {
+    let number = word.strip_prefix("exit/").unwrap_or(word);
+    let mut codes = exit::CODES.iter();
+    let exit::Code { code, verdicts, about } = codes.find(|code| {
+        code.code.to_string() == number
+            || code.verdicts.iter().any(|verdict| verdict.eq_ignore_ascii_case(word))
+    })?;
+    let verdicts = match verdicts.is_empty() {
+        true => String::new(),
+        false => format!(" ({})", verdicts.join(", ")),
+    };
+    Some(format!("exit code {code}{verdicts}: {about}\n"))
+}
+
+/// What a run must contain so that a check is exercised, as a line; empty if every run does.
+fn needs(check: &str) -> String {
+    let needs = match check {
+        "liveness" => Some("a run that lasts until all faults are healed".to_owned()),
+        _ => squall_checker::exercised::needs(check),
+    };
+    needs.map_or(String::new(), |needs| {
+        format!("  needs  {needs}; a run without that reports `not exercised`\n")
+    })
+}
+
+/// The notes of an adapter that a check reads, as a line; empty if it needs none.
+fn notes(check: &str) -> String {
+    let feeds = |(_, checks): &(&str, Vec<&str>)| checks.contains(&check);
+    let notes: Vec<&str> =
+        squall_checker::fed_by_notes().filter(feeds).map(|(note, _)| note).collect();
+    match notes.is_empty() {
+        true => String::new(),
+        false => format!("  reads  {}\n", words::folded(&notes.join(", "), 9, 9)),
+    }
+}
+
+/// A check, with what it needs and the signatures that it reports.
+fn check(word: &str) -> Option<String> {
+    let name = word.strip_prefix("check/").unwrap_or(word);
+    let (name, about) = squall_testbed::checks().find(|(known, _)| *known == name)?;
+    let mut text = format!("check/{name}: {about}\n{}{}", needs(name), notes(name));
+    let beginning = format!("{name}/");
+    for (signature, about) in signatures() {
+        if signature.starts_with(&beginning) {
+            text.push_str(&format!("  {signature}: {about}\n"));
+        }
+    }
+    Some(text)
+}
+
+fn signature(word: &str) -> Option<String> {
+    let plain = squall_checker::without_place(word);
+    let (signature, about) = signatures().into_iter().find(|(known, _)| known == plain)?;
+    let check = signature.split('/').next().unwrap_or(&signature);
+    let (_, promise) = squall_testbed::checks().find(|(known, _)| *known == check)?;
+    let program = program::command();
+    Some(format!(
+        "{signature}: {about}
+  check  {check}: {promise}
+{}  next   `{program} inspect TRACE --why` \
+         shows what led to it
+",
+        needs(check)
+    ))
+}
+
+/// What a sweep fails with although its runs do not.
+fn of_sweep(word: &str) -> Option<String> {
+    let (signature, about) = squall_sweep::SIGNATURES.iter().find(|(known, _)| *known == word)?;
+    let mut text =
+        format!("{signature}: {about}\n  check  of a whole sweep, not of a single run\n");
+    if *signature == RecoveryBounds::BROKEN {
+        let program = program::command();
+        text.push_str(&format!(
+            "  next   the sweep names the seed that was slowest: `{program} run SCENARIO --seed N \
+             --trace FILE`\nA scenario sets the bounds by:\n\n[expect]\nrecovery = {{ p50 = \
+             \"300ms\", p99 = \"600ms\", max = \"2s\" }}\n"
+        ));
+    }
+    Some(text)
+}
+
+fn unknown(word: &str) -> CommandError {
+    let hint = match hint(word) {
+        hint if hint.is_empty() => {
+            let codes: Vec<&str> =
+                squall_scenario::problem::CODES.iter().map(|(code, _)| *code).collect();
+            let codes = codes.join(" ");
+            format!(
+                "; there are {codes}, check/NAME, CHECK/KIND, exit/CODE, situation/NAME, flaw/ID, keys \
+                 such as cluster.nodes and events such as raft.commit"
+            )
+        }
+        hint => hint,
+    };
+    CommandError::bad_input(format!("no code `{word}`{hint}"))
+}
+
+fn flaw(flaw: &Flaw) -> String {
+    let Flaw { id, about, origin, trigger, scenario, .. } = flaw;
+    let program = program::command();
+    // A whole signature can be asked for as it is.
+    let names = flaw.expected.iter().map(|name| match name.contains('/') {
+        true => (*name).to_owned(),
+        false => format!("check/{name}"),
+    });
+    let run = match flaw.only_slows() {
+        true => String::new(),
+        false => format!("{program} run swarm --flaw {id}\n"),
+    };
+    format!(
+        "flaw/{id}: {about}\n  made by   {origin}\n  does harm when {trigger}\n  found by  {}, \
+         within {} seeds\nTo plant it:\n\n{run}{program} sweep {scenario} --flaw {id}\n",
+        names.collect::<Vec<_>>().join(", "),
+        flaw.ceiling,
+    )
+}
+
+fn situation(name: &str) -> Result<String, CommandError> {
+    let Some(situation) = Situation::named(name) else {
+        let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
+        let help = match squall_trace::nearest(name, &names) {
+            Some(near) => format!("there is one named `{near}`"),
+            None => "see `squall list situations`".to_owned(),
+        };
+        return Err(CommandError::bad_input(format!("no situation `{name}`; {help}")));
+    };
+    let mut text = format!("situation/{name}: {}\n", situation.about());
+    for need in situation.needs() {
+        text.push_str(&format!("  needs {need}\n"));
+    }
+    text.push_str(&format!("A scenario requires it by:\n\n[require]\nsituations = [\"{name}\"]\n"));
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    /// Whether a run can fail with a signature, or with one of a check.
+    fn is_known(name: &str) -> bool {
+        let all = if name.contains('/') { name.to_owned() } else { format!("{name}/*") };
+        super::is_signature(&all)
+    }
+
+    #[test]
+    fn rules_and_flaws_name_signatures_that_runs_have() {
+        for name in squall_report::why::explained() {
+            assert!(is_known(name), "{name}");
+        }
+        for flaw in squall_bugs::all().filter(|flaw| !flaw.only_slows()) {
+            for name in flaw.expected {
+                assert!(is_known(name), "{} expects {name}", flaw.id);
+            }
+        }
+    }
+}

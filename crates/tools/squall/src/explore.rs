@@ -1,0 +1,171 @@
+//! `squall explore`: when did a failure become inevitable, and which random numbers decide it?
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args as ClapArgs;
+use serde_json::{Value, json};
+use squall_report::explored::{Explored as Curve, Jump, Moment};
+use squall_system::{MessageKind, Nanos};
+use squall_testbed::explore::{Explored, Share};
+use squall_trace::{Event, text};
+
+use crate::args::{OutputArgs, duration};
+use crate::output::{self, Color, CommandError, Format, Style};
+use crate::shrink::{self, Failure};
+use crate::{exit, page, program, progress, runs, words};
+
+/// A failure that is to be explored.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ExploreArgs {
+    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file. A shrunk case
+    /// takes seconds, a long run minutes.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// Runs from each moment.
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    pub(crate) branches: u64,
+    /// End after this much time, with the moments so far.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
+    pub(crate) budget: Duration,
+    /// The run as a page, with the probability above its nodes. A kept run has one beside its trace without
+    /// this.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) print: OutputArgs,
+}
+
+/// Signs of a bar that stand for 100 %.
+const BAR: usize = 20;
+
+/// Explores, reports, and returns the exit code.
+pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandError> {
+    let source = runs::trace_of(&args.target)?;
+    let failure = shrink::failure(&source, color)?;
+    if !args.print.quiet {
+        let label = output::label("explore", Style::Plain, color.on_stderr());
+        let (name, seed) = (&failure.plan.scenario.name, failure.plan.seed);
+        let branches = words::count(args.branches, "branch", "branches");
+        output::note(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
+        output::note(&format!("          {branches} from each moment"));
+    }
+    let started = Instant::now();
+    let mut go_on = |moments| {
+        progress::EXPLORED.note(moments as u64, 0);
+        started.elapsed() < args.budget
+    };
+    let mut run = program::run;
+    let Failure { plan, signature, .. } = &failure;
+    let found =
+        squall_testbed::explore::explore(plan, signature, args.branches, &mut run, &mut go_on);
+    let found = found.map_err(|now| shrink::gone(signature, &now))?;
+    let mut events = Vec::new();
+    program::run(plan, &mut |event| {
+        if event.at <= found.fails_at && matters(event) {
+            events.push(event.clone());
+        }
+    });
+    let curve = curve(&found, &events);
+    let mut text = match args.print.result.format {
+        Format::Human => human(&curve, found.fails_at, color.on_stdout()),
+        Format::Json => format!("{}\n", document(&failure, &found, &events)),
+    };
+    let page = page::keep_explored(&source, curve, args.html.as_deref(), color)?;
+    if let (Some(page), Format::Human) = (page, args.print.result.format) {
+        text.push_str(&format!("  report  {}\n", page.display()));
+    }
+    output::result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// Whether an event may be what decides: heartbeats and ticks go on all the time.
+fn matters(event: &Event) -> bool {
+    let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
+    let about = event.kind.about();
+    !matches!(event.kind, squall_trace::Kind::Timer { .. } | squall_trace::Kind::Disk { .. })
+        && about.message_kind.is_none_or(|kind| !beat.contains(&kind))
+}
+
+/// What people read of it: the shares in parts per hundred, and what happened where they jump.
+fn curve(found: &Explored, events: &[Event]) -> Curve {
+    let moment = |(at, share): (Nanos, Share)| Moment {
+        at,
+        percent: share.percent(),
+        interval: share.interval(),
+    };
+    let jumps = found.jumps().map(|[from, to]| {
+        let first = events.partition_point(|event| event.at < from.0);
+        let inside = &events[first..events.partition_point(|event| event.at < to.0)];
+        Jump {
+            from: moment(from),
+            to: moment(to),
+            seq: inside.last().map(|event| event.seq),
+            text: happened(inside),
+        }
+    });
+    Curve {
+        moments: found.moments.iter().copied().map(moment).collect(),
+        jumps: jumps.collect(),
+        parts: found.parts.iter().map(|(name, share)| (*name, share.percent())).collect(),
+    }
+}
+
+/// The last of some events, as far as a line holds it.
+fn happened(events: &[Event]) -> String {
+    let Some(last) = events.last() else { return "nothing but heartbeats".to_owned() };
+    let last = words::cut(&format!("{} {}", text::who(&last.kind), text::what(&last.kind)), 60);
+    match events.len() {
+        1 => last,
+        several => format!("{last} (last of {several} events)"),
+    }
+}
+
+fn human(found: &Curve, fails_at: Nanos, color: bool) -> String {
+    let mut out = "  sim time   P(fail)  95% interval\n".to_owned();
+    for Moment { at, percent, interval: (low, high) } in &found.moments {
+        if let Some(jump) = found.jumps.iter().find(|jump| jump.to.at == *at) {
+            out.push_str(&format!("{:29}^ {}\n", "", jump.text));
+        }
+        let bar = "#".repeat(BAR * *percent as usize / 100);
+        let time = text::exact_time(*at);
+        out.push_str(&format!("  {time:<9}  {percent:>4}%    {low:>3}-{high:<3}   |{bar}\n"));
+    }
+    out.push_str(
+        "\n  P(fail) if only these random numbers change (low: the failure depends on them)\n",
+    );
+    for (name, percent) in &found.parts {
+        out.push_str(&format!("  {name:<9}  {percent:>4}%\n"));
+    }
+    let end = format!("it fails at {}", text::time(fails_at));
+    out + &format!("{}  {end}\n", output::label("done", Style::Good, color))
+}
+
+fn document(failure: &Failure, found: &Explored, events: &[Event]) -> Value {
+    let share = |share: &Share| {
+        let (low, high) = share.interval();
+        json!({ "failed": share.failed, "of": share.of, "percent": share.percent(), "interval": [low, high] })
+    };
+    let moments = found.moments.iter().map(|(at, of)| json!({ "t": at, "share": share(of) }));
+    let jumps = found.jumps().map(|[from, to]| {
+        json!({ "from": from.0, "to": to.0, "events": events
+            .iter()
+            .filter(|event| event.at >= from.0 && event.at < to.0)
+            .map(|event| event.seq)
+            .collect::<Vec<_>>() })
+    });
+    let parts: serde_json::Map<String, Value> =
+        found.parts.iter().map(|(name, of)| ((*name).to_owned(), share(of))).collect();
+    json!({
+        "type": "explore",
+        "v": "1.0",
+        "squall": crate::VERSION,
+        "scenario": failure.plan.scenario.name,
+        "seed": failure.plan.seed,
+        "sig": failure.signature,
+        "fails_at": found.fails_at,
+        "moments": moments.collect::<Vec<_>>(),
+        "jumps": jumps.collect::<Vec<_>>(),
+        "parts": parts,
+    })
+}

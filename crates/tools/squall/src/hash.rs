@@ -1,0 +1,88 @@
+//! The process that [`crate::fresh`] starts: it prints the hash or the lines of a run.
+
+use std::fmt::Write as _;
+use std::io::{self, BufReader};
+use std::path::Path;
+
+use clap::Args as ClapArgs;
+use squall_scenario::Plan;
+use squall_trace::Reader;
+
+use crate::output::{self, Color, CommandError};
+use crate::{exit, find, fresh, program, record};
+
+/// Runs whose hashes another process asks for.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct HashArgs {
+    /// The scenario; without it, the header of a trace is read from stdin.
+    pub(crate) scenario: Option<String>,
+    /// Which seeds, `A..B`.
+    #[arg(long, value_parser = parse_seeds)]
+    pub(crate) seeds: Option<(u64, u64)>,
+    /// Print the lines of the events instead of their hash.
+    #[arg(long)]
+    pub(crate) trace: bool,
+    /// Print the operations and faults around the failure, too.
+    #[arg(long, conflicts_with = "trace")]
+    pub(crate) timeline: bool,
+}
+
+fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
+    let (first, end) = text.split_once("..").ok_or("expected A..B")?;
+    let number = |text: &str| text.parse().map_err(|_| format!("`{text}` is not a number"));
+    Ok((number(first)?, number(end)?))
+}
+
+/// Prints `seed hash` for each seed of a scenario, or hash or lines of the run whose header is on
+/// stdin.
+pub(crate) fn hash(args: &HashArgs, color: Color) -> Result<u8, CommandError> {
+    let Some(scenario) = &args.scenario else {
+        return from_stdin(args);
+    };
+    let scenario = find::scenario(scenario, &[], color)?;
+    let (first, end) = args.seeds.unwrap_or((0, 1));
+    for seed in first..end {
+        let report = program::run(&squall_testbed::plan(&scenario, seed), &mut |_| {});
+        output::result(&format!("{seed} {:016x}\n", report.hash))?;
+    }
+    Ok(exit::PASS)
+}
+
+fn from_stdin(args: &HashArgs) -> Result<u8, CommandError> {
+    let reader = Reader::new(BufReader::new(io::stdin())).map_err(CommandError::bad_input)?;
+    let plan = record::plan(Path::new("stdin"), reader.header())?;
+    end_with_stdin();
+    if args.trace {
+        print_lines(&plan)?;
+    } else if args.timeline {
+        output::result(&format!("{}\n", fresh::Rerun::of(&plan).write()))?;
+    } else {
+        let report = program::run(&plan, &mut |_| {});
+        output::result(&format!("{:016x}\n", report.hash))?;
+    }
+    Ok(exit::PASS)
+}
+
+/// Ends this process when stdin is closed: the parent no longer waits for the answer.
+fn end_with_stdin() {
+    std::thread::spawn(|| {
+        let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
+        std::process::exit(exit::ENVIRONMENT.into());
+    });
+}
+
+/// Prints the line of every event, and nothing else.
+fn print_lines(plan: &Plan) -> Result<(), CommandError> {
+    let mut text = String::new();
+    let mut failed = Ok(());
+    program::run(plan, &mut |event| {
+        squall_trace::write_line(event, &mut text);
+        text.write_char('\n').expect("a String takes everything");
+        if text.len() >= 1 << 16 && failed.is_ok() {
+            failed = output::result(&text);
+            text.clear();
+        }
+    });
+    failed?;
+    output::result(&text)
+}

@@ -1,0 +1,237 @@
+//! `squall init`: what a repository needs to begin with. A scenario, its schema for editors, settings, a
+//! workflow for GitHub, and a line that keeps runs out of the history. With `--system`, a crate with a
+//! system of its own, too. With `--histories`, only what judges the histories of others. At a terminal it
+//! asks which of them is meant.
+//!
+//! Nothing that is there is overwritten: either all files are written, or none. A file that is there as it
+//! would be written is left alone.
+
+mod questions;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use clap::Args;
+
+use crate::output::{self, Color, CommandError, Style};
+use crate::{exit, runs, words};
+
+/// Where to write, and what.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct InitArgs {
+    /// The root of the repository; with `--system`, a new directory of that name if not given.
+    #[arg(value_name = "DIR")]
+    directory: Option<PathBuf>,
+    /// Also write a crate of this name: the adapter of a Raft library, and its test.
+    #[arg(long, value_name = "NAME", value_parser = crate_name)]
+    system: Option<String>,
+    /// Write a workflow that judges the histories that your own tests record, and an example of one.
+    #[arg(long, conflicts_with = "system")]
+    histories: bool,
+    /// Where squall comes from: the address of a git repository, of which the workflow installs the
+    /// newest revision of today. With --system also a checkout or a version.
+    #[arg(long, value_name = "SOURCE")]
+    squall: Option<String>,
+}
+
+/// Where the scenario lies.
+const SCENARIO: &str = "scenarios/storm.toml";
+
+/// Where the workflow lies.
+const WORKFLOW: &str = ".github/workflows/squall.yml";
+
+/// A history to begin with.
+const EXAMPLE: &str = "histories/example.jsonl";
+
+/// What is kept out of the history.
+const IGNORED: &str = "/.squall";
+
+/// Names a crate in the files that become one.
+const NAME: &str = "my-raft";
+
+type Files = Vec<(&'static str, String)>;
+
+/// Writes the files.
+pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
+    let args = questions::completed(args)?;
+    let named = args.system.as_ref().map(PathBuf::from);
+    let directory = args.directory.clone().or(named).unwrap_or_else(|| PathBuf::from("."));
+    let squall = args.squall.as_deref();
+    let mut files = match &args.system {
+        Some(name) => of_system(name, &source(squall)?),
+        None if args.histories => of_histories(squall)?,
+        None => {
+            let text = include_str!("init/workflow.yml");
+            of_repository(squall.map(|address| workflow(text, address)).transpose()?)
+        }
+    };
+    files.retain(|(name, text)| {
+        fs::read(directory.join(name)).map_or(true, |there| there != text.as_bytes())
+    });
+    let there: Vec<&str> =
+        files.iter().map(|(name, _)| *name).filter(|name| directory.join(name).exists()).collect();
+    if !there.is_empty() {
+        let is = if there.len() == 1 { "is" } else { "are" };
+        let names = there.join(", ");
+        return Err(CommandError::bad_input(format!(
+            "{names} {is} there already; nothing was written"
+        )));
+    }
+    let mut text = write_all(&directory, &files, color)?;
+    let here = match directory == Path::new(".") {
+        true => String::new(),
+        false => format!("cd {} && ", words::quoted(&directory.display().to_string())),
+    };
+    text.push_str(&match args.system {
+        Some(_) => {
+            format!("    next  {here}cargo test\n          and then the numbers in src/lib.rs\n")
+        }
+        None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
+        None if squall.is_some() => format!("    next  {here}squall run storm\n"),
+        None => format!(
+            "    next  {here}squall run storm\n      CI  squall init --squall ADDRESS\n          \
+             adds a workflow for GitHub, which installs squall from that git repository\n"
+        ),
+    });
+    output::result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// Writes the files, and returns what to print about them.
+fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, CommandError> {
+    // Without the `./` of the default.
+    let shown = if directory == Path::new(".") { Path::new("") } else { directory };
+    let label = output::label("wrote", Style::Good, color.on_stdout());
+    let mut text = String::new();
+    for (name, content) in files {
+        let path = directory.join(name);
+        runs::write_whole(&path, |out| out.write_all(content.as_bytes()))?;
+        text.push_str(&format!("{label}  {}\n", shown.join(name).display()));
+    }
+    if ignore(&directory.join(".gitignore"))? {
+        text.push_str(&format!("{label}  {} (a line)\n", shown.join(".gitignore").display()));
+    }
+    Ok(text)
+}
+
+fn of_repository(workflow: Option<String>) -> Files {
+    let schema =
+        serde_json::to_string_pretty(&squall_scenario::scenario_schema()).expect("no odd keys");
+    let mut files = vec![
+        (SCENARIO, include_str!("init/scenario.toml").to_owned()),
+        ("scenarios/scenario.schema.json", schema + "\n"),
+        ("squall.toml", include_str!("init/settings.toml").to_owned()),
+    ];
+    files.extend(workflow.map(|text| (WORKFLOW, text)));
+    files
+}
+
+/// What judges histories that others record.
+/// Fails if nobody has said where the workflow gets squall from.
+fn of_histories(squall: Option<&str>) -> Result<Files, CommandError> {
+    let address = squall.ok_or_else(|| {
+        CommandError::bad_input(
+            "--squall says where the workflow gets squall from: the address of a git repository",
+        )
+    })?;
+    let workflow = workflow(include_str!("init/check.yml"), address)?;
+    Ok(vec![(EXAMPLE, include_str!("init/example.jsonl").to_owned()), (WORKFLOW, workflow)])
+}
+
+/// A workflow that installs squall from a git repository, at the revision that it has now.
+/// Fails if there is no such repository.
+fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
+    let bad = |why: &str| {
+        CommandError::bad_input(format!(
+            "--squall {address}: {why}; expected the address of a git repository"
+        ))
+    };
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/@+%".contains(c);
+    if !address.contains("://") || !address.chars().all(is_plain) {
+        return Err(bad("this is no address"));
+    }
+    let mut git = Command::new("git");
+    git.args(["ls-remote", "--exit-code", "--", address, "HEAD"]).env("GIT_TERMINAL_PROMPT", "0");
+    let output = git.output().map_err(|error| bad(&format!("git does not start: {error}")))?;
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let revision = said.split_whitespace().next().filter(|_| output.status.success());
+    let revision = revision.ok_or_else(|| bad("git cannot read it"))?;
+    Ok(text.replace("SOURCE", address).replace("REVISION", revision))
+}
+
+/// The same with a crate.
+fn of_system(name: &str, source: &str) -> Files {
+    let module = |name: &str| name.replace('-', "_");
+    let named = |text: &str| text.replace(NAME, name).replace(&module(NAME), &module(name));
+    let manifest = named(include_str!("init/system/manifest.toml")).replace("SOURCE", source);
+    let mut files = of_repository(Some(include_str!("init/system/workflow.yml").to_owned()));
+    let one = "# 3, as soon as your library elects a leader.\nnodes = 1\n";
+    files[0].1 = files[0].1.replace("nodes = 3\n", one);
+    files.extend([
+        ("Cargo.toml", manifest),
+        ("src/lib.rs", named(include_str!("init/system/lib.rs"))),
+        ("src/main.rs", named(include_str!("init/system/main.rs"))),
+        ("tests/storm.rs", named(include_str!("init/system/test.rs"))),
+    ]);
+    files
+}
+
+/// Where squall comes from, as a manifest says it.
+/// Fails if nobody has said it: a name that is guessed may be another's crate.
+fn source(text: Option<&str>) -> Result<String, CommandError> {
+    let text = text.ok_or_else(|| {
+        CommandError::bad_input(
+            "--squall says where the crate gets squall from: a checkout, the address of a git \
+             repository, or a version",
+        )
+    })?;
+    if text.contains("://") {
+        return Ok(format!("{{ git = {text:?} }}"));
+    }
+    if text.starts_with(|c: char| c.is_ascii_digit() || "^=~".contains(c)) {
+        return Ok(format!("{text:?}"));
+    }
+    let path = Path::new(text);
+    let package =
+        [path.to_owned(), path.join("crates/tools/squall")].into_iter().find(|directory| {
+            let manifest = fs::read_to_string(directory.join("Cargo.toml")).unwrap_or_default();
+            manifest.contains("name = \"squall\"")
+        });
+    let package = package.and_then(|directory| directory.canonicalize().ok()).ok_or_else(|| {
+        CommandError::bad_input(format!("--squall {text}: there is no crate squall; expected a version, a directory or an address"))
+    })?;
+    Ok(format!("{{ path = {:?} }}", package.display().to_string()))
+}
+
+/// A name that a crate can have.
+fn crate_name(text: &str) -> Result<String, String> {
+    let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
+    let is_name = text.starts_with(|c: char| c.is_ascii_lowercase()) && text.chars().all(is_word);
+    let is_free = !["squall", "test", "core", "std", "alloc"].contains(&text);
+    match is_name && is_free {
+        true => Ok(text.to_owned()),
+        false => Err("expected the name of a crate: small letters, digits and `-`".to_owned()),
+    }
+}
+
+/// Adds the line, if it is not there. Says whether it did.
+fn ignore(path: &Path) -> Result<bool, CommandError> {
+    let old = match fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+        Err(error) => {
+            return Err(CommandError::environment(format!(
+                "cannot read {}: {error}",
+                path.display()
+            )));
+        }
+    };
+    if old.lines().any(|line| line.trim_matches('/') == IGNORED.trim_matches('/')) {
+        return Ok(false);
+    }
+    let gap = if old.is_empty() || old.ends_with('\n') { "" } else { "\n" };
+    let new = format!("{old}{gap}{IGNORED}\n");
+    runs::write_whole(path, |out| out.write_all(new.as_bytes()))?;
+    Ok(true)
+}

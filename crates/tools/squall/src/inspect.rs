@@ -1,0 +1,194 @@
+//! `squall inspect`: questions to a trace, answered in text or in JSON lines.
+
+use std::fs::File;
+use std::path::Path;
+
+use clap::Args as ClapArgs;
+use serde_json::{Value, json};
+use squall_report::lanes::ROWS_MAX;
+use squall_report::why::{LINES_MAX, Reason, Target, Why};
+use squall_system::Nanos;
+use squall_trace::{Event, Query, StateTable};
+
+use crate::output::{self, Color, CommandError, Format};
+use crate::{case, exit, find, program, runs, words};
+
+/// A question to a trace.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct InspectArgs {
+    /// A trace file, a run directory, the beginning of a run id, or `latest`.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// Which events, such as 'k:raft node:n1 t:1s..2s'; all if not given.
+    #[arg(value_name = "QUERY")]
+    pub(crate) query: Option<String>,
+    /// The state of every node at this time, such as 1.4905s.
+    #[arg(long, value_name = "TIME", conflicts_with = "query")]
+    pub(crate) at: Option<String>,
+    /// Why: the causal past of a violation (if nothing is named), an event (its seq), a fault (f3), a
+    /// node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5); newest first.
+    #[arg(
+        long,
+        value_name = "WHAT",
+        num_args = 0..=1,
+        default_missing_value = "violation",
+        conflicts_with_all = ["query", "at"]
+    )]
+    pub(crate) why: Option<String>,
+    /// With --why: all that is known, not only what fits a screen.
+    #[arg(long, requires = "why")]
+    pub(crate) full: bool,
+    /// The nodes side by side, time runs down: who leads, who asks for votes, who is down. With a query
+    /// a row for each of its events, messages as arrows.
+    #[arg(long, conflicts_with_all = ["at", "why"])]
+    pub(crate) lanes: bool,
+    /// How the answer is written.
+    #[arg(long, default_value = "human")]
+    pub(crate) format: Format,
+    /// How many lines at most.
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<usize>,
+}
+
+/// Text that is collected before it is written.
+const CHUNK_BYTES: usize = 1 << 16;
+
+/// Answers, and returns the exit code.
+pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandError> {
+    // The question is checked before the trace is read: that may take a while.
+    let query =
+        Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
+    let at = args.at.as_deref().map(time).transpose()?;
+    let target =
+        args.why.as_deref().map(Target::parse).transpose().map_err(CommandError::bad_input)?;
+    let path = runs::trace_of(&args.target)?;
+    let events = read(&path, color)?;
+    let limit = args.limit.unwrap_or(usize::MAX);
+    match (at, target) {
+        (Some(at), _) => output::result(&state(&events, at, args.format))?,
+        (None, Some(target)) => {
+            let lines = args.limit.unwrap_or(if args.full { usize::MAX } else { LINES_MAX });
+            let why = squall_report::why::why(&events, &target).map_err(CommandError::bad_input)?;
+            output::result(&explained(&why, lines, args.format))?;
+        }
+        (None, None) if args.lanes => {
+            let wanted = args.query.as_ref().map(|_| &query);
+            let rows = args.limit.unwrap_or(ROWS_MAX);
+            output::result(&squall_report::lanes::lanes(&events, wanted, rows))?;
+        }
+        (None, None) => {
+            let wanted = events.iter().filter(|event| query.matches(event));
+            let mut wanted = wanted.take(limit).peekable();
+            if wanted.peek().is_none() {
+                let program = program::command();
+                output::note(&format!(
+                    "no event matches; `{program} list events` has the kinds, for queries like k:raft.role"
+                ));
+            }
+            list(wanted, args.format)?;
+        }
+    }
+    Ok(exit::PASS)
+}
+
+/// Prints events, one line each.
+fn list<'a>(events: impl Iterator<Item = &'a Event>, format: Format) -> Result<(), CommandError> {
+    let mut text = String::new();
+    for event in events {
+        line(event, format, &mut text);
+        if text.len() >= CHUNK_BYTES {
+            output::result(&text)?;
+            text.clear();
+        }
+    }
+    output::result(&text)
+}
+
+fn line(event: &Event, format: Format, text: &mut String) {
+    match format {
+        Format::Human => text.push_str(&squall_trace::text::event_line(event)),
+        Format::Json => squall_trace::write_line(event, text),
+    }
+    text.push('\n');
+}
+
+/// The state of every node at a time, after all events of that time.
+fn state(events: &[Event], at: Nanos, format: Format) -> String {
+    let mut table = StateTable::new();
+    events.iter().take_while(|event| event.at <= at).for_each(|event| table.observe(event));
+    if format == Format::Human {
+        return table.render(at);
+    }
+    let last = events.iter().take_while(|event| event.at <= at).last();
+    let mut text = String::new();
+    for checkpoint in last.into_iter().flat_map(|last| table.checkpoints(last)) {
+        checkpoint.write_line(&mut text);
+        text.push('\n');
+    }
+    text
+}
+
+/// An explanation; for programs one object.
+fn explained(why: &Why, lines: usize, format: Format) -> String {
+    match format {
+        Format::Human => words::fitted(&why.render(lines)),
+        Format::Json => {
+            let reasons: Vec<Value> = why.reasons.iter().map(reason).collect();
+            let object = json!({
+                "type": "why",
+                "about": why.about,
+                "sentence": why.sentence,
+                "reasons": reasons,
+            });
+            format!("{object}\n")
+        }
+    }
+}
+
+/// A reason, with those below it; without `seq` and `t` it is something that did not happen.
+fn reason(reason: &Reason) -> Value {
+    json!({
+        "seq": reason.seq,
+        "t": reason.at,
+        "who": reason.who,
+        "what": reason.what,
+        "folded": reason.folded,
+        "because": reason.because.iter().map(self::reason).collect::<Vec<Value>>(),
+    })
+}
+
+/// The events of a trace, or of the run of a case. A trace that is cut can be read up to there.
+pub(crate) fn read(path: &Path, color: Color) -> Result<Vec<Event>, CommandError> {
+    let name = path.display();
+    if squall_scenario::is_case(&name.to_string(), &find::head(path)?) {
+        let case = case::load(path, &[], color)?;
+        let mut events = Vec::new();
+        let plan = squall_testbed::plan(&case.scenario, case.seed);
+        program::run(&plan, &mut |event| events.push(event.clone()));
+        return Ok(events);
+    }
+    let file = File::open(path)
+        .map_err(|error| CommandError::bad_input(format!("cannot read trace {name}: {error}")))?;
+    let bad = |problem| CommandError::bad_input(format!("{name}: {problem}"));
+    let mut reader = squall_trace::reader(file).map_err(bad)?;
+    let mut events = Vec::new();
+    let mut last = 1;
+    for line in &mut reader {
+        let line = line.map_err(bad)?;
+        last = line.number;
+        events.extend(line.event);
+    }
+    if reader.truncated() {
+        output::note(&format!("warning: {name}: cut after line {last}; the rest is missing"));
+    }
+    Ok(events)
+}
+
+fn time(text: &str) -> Result<Nanos, CommandError> {
+    let expected = || {
+        CommandError::bad_input(format!(
+            "`{text}` is not a time with its unit, such as 1.4905s or 20ms"
+        ))
+    };
+    squall_trace::query::duration(text).ok_or_else(expected)
+}

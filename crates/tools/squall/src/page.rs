@@ -1,0 +1,156 @@
+//! `squall report`: a run, a case, or a history that others recorded, as one page for a browser.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args as ClapArgs;
+use squall_history::foreign::{Format, FormatHints, detect};
+use squall_report::{Commands, Explored, Subject};
+use squall_trace::{Header, Recording};
+
+use crate::check::{self, Effort};
+use crate::output::{self, Color, CommandError};
+use crate::{case, exit, find, program, record, runs, words};
+
+/// The name of the page in a run's directory.
+pub(crate) const PAGE: &str = "report.html";
+
+/// The name of the page beside it that shows when the failure was decided.
+const EXPLORED: &str = "explore.html";
+
+/// Of a longer run no page is written unasked: it would take seconds.
+const KEPT_EVENTS_MAX: u64 = 500_000;
+
+/// What becomes a page, and where it is written.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ReportArgs {
+    /// A run as `inspect` takes it, a case, or a history that `check` reads.
+    #[arg(value_name = "TARGET")]
+    target: String,
+    /// Where the page is written; by default beside the trace of a kept run, else report.html here.
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    effort: Effort,
+}
+
+/// Writes the page, prints where it is, and returns the exit code.
+pub(crate) fn page(args: &ReportArgs, color: Color) -> Result<u8, CommandError> {
+    let (path, bytes) = check::read(&args.target)?;
+    let name = path.display().to_string();
+    let subject = if squall_scenario::is_case(&name, &bytes) {
+        of_case(&path, &bytes, color)?
+    } else if detect(&bytes) == Ok(Format::Trace) {
+        of_trace(&*bytes, &path)?
+    } else {
+        let found = check::parse(&path, &bytes, &FormatHints::default())?;
+        let name = path.file_name().map_or(name, |name| name.to_string_lossy().into_owned());
+        Subject::of_history(&name, &found, &check::decide(&found, args.effort))
+    };
+    let beside = path.parent().filter(|directory| directory.starts_with(runs::DIRECTORY));
+    let beside = beside.map_or(PathBuf::from(PAGE), |directory| directory.join(PAGE));
+    let file = args.output.as_ref().unwrap_or(&beside);
+    runs::write_whole(file, |out| squall_report::write_page(&subject, out))?;
+    output::result(&format!("{}\n", file.display()))?;
+    Ok(exit::PASS)
+}
+
+/// Writes the page of a case beside it: `shrunk.html` beside `shrunk.case.toml`. If that fails, the case
+/// is what it was.
+pub(crate) fn keep_case(path: &Path, text: &str, color: Color) -> Option<PathBuf> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let stem = name.strip_suffix(".case.toml").or(name.strip_suffix(".toml")).unwrap_or(&name);
+    let file = path.with_file_name(format!("{stem}.html"));
+    let written = of_case(path, text.as_bytes(), color).and_then(|subject| {
+        runs::write_whole(&file, |out| squall_report::write_page(&subject, out))
+    });
+    or_warning(written).map(|()| file)
+}
+
+/// What was written; else a warning.
+fn or_warning<T>(written: Result<T, CommandError>) -> Option<T> {
+    written.inspect_err(|stop| output::note(&stop.message.replacen("error", "warning", 1))).ok()
+}
+
+/// Writes the page of a run of which the trace is kept. If that fails, the run is what it was.
+pub(crate) fn keep(trace: &Path, file: &Path, events: u64) -> Option<PathBuf> {
+    if events > KEPT_EVENTS_MAX {
+        return None;
+    }
+    let written = open(trace).and_then(|input| {
+        let subject = of_trace(input, trace)?;
+        runs::write_whole(file, |out| squall_report::write_page(&subject, out))
+    });
+    or_warning(written).map(|()| file.to_owned())
+}
+
+/// Writes the page of a run or case with what was explored of it: to `file`, else beside the trace of a kept
+/// run. A run that is elsewhere has none unless it is asked for.
+pub(crate) fn keep_explored(
+    source: &Path,
+    explored: Explored,
+    file: Option<&Path>,
+    color: Color,
+) -> Result<Option<PathBuf>, CommandError> {
+    let beside = source.starts_with(runs::DIRECTORY).then(|| source.with_file_name(EXPLORED));
+    let Some(file) = file.map(Path::to_owned).or(beside) else { return Ok(None) };
+    let subject = Subject { explored: Some(explored), ..subject(source, color)? };
+    runs::write_whole(&file, |out| squall_report::write_page(&subject, out))?;
+    Ok(Some(file))
+}
+
+/// Writes a page with two runs or cases, one below the other.
+pub(crate) fn compare(sources: [&Path; 2], file: &Path, color: Color) -> Result<(), CommandError> {
+    let [a, b] = [subject(sources[0], color)?, subject(sources[1], color)?];
+    runs::write_whole(file, |out| squall_report::write_comparison(&a, &b, out))
+}
+
+/// A trace, or a case, which is run for it.
+fn subject(path: &Path, color: Color) -> Result<Subject, CommandError> {
+    if squall_scenario::is_case(&path.display().to_string(), &find::head(path)?) {
+        let (_, bytes) = check::read(&path.to_string_lossy())?;
+        return of_case(path, &bytes, color);
+    }
+    of_trace(open(path)?, path)
+}
+
+fn open(path: &Path) -> Result<File, CommandError> {
+    let unreadable =
+        |error| CommandError::environment(format!("cannot read {}: {error}", path.display()));
+    File::open(path).map_err(unreadable)
+}
+
+fn of_trace(input: impl Read, path: &Path) -> Result<Subject, CommandError> {
+    let recording = recording(input, path)?;
+    let Header { name, seed, overrides, .. } = &recording.header;
+    let reproduce = program::reproduce(name, *seed, overrides);
+    Ok(Subject::of_trace(recording, Commands { reproduce, inspect: command("inspect", path) }))
+}
+
+/// A case, which is run for it. Its own file is all that others need.
+fn of_case(path: &Path, bytes: &[u8], color: Color) -> Result<Subject, CommandError> {
+    let trace = run_case(&path.display().to_string(), bytes, color)?;
+    let commands = Commands { reproduce: command("run", path), inspect: command("inspect", path) };
+    Ok(Subject::of_trace(recording(&*trace, path)?, commands))
+}
+
+fn recording(input: impl Read, path: &Path) -> Result<Recording, CommandError> {
+    let bad = |problem| CommandError::bad_input(format!("{}: {problem}", path.display()));
+    squall_trace::reader(input).map_err(bad)?.read_all().map_err(bad)
+}
+
+fn command(name: &str, path: &Path) -> String {
+    format!("{} {name} {}", program::command(), words::quoted(&path.to_string_lossy()))
+}
+
+/// The trace of a case, which is run for it.
+fn run_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandError> {
+    let case = case::parse(name, bytes, &[], color)?;
+    let plan = squall_testbed::plan(&case.scenario, case.seed);
+    let header = record::header(&plan, &[]);
+    let traced = record::traced(&plan, &header, Vec::new(), &mut |_| {});
+    let (_, trace) =
+        traced.map_err(|error| CommandError::environment(format!("cannot trace: {error}")))?;
+    Ok(trace)
+}

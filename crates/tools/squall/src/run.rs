@@ -1,0 +1,208 @@
+//! `squall run`: one seed of one scenario, and all there is to know of it if it fails.
+//!
+//! A failure is reported only after a fresh process has run the same events; then the seed is run
+//! once more to write its trace. A run that passes costs one run and leaves no file.
+
+mod json;
+mod result;
+
+use std::cell::LazyCell;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use clap::Args as ClapArgs;
+use squall_scenario::Plan;
+use squall_testbed::Report;
+use squall_trace::{Header, Verdict};
+
+use crate::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
+use crate::find::Subject;
+use crate::output::{self, Color, CommandError, Format, Style};
+use crate::record::{self, Difference};
+use crate::seed::Seed;
+use crate::timeline::Timeline;
+use crate::{dry_run, find, fresh, page, program, runs, shrink, words};
+pub(crate) use result::{RunResult, Verified};
+
+/// One seed of one scenario.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct RunArgs {
+    /// A scenario file, the name of a scenario in ./scenarios or built in, or a case file.
+    #[arg(value_name = "SCENARIO")]
+    scenario: String,
+    #[command(flatten)]
+    seed: SeedArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
+    /// Where the trace is written: a path (.zst compresses), `-` for stdout, or `none`; if not
+    /// given, the trace is kept only if the run fails.
+    #[arg(long, value_name = "PATH")]
+    trace: Option<String>,
+    /// End the run at the first violation; short for --set limits.stop-on-violation=true.
+    #[arg(long)]
+    stop_on_violation: bool,
+    /// Print the faults and operations that are planned, and run nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// If the run fails, shrink the failure at once: see `squall shrink`.
+    #[arg(long)]
+    shrink: bool,
+    /// If the run fails, copy its trace to this directory as well.
+    #[arg(long, value_name = "DIR")]
+    artifacts: Option<PathBuf>,
+    /// Report a failure without running it again in a fresh process.
+    #[arg(long)]
+    no_verify: bool,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    timeout: TimeoutArgs,
+}
+
+impl RunArgs {
+    /// All overrides, with those that other flags are short for.
+    fn overrides(&self) -> Vec<(String, String)> {
+        let stop = ("limits.stop-on-violation".to_owned(), "true".to_owned());
+        let stop = self.stop_on_violation.then_some(stop);
+        self.overrides.all().into_iter().chain(stop).collect()
+    }
+}
+
+/// Runs the seed, prints the result, and returns the exit code.
+pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
+    let overrides = args.overrides();
+    let Subject { scenario, seed: own, is_stock } =
+        find::subject(&args.scenario, &overrides, color)?;
+    let seed = args.seed.seed.or(own.map(Seed::of_case)).unwrap_or_else(Seed::random);
+    let plan = squall_testbed::plan(&scenario, seed.value);
+    // The header of a long run is large, and a run that passes needs none.
+    let header = LazyCell::new(|| record::header(&plan, &overrides));
+    let format = args.output.result.format;
+    if args.dry_run {
+        return dry_run::print(format, &plan, &header);
+    }
+    if !args.output.quiet {
+        output::note(&banner(&plan, seed, is_stock, color));
+    }
+    let mut timeline = Timeline::default();
+    let started = Instant::now();
+    let (report, mut trace) = first(args, &plan, &header, &mut timeline)?;
+    let wall = started.elapsed();
+    timeline.complete(&plan, &report.verdict);
+    let (mut verified, mut page) = (Verified::No, None);
+    if matches!(report.verdict, Verdict::Fail(_)) {
+        if !args.no_verify {
+            verified = verify(&plan, &header, &report)?;
+        }
+        if args.trace.is_none() {
+            trace = keep(&plan, &header, &report);
+            page = trace.as_deref().and_then(|trace| {
+                page::keep(trace, &trace.with_file_name(page::PAGE), report.events)
+            });
+        }
+        if let Some(directory) = &args.artifacts {
+            let directory = directory.join(&squall_trace::hash_text(report.hash)[..6]);
+            for file in trace.iter().chain(&page) {
+                runs::copy(file, &directory)?;
+            }
+        }
+    }
+    let result = RunResult {
+        plan: &plan,
+        overrides: &overrides,
+        reproduce: program::reproduce(&args.scenario, plan.seed, &overrides),
+        report: &report,
+        timeline: &timeline,
+        verified,
+        trace,
+        page,
+        wall,
+    };
+    // A trace on stdout leaves no room for anything else there.
+    let is_taken = args.trace.as_deref() == Some("-");
+    let text = match format {
+        Format::Human if is_taken => result.human(color.on_stderr()),
+        Format::Human => result.human(color.on_stdout()),
+        Format::Json => format!("{}\n", result.json()),
+    };
+    match is_taken {
+        true => output::note(text.trim_end()),
+        false => output::result(&text)?,
+    }
+    if let (true, Verdict::Fail(_), Some(trace)) = (args.shrink, &report.verdict, &result.trace) {
+        let small = shrink::at_once(trace, args.output.quiet, color)?;
+        match format {
+            Format::Human => output::result(&small)?,
+            Format::Json => output::note(small.trim_end()),
+        }
+    }
+    Ok(result.exit())
+}
+
+/// The first run; with a trace, if one was asked for.
+fn first(
+    args: &RunArgs,
+    plan: &Plan,
+    header: &LazyCell<Header, impl FnOnce() -> Header>,
+    timeline: &mut Timeline,
+) -> Result<(Report, Option<PathBuf>), CommandError> {
+    let mut observer = |event: &squall_trace::Event| timeline.observe_short(event);
+    match args.trace.as_deref() {
+        None | Some("none") => Ok((program::run(plan, &mut observer), None)),
+        Some("-") => Ok((record::traced_to_stdout(plan, header, &mut observer)?, None)),
+        Some(path) => {
+            let path = PathBuf::from(path);
+            let report = record::traced_to(&path, plan, header, &mut observer)?;
+            Ok((report, Some(path)))
+        }
+    }
+}
+
+/// Compares with a fresh process.
+fn verify(plan: &Plan, header: &Header, report: &Report) -> Result<Verified, CommandError> {
+    if fresh::hash(header)? == report.hash {
+        return Ok(Verified::Same);
+    }
+    let unrepeated = || Difference { seq: 0, at: 0, recorded: None, now: None };
+    Ok(Verified::Differs(fresh::difference(plan, header)?.unwrap_or_else(unrepeated)))
+}
+
+/// Writes the trace of a failure. If that fails, the verdict stays.
+pub(crate) fn keep(plan: &Plan, header: &Header, report: &Report) -> Option<PathBuf> {
+    let path = runs::directory(report.hash).join(format!("{}.zst", runs::TRACE));
+    match record::traced_to(&path, plan, header, &mut |_| {}) {
+        Ok(_) => {
+            runs::tidy();
+            Some(path)
+        }
+        Err(stop) => {
+            output::note(&stop.message.replacen("error", "warning", 1));
+            None
+        }
+    }
+}
+
+fn banner(plan: &Plan, seed: Seed, is_stock: bool, color: Color) -> String {
+    let scenario = &plan.scenario;
+    let build = record::build(scenario);
+    let about = format!(
+        "{}{}  seed {seed}{}  {} {}  {}, {}, storm {}",
+        scenario.name,
+        if is_stock { " (built in)" } else { "" },
+        scenario.flaw.as_ref().map_or(String::new(), |flaw| format!("  flaw {flaw}")),
+        build.system,
+        build.system_version,
+        words::count(scenario.cluster.nodes, "node", "nodes"),
+        words::count(scenario.cluster.clients, "client", "clients"),
+        squall_trace::text::time(scenario.limits.storm),
+    );
+    let label = output::label("run", Style::Plain, color.on_stderr());
+    let banner = format!("{label}  {}", words::folded(&about, 10, 10));
+    match words::drawn(plan) {
+        lines if lines.is_empty() => banner,
+        lines => {
+            let label = output::label("drawn", Style::Plain, color.on_stderr());
+            format!("{banner}\n{label}  {}", lines.join("\n          "))
+        }
+    }
+}

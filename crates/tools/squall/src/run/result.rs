@@ -1,0 +1,295 @@
+//! The result of a run for people: at most 25 lines, the most important one last.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use squall_history::Violation;
+use squall_scenario::Plan;
+use squall_testbed::{MissedFault, Report};
+use squall_trace::Verdict;
+
+use crate::output::{self, detail};
+use crate::record::Difference;
+use crate::timeline::Timeline;
+use crate::words::{count, folded, grouped, quoted};
+use crate::{exit, program, words};
+
+/// Characters of a checker's sentence that are shown.
+const SENTENCE_MAX: usize = 400;
+
+/// Numbers of each sort that the line with the proof shows.
+const PROOF_MAX: usize = 4;
+
+/// Where the text after a label begins.
+const TEXT: usize = 10;
+
+/// Where it begins in the lines below a finding.
+const DETAIL: usize = 13;
+
+/// Characters of the line of situations.
+const LINE_MAX: usize = 67;
+
+/// Whether a fresh process ran the same events.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verified {
+    /// It was not asked.
+    No,
+    /// It did.
+    Same,
+    /// This process ran them again.
+    Repeated,
+    /// It did not.
+    Differs(Difference),
+}
+
+/// All that is known after a run.
+pub(crate) struct RunResult<'a> {
+    pub(crate) plan: &'a Plan,
+    pub(crate) overrides: &'a [(String, String)],
+    pub(crate) report: &'a Report,
+    pub(crate) timeline: &'a Timeline,
+    pub(crate) verified: Verified,
+    /// The file of the trace, if it was kept.
+    pub(crate) trace: Option<PathBuf>,
+    /// Its page, if that was written.
+    pub(crate) page: Option<PathBuf>,
+    /// The command that runs it again.
+    pub(crate) reproduce: String,
+    pub(crate) wall: Duration,
+}
+
+impl RunResult<'_> {
+    /// The exit code.
+    pub(crate) fn exit(&self) -> u8 {
+        match &self.verified {
+            Verified::Differs(_) => exit::NONDETERMINISM,
+            _ => exit::of(&self.report.verdict),
+        }
+    }
+
+    /// Whether the scenario says that it may fail like this.
+    pub(crate) fn is_expected(&self) -> bool {
+        let Verdict::Fail(found) = &self.report.verdict else { return false };
+        found.iter().any(|violation| self.plan.scenario.expect.allows(&violation.signature()))
+    }
+
+    /// For people.
+    pub(crate) fn human(&self, color: bool) -> String {
+        if let Verified::Differs(difference) = &self.verified {
+            return difference.human(color) + &self.last_lines();
+        }
+        match &self.report.verdict {
+            Verdict::Pass => self.passed(color),
+            Verdict::Unknown(why) => format!(
+                "{}  {}\n          {}\n{}{}{}",
+                output::verdict(&self.report.verdict, color),
+                folded(why, TEXT, TEXT),
+                self.clocks(),
+                self.counts(),
+                self.missed(),
+                self.last_lines()
+            ),
+            Verdict::Fail(violations) => self.failed(violations, color),
+        }
+    }
+
+    /// When it failed, or else when it ended, and how long that took.
+    fn clocks(&self) -> String {
+        let end = self.report.at;
+        let at = match &self.report.verdict {
+            Verdict::Fail(found) => Timeline::moment(&found[0], end),
+            _ => end,
+        };
+        format!("sim {}   wall {}", squall_trace::text::time(at), words::wall(self.wall))
+    }
+
+    fn passed(&self, color: bool) -> String {
+        let counters = &self.report.counters;
+        format!(
+            "{}  {} ({} ok, {} failed, {} unknown), {}\n          hash {}   {}\n{}",
+            output::verdict(&self.report.verdict, color),
+            count(counters.invoked, "op", "ops"),
+            counters.ok,
+            counters.failed,
+            counters.unknown,
+            count(self.report.events, "event", "events"),
+            squall_trace::hash_text(self.report.hash),
+            self.clocks(),
+            self.counts(),
+        )
+    }
+
+    /// How much happened to the cluster.
+    fn counts(&self) -> String {
+        let counters = &self.report.counters;
+        let dropped = counters.lost + counters.cut + counters.undelivered;
+        format!(
+            "          {}, {}, {}, {},\n          {} dropped, {} duplicated, {} installed\n{}{}{}",
+            count(counters.elections, "election", "elections"),
+            count(counters.faults, "fault", "faults"),
+            count(counters.power_losses + counters.kills, "crash", "crashes"),
+            count(counters.torn_writes, "torn write", "torn writes"),
+            count(dropped, "message", "messages"),
+            grouped(counters.duplicated),
+            count(counters.snapshots_installed, "snapshot", "snapshots"),
+            self.situations(),
+            self.not_exercised(),
+            self.left_out()
+        )
+    }
+
+    /// The rare situations that the run reached; as many as fit into a line.
+    fn situations(&self) -> String {
+        let reached = &self.report.situations;
+        if reached.is_empty() {
+            return String::new();
+        }
+        let mut text =
+            format!("          {}: ", count(reached.len() as u64, "situation", "situations"));
+        for (shown, situation) in reached.iter().enumerate() {
+            let name = situation.situation.name();
+            if text.len() + name.len() > LINE_MAX {
+                return text + &format!("and {} more\n", reached.len() - shown);
+            }
+            text.push_str(name);
+            text.push_str(", ");
+        }
+        text.trim_end_matches(", ").to_owned() + "\n"
+    }
+
+    /// The checks that had nothing to judge.
+    fn not_exercised(&self) -> String {
+        let excuse = &self.plan.scenario.excuse;
+        let idle = self.report.exercised.iter().filter(|(_, fed)| !fed).map(|(check, _)| *check);
+        let (excused, bare): (Vec<&str>, Vec<&str>) =
+            idle.partition(|check| excuse.contains_key(*check));
+        let mut text = String::new();
+        if !bare.is_empty() {
+            let names = folded(&bare.join(", "), TEXT + 15, TEXT + 15);
+            text = format!("          not exercised: {names}\n");
+        }
+        for check in excused {
+            let sentence = format!("excused: {check}: {}", excuse[check]);
+            text.push_str(&format!("          {}\n", folded(&sentence, TEXT, TEXT + 2)));
+        }
+        text
+    }
+
+    /// What was not done, because the contract of the system rules it out.
+    fn left_out(&self) -> String {
+        let lines = words::left_out(&self.report.left_out);
+        lines.iter().map(|line| format!("          {}\n", folded(line, TEXT, TEXT + 10))).collect()
+    }
+
+    /// The scripted faults that had to happen and did not, and what can be done about it.
+    fn missed(&self) -> String {
+        let missed = self.report.missed.iter().filter(|fault| !fault.optional && !fault.outside);
+        let sentences: Vec<String> = missed.map(MissedFault::sentence).collect();
+        // The verdict may be about one of them.
+        let is_verdict = |sentence: &String| matches!(&self.report.verdict, Verdict::Unknown(why) if why == sentence);
+        let others = sentences.iter().filter(|sentence| !is_verdict(sentence));
+        let mut text: String =
+            others.map(|sentence| detail("missed", &folded(sentence, DETAIL, DETAIL))).collect();
+        if !sentences.is_empty() {
+            text += &detail("hint", "`optional = true` in a [[fault]] lets it do nothing");
+        }
+        text
+    }
+
+    /// Paragraphs: the finding, what happened, the operations, other findings, faults, what to do.
+    fn failed(&self, violations: &[Violation], color: bool) -> String {
+        let first = &violations[0];
+        let label = output::verdict(&self.report.verdict, color);
+        let mut head = format!("{label}  {:<40} {}", first.signature(), self.clocks());
+        if self.is_expected() {
+            head.push_str("\n          expected by the scenario");
+        }
+        if let Some(flaw) = program::flaw(&self.plan.scenario) {
+            let planted = format!("planted: {}: {}", flaw.id, flaw.about);
+            head.push_str(&format!("\n          {}", folded(&planted, TEXT, TEXT + 2)));
+        }
+        let sentence = words::cut(&words::one_line(&first.message), SENTENCE_MAX);
+        let listed = |lines: Vec<String>, indent| -> Vec<String> {
+            lines.iter().map(|line| format!("    {}", folded(line, 4, indent))).collect()
+        };
+        let moment = Timeline::moment(first, self.report.at);
+        let mut faults = listed(self.timeline.faults(moment), 8);
+        if !faults.is_empty() {
+            faults.insert(0, format!("  Faults before {}:", squall_trace::text::time(moment)));
+        }
+        let verified = match self.verified {
+            Verified::Same => {
+                let hash = squall_trace::hash_text(self.report.hash);
+                format!("run again in a fresh process, same hash {hash}")
+            }
+            Verified::Repeated => {
+                format!("run again, same hash {}", squall_trace::hash_text(self.report.hash))
+            }
+            Verified::No | Verified::Differs(_) => "no (--no-verify)".to_owned(),
+        };
+        let paragraphs = [
+            head,
+            format!("  {}", folded(&sentence, 2, 2)),
+            listed(self.timeline.ops(first), 10).join("\n"),
+            others(violations).map_or(String::new(), |more| format!("  {}", folded(&more, 2, 2))),
+            faults.join("\n"),
+            detail("verified", &verified) + &self.missed() + &proof(first) + &self.last_lines(),
+        ];
+        let shown: Vec<String> = paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
+        shown.join("\n\n")
+    }
+
+    /// Where the trace is, how to look into it, and how to run it again.
+    fn last_lines(&self) -> String {
+        let mut text = String::new();
+        if let Some(path) = &self.trace {
+            let (path, program) = (quoted(&path.display().to_string()), program::command());
+            text += &detail("trace", &path);
+            if let Some(page) = &self.page {
+                text += &detail("report", &quoted(&page.display().to_string()));
+            }
+            if let Verdict::Fail(_) = &self.report.verdict {
+                text += &detail("inspect", &format!("{program} inspect {path} --why"));
+                text += &detail("shrink", &format!("{program} shrink {path}"));
+                text += &detail("keep", &format!("{program} corpus add {path}"));
+            }
+        }
+        text + &detail("reproduce", &self.reproduce)
+    }
+}
+
+/// Where the proof of a violation is: its last events, the nodes and the indexes of the log.
+fn proof(violation: &Violation) -> String {
+    let mut parts = Vec::new();
+    for (name, numbers, tag) in [
+        ("seq", &violation.core, ""),
+        ("on", &violation.nodes, "n"),
+        ("index", &violation.indexes, ""),
+    ] {
+        let hidden = numbers.len().saturating_sub(PROOF_MAX);
+        let shown: Vec<String> = numbers[hidden..].iter().map(|n| format!("{tag}{n}")).collect();
+        let more = if hidden > 0 { format!(" and {hidden} more") } else { String::new() };
+        if !shown.is_empty() {
+            parts.push(format!("{name} {}{more}", shown.join(", ")));
+        }
+    }
+    if parts.is_empty() { String::new() } else { detail("proof", &parts.join("   ")) }
+}
+
+/// The other signatures of the same run.
+fn others(violations: &[Violation]) -> Option<String> {
+    let first = violations[0].signature();
+    let mut signatures: Vec<String> =
+        violations.iter().map(Violation::signature).filter(|other| *other != first).collect();
+    signatures.dedup();
+    signatures.truncate(3);
+    let more = grouped(violations.len() as u64 - 1);
+    match (violations.len(), signatures.is_empty()) {
+        (1, _) => None,
+        (_, true) => Some(format!("{more} of the same kind follow.")),
+        _ => Some(format!(
+            "{more} more found in the same run, among them {}.",
+            signatures.join(", ")
+        )),
+    }
+}

@@ -1,0 +1,158 @@
+//! `squall.toml`: flags that a repository has agreed on. `[default]` is for every command, and
+//! `[profile.NAME]` for those with `--profile NAME`. A key is the name of a flag, or `scenarios`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use toml::{Table, Value};
+
+use super::Setting;
+use crate::find;
+use crate::output::CommandError;
+
+/// The file, in the directory where `squall` is started.
+pub(super) const NAME: &str = "squall.toml";
+
+/// The arguments of `squall sweep` and `squall plan`.
+pub(super) const SCENARIOS: &str = "scenarios";
+
+/// Every scenario of a directory, as a shell would write it.
+const ALL: &str = "/*.toml";
+
+/// What the file sets: by the profile first.
+/// Fails if it cannot be read, there is no such profile, or a key is no flag.
+pub(super) fn read(
+    profile: Option<&str>,
+    names: &BTreeSet<String>,
+) -> Result<Vec<Setting>, CommandError> {
+    let text = match std::fs::read_to_string(NAME) {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => match profile {
+            None => return Ok(Vec::new()),
+            Some(profile) => return Err(bad(format!("there is none here, for profile {profile}"))),
+        },
+        Err(error) => return Err(bad(format!("cannot be read: {error}"))),
+    };
+    settings(&text, profile, names).map_err(bad)
+}
+
+fn bad(message: String) -> CommandError {
+    CommandError::bad_input(format!("{NAME}: {message}"))
+}
+
+fn settings(
+    text: &str,
+    profile: Option<&str>,
+    names: &BTreeSet<String>,
+) -> Result<Vec<Setting>, String> {
+    let file: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
+    if let Some(key) = file.keys().find(|key| !["default", "profile"].contains(&key.as_str())) {
+        return Err(format!("unknown table `{key}`: expected [default] and [profile.NAME]"));
+    }
+    let table = |value: &Value, name: &str| {
+        value.as_table().cloned().ok_or_else(|| format!("`{name}` should be a table"))
+    };
+    let mut tables = Vec::new();
+    let profiles = file.get("profile").map(|all| table(all, "profile")).transpose()?;
+    for (name, value) in profiles.unwrap_or_default() {
+        let place = format!("profile.{name}");
+        tables.push((table(&value, &place)?, place, Some(&*name) == profile));
+    }
+    if let Some(name) = profile.filter(|_| !tables.iter().any(|(.., is_chosen)| *is_chosen)) {
+        return Err(format!("there is no [profile.{name}]"));
+    }
+    if let Some(value) = file.get("default") {
+        tables.push((table(value, "default")?, "default".to_owned(), true));
+    }
+    let mut found = Vec::new();
+    // A slip in a profile is seen before the night in which it is used.
+    for (table, place, is_chosen) in tables {
+        let settings = table.iter().map(|(key, value)| setting(key, value, &place, names));
+        let settings = settings.collect::<Result<Vec<_>, _>>()?;
+        found.extend(settings.into_iter().filter(|_| is_chosen));
+    }
+    Ok(found)
+}
+
+fn setting(
+    key: &str,
+    value: &Value,
+    place: &str,
+    names: &BTreeSet<String>,
+) -> Result<Setting, String> {
+    if !names.contains(key) || key == "profile" {
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let hint = squall_trace::nearest(key, &names);
+        let hint = hint.map_or(String::new(), |near| format!("; did you mean `{near}`?"));
+        return Err(format!("`{key}` in [{place}] is not the name of a flag{hint}"));
+    }
+    let items = match value {
+        Value::Array(items) => &items[..],
+        one => std::slice::from_ref(one),
+    };
+    let mut values = Vec::new();
+    for item in items {
+        match item {
+            Value::String(text) if key == SCENARIOS => values.extend(expanded(text)),
+            Value::String(text) => values.push(text.clone()),
+            Value::Integer(_) | Value::Boolean(_) | Value::Float(_) => {
+                values.push(item.to_string())
+            }
+            _ => return Err(format!("`{key}` in [{place}] should be a text, a number or a list")),
+        }
+    }
+    if values.is_empty() {
+        return Err(format!("`{key}` in [{place}] names nothing"));
+    }
+    Ok(Setting { name: key.to_owned(), values, origin: format!("{NAME} [{place}]") })
+}
+
+/// The scenarios that are meant: no shell has seen this text.
+fn expanded(text: &str) -> Vec<String> {
+    let Some(directory) = text.strip_suffix(ALL) else { return vec![text.to_owned()] };
+    let files = find::files(Path::new(directory)).into_iter();
+    files.map(|path| path.to_string_lossy().into_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str, profile: Option<&str>) -> Result<Vec<(String, String)>, String> {
+        let names = ["budget", "jobs", "seeds", "set"].map(str::to_owned).into();
+        let found = settings(text, profile, &names)?;
+        Ok(found.into_iter().map(|setting| (setting.name, setting.values.join(" "))).collect())
+    }
+
+    const FILE: &str = "[default]\njobs = 2\nset = ['a=1', 'b=2']\n[profile.pr]\nbudget = '3m'\n\
+                        jobs = 4\n[profile.nightly]\nbudget = '2h'\n";
+
+    #[test]
+    fn a_profile_goes_before_the_defaults() {
+        let pairs = |pairs: &[(&str, &str)]| {
+            Ok(pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect())
+        };
+        assert_eq!(read(FILE, None), pairs(&[("jobs", "2"), ("set", "a=1 b=2")]));
+        let of_profile = [("budget", "3m"), ("jobs", "4"), ("jobs", "2"), ("set", "a=1 b=2")];
+        assert_eq!(read(FILE, Some("pr")), pairs(&of_profile));
+    }
+
+    #[test]
+    fn a_slip_is_named_also_in_a_profile_that_is_not_used() {
+        for (text, expected) in [
+            (
+                "[profile.x]\njbos = 2",
+                "`jbos` in [profile.x] is not the name of a flag; did you mean `jobs`?",
+            ),
+            ("[defualt]\njobs = 2", "unknown table `defualt`"),
+            ("jobs = 2", "unknown table `jobs`"),
+            ("[default]\njobs = { n = 2 }", "should be a text, a number or a list"),
+            ("[default]\nset = []", "names nothing"),
+            ("[default", "TOML parse error"),
+        ] {
+            let message = read(text, None).expect_err(text);
+            assert!(message.contains(expected), "{text}: {message}");
+        }
+        assert_eq!(read(FILE, Some("prr")), Err("there is no [profile.prr]".to_owned()));
+    }
+}

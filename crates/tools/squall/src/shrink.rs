@@ -1,0 +1,256 @@
+//! `squall shrink`: a failing run becomes a case that a person can read.
+//!
+//! `squall_testbed::shrink` decides what is tried. This file decides how long it may take, what is written and
+//! when: the smallest case so far is on disk whenever it gets smaller, so Ctrl-C loses nothing. The
+//! result is verified in a fresh process before it is reported.
+
+mod text;
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args as ClapArgs;
+use squall_scenario::{Case, CaseExpect, Plan, Recorded, Scenario};
+use squall_testbed::shrink::{Candidate, Progress, Shrunk, Size};
+
+use crate::args::{OutputArgs, duration};
+use crate::case::CaseOutcome;
+use crate::output::{self, Color, CommandError, Format};
+use crate::sweep::Signals;
+use crate::{case, exit, find, page, program, record, replay, runs, words};
+
+/// A failure that is to be made smaller.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ShrinkArgs {
+    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// The file of the case; if not given, `shrunk.case.toml` beside the trace.
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) output: Option<PathBuf>,
+    /// End within about this much time, with the smallest case so far.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
+    pub(crate) budget: Duration,
+    #[command(flatten)]
+    pub(crate) print: OutputArgs,
+}
+
+/// How long a command that found a failure shrinks it.
+const BUDGET: Duration = Duration::from_secs(60);
+
+/// How often the smallest case so far is written, at most.
+const WRITE_EVERY: Duration = Duration::from_millis(500);
+
+/// Characters of a title that is made from the sentence of a checker.
+const TITLE_MAX: usize = 160;
+
+/// The name of the case beside its trace.
+pub(crate) const SHRUNK: &str = "shrunk.case.toml";
+
+/// A run that fails, and how.
+pub(crate) struct Failure {
+    title: String,
+    pub(crate) signature: String,
+    pub(crate) plan: Plan,
+}
+
+/// What is left of it.
+struct Smaller {
+    failure: Failure,
+    shrunk: Shrunk,
+    case: Case,
+    path: PathBuf,
+    /// Failures with another signature that were met, each as a case of its own.
+    slipped: Vec<(String, PathBuf)>,
+    /// The run as a page.
+    page: Option<PathBuf>,
+    wall: Duration,
+}
+
+/// Shrinks, reports, and returns the exit code.
+pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let source = runs::trace_of(&args.target)?;
+    let failure = failure(&source, color)?;
+    let path = args.output.clone().unwrap_or_else(|| place(&source));
+    let quiet = args.print.quiet;
+    let result = smallest(failure, path, args.budget, &signals, quiet, color)?;
+    let text = match args.print.result.format {
+        Format::Human => text::human(&result, color.on_stdout()),
+        Format::Json => format!("{}\n", text::json(&result)),
+    };
+    output::result(&text)?;
+    Ok(signals.exit().unwrap_or(exit::PASS))
+}
+
+/// Shrinks the failure of a trace that was just written, and returns what to print. A command that found
+/// it goes on if this fails.
+pub(crate) fn at_once(trace: &Path, quiet: bool, color: Color) -> Result<String, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let name = find::stem(Path::new(&find::stem(trace)));
+    let path = trace.with_file_name(match runs::TRACE.starts_with(&name) {
+        true => SHRUNK.to_owned(),
+        false => format!("{name}-{SHRUNK}"),
+    });
+    let found = smallest(failure(trace, color)?, path, BUDGET, &signals, quiet, color)?;
+    Ok(text::human(&found, color.on_stdout()))
+}
+
+/// Searches until nothing more can go, the time is over, or a signal comes.
+fn smallest(
+    mut failure: Failure,
+    path: PathBuf,
+    budget: Duration,
+    signals: &Signals,
+    quiet: bool,
+    color: Color,
+) -> Result<Smaller, CommandError> {
+    let started = Instant::now();
+    let mut written = started;
+    let mut trouble = None;
+    let mut line = text::Line::new(quiet, color.on_stderr());
+    line.begin(&failure.signature, &failure.plan);
+    // What is left is for the last run, the one in a fresh process, and the page.
+    let search = budget.mul_f64(0.9);
+    let mut go_on = |progress: &Progress<'_>| {
+        line.show(progress);
+        if progress.is_new && written.elapsed() > WRITE_EVERY {
+            written = Instant::now();
+            let case = case_of(&failure.title, progress.signature, progress.best, progress.size);
+            trouble = write(&path, &case, &[]).err();
+        }
+        trouble.is_none() && !signals.came() && started.elapsed() < search
+    };
+    let shrunk =
+        squall_testbed::shrink::shrink(&failure.plan, &failure.signature, &mut attempt, &mut go_on);
+    line.end();
+    if let Some(stop) = trouble {
+        return Err(stop);
+    }
+    let shrunk = shrunk.map_err(|now| gone(&failure.signature, &now))?;
+    failure.signature.clone_from(&shrunk.signature);
+    let case = verified(&failure, &shrunk, color)?;
+    let text = write(&path, &case, &shrunk.ranges)?;
+    let page = page::keep_case(&path, &text, color);
+    let slipped = slipped(&failure, &shrunk, &path)?;
+    Ok(Smaller { failure, shrunk, case, path, page, slipped, wall: started.elapsed() })
+}
+
+/// Runs a candidate. One with too few voters for its system gets more, and so is not smaller.
+fn attempt(plan: &Plan, observer: &mut dyn FnMut(&squall_trace::Event)) -> squall_testbed::Report {
+    let mut report = program::run(plan, observer);
+    if plan.scenario.cluster.nodes < program::contract(&plan.scenario).voters_min {
+        report.verdict = squall_trace::Verdict::Unknown("the system needs more voters".into());
+    }
+    report
+}
+
+/// A run that should fail does not, or in another way.
+pub(crate) fn gone(signature: &str, now: &str) -> CommandError {
+    let message = format!(
+        "error: does not reproduce: {signature} is gone, the verdict of this build is {now}"
+    );
+    CommandError { code: exit::GONE, message }
+}
+
+/// The failure that a trace or a case holds.
+pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandError> {
+    let name = source.display().to_string();
+    if squall_scenario::is_case(&name, &find::head(source)?) {
+        let Case { title, expect, scenario, seed, .. } = case::load(source, &[], color)?;
+        let CaseExpect::Fail { signature } = expect else {
+            return Err(CommandError::bad_input(format!(
+                "{name} expects to pass: nothing to shrink"
+            )));
+        };
+        let plan = program::founded(&squall_testbed::plan(&scenario, seed)).into_owned();
+        let report = program::run(&plan, &mut |_| {});
+        let now =
+            report.verdict.signature().filter(|now| squall_scenario::is_signature(&signature, now));
+        return Ok(Failure { title, signature: now.unwrap_or(signature), plan });
+    }
+    let (plan, footer) = replay::ends(source)?;
+    let Some(signature) = footer.signature else {
+        return Err(CommandError::bad_input(format!("{name} did not fail: nothing to shrink")));
+    };
+    let title = words::cut(&words::one_line(&footer.reason), TITLE_MAX);
+    Ok(Failure { title, signature, plan })
+}
+
+fn recorded(scenario: &Scenario, hash: &str, events: u64) -> Recorded {
+    let build = record::build(scenario);
+    Recorded {
+        squall: build.squall,
+        system: format!("{} {}", build.system, build.system_version),
+        hash: hash.to_owned(),
+        events,
+    }
+}
+
+/// The case of a candidate, before it is verified.
+fn case_of(title: &str, signature: &str, candidate: &Candidate, size: Size) -> Case {
+    let expect = CaseExpect::Fail { signature: signature.to_owned() };
+    let plan = squall_testbed::plan(&candidate.scenario, candidate.seed);
+    let run = (candidate.seed, plan.faults.as_slice());
+    let recorded = recorded(&candidate.scenario, "000000000000", size.events);
+    Case::of_run(title.to_owned(), expect, &candidate.scenario, run, recorded)
+}
+
+/// The case as it reads back from its own text, run here and in a fresh process.
+fn verified(failure: &Failure, shrunk: &Shrunk, color: Color) -> Result<Case, CommandError> {
+    let case = case_of(&failure.title, &failure.signature, &shrunk.best, shrunk.size[1]);
+    let mut case = case::parse("the shrunk case", case.to_text().as_bytes(), &[], color)?;
+    let (outcome, report) = case::run(&case)?;
+    if outcome != CaseOutcome::Held {
+        let code = outcome.exit();
+        let message = format!("error: the shrunk case does not hold: {}", outcome.name());
+        return Err(CommandError { code, message });
+    }
+    // The sentence of the smaller run has its names and times.
+    if let squall_trace::Verdict::Fail(found) = &report.verdict
+        && let Some(first) = found.iter().find(|found| found.signature() == failure.signature)
+    {
+        case.title = words::cut(&words::one_line(&first.message), TITLE_MAX);
+        case.scenario.about.clone_from(&case.title);
+    }
+    let hash = squall_trace::hash_text(report.hash);
+    case.recorded = Some(recorded(&case.scenario, &hash, report.events));
+    Ok(case)
+}
+
+fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
+    let mut text = case.to_text();
+    if !ranges.is_empty() {
+        text.push_str("\n# What may vary, each with everything else as it is:\n");
+        text.extend(ranges.iter().map(|range| format!("#   {range}\n")));
+    }
+    runs::write_whole(path, |out| out.write_all(text.as_bytes()))?;
+    Ok(text)
+}
+
+/// Writes the failures of another kind that the search met.
+fn slipped(
+    failure: &Failure,
+    shrunk: &Shrunk,
+    path: &Path,
+) -> Result<Vec<(String, PathBuf)>, CommandError> {
+    let mut written = Vec::new();
+    for (signature, candidate) in &shrunk.slipped {
+        let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
+        let name: String = signature.chars().map(plain).collect();
+        let to = path.with_file_name(format!("slipped-{name}.case.toml"));
+        let title = format!("{signature}, found while {} was shrunk", failure.signature);
+        write(&to, &case_of(&title, signature, candidate, Size::default()), &[])?;
+        written.push((signature.clone(), to));
+    }
+    Ok(written)
+}
+
+/// Where the case is written by default: beside the trace, or beside the case it comes from.
+fn place(source: &Path) -> PathBuf {
+    let name = source.file_name().unwrap_or_default().to_string_lossy();
+    match name.strip_suffix(".case.toml") {
+        Some(stem) => source.with_file_name(format!("{stem}-shrunk.case.toml")),
+        None => source.with_file_name(SHRUNK),
+    }
+}

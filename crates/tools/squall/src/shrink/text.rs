@@ -1,0 +1,147 @@
+//! What `squall shrink` prints: how far it is, and what is left of the failure.
+
+use serde_json::{Value, json};
+use squall_scenario::{Plan, fault_document};
+use squall_testbed::shrink::{Progress, Size};
+
+use super::Smaller;
+use crate::output::{self, ChangingLine, Style};
+use crate::words;
+
+/// Faults and operations that are listed, each.
+const LISTED_MAX: usize = 8;
+
+/// The progress on stderr: one line that changes on a terminal, one line for each step elsewhere.
+pub(super) struct Line {
+    is_quiet: bool,
+    color: bool,
+    step: &'static str,
+    line: ChangingLine,
+}
+
+impl Line {
+    pub(super) fn new(is_quiet: bool, color: bool) -> Self {
+        Line { is_quiet, color, step: "", line: ChangingLine::new(is_quiet) }
+    }
+
+    /// Says what is shrunk.
+    pub(super) fn begin(&self, signature: &str, plan: &Plan) {
+        if !self.is_quiet {
+            let label = output::label("shrink", Style::Plain, self.color);
+            output::note(&format!(
+                "{label}  {}  seed {}  {signature}",
+                plan.scenario.name, plan.seed
+            ));
+        }
+    }
+
+    /// Says how far the search is.
+    pub(super) fn show(&mut self, progress: &Progress<'_>) {
+        if self.is_quiet {
+            return;
+        }
+        let Progress { step, runs, failing, size, .. } = progress;
+        if self.line.is_shown() {
+            self.line.draw(|| format!("[{step}] {}, {runs} runs, {failing} fail", sizes(size)));
+        } else if self.step != *step {
+            self.step = step;
+            output::note(&format!("          {step}: {} after {runs} runs", sizes(size)));
+        }
+    }
+
+    /// Leaves an empty line to the result.
+    pub(super) fn end(&self) {
+        self.line.clear();
+    }
+}
+
+fn sizes(size: &Size) -> String {
+    format!(
+        "{}, {}, {}, {}",
+        words::count(size.faults, "fault", "faults"),
+        words::count(size.operations, "operation", "operations"),
+        words::count(size.nodes, "node", "nodes"),
+        words::count(size.events, "event", "events"),
+    )
+}
+
+/// The result for people.
+pub(super) fn human(result: &Smaller, color: bool) -> String {
+    let label = |word| output::label(word, Style::Plain, color);
+    let [before, after] = &result.shrunk.size;
+    let end = match result.shrunk.is_minimal {
+        true => "nothing more can be removed",
+        false => "stopped before the end, a longer --budget removes more",
+    };
+    let runs = words::grouped(result.shrunk.runs);
+    let mut text = format!(
+        "{}  {}\n          from {}\n          {}\n",
+        output::label("done", Style::Good, color),
+        sizes(after),
+        sizes(before),
+        words::folded(&format!("{runs} runs in {}; {end}", words::wall(result.wall)), 10, 10),
+    );
+    let scenario = &result.case.scenario;
+    let faults = scenario.faults.iter().map(fault_document).map(|fault| words::entry(&fault));
+    let document = scenario.to_document();
+    let ops = document["op"].as_array().into_iter().flatten().map(words::entry);
+    for list in [faults.collect::<Vec<_>>(), ops.collect()] {
+        text.extend(list.iter().take(LISTED_MAX).map(|line| format!("          {line}\n")));
+        if let Some(more) = list.len().checked_sub(LISTED_MAX).filter(|more| *more > 0) {
+            text.push_str(&format!("          and {more} more\n"));
+        }
+    }
+    text.push_str(&format!("\n  {}\n\n", result.case.title));
+    text.push_str(&format!("{}  {}\n", label("fails"), result.shrunk.signature));
+    for (position, range) in result.shrunk.ranges.iter().enumerate() {
+        let word = if position == 0 { "may vary" } else { "" };
+        text.push_str(&format!("{}  {range}\n", label(word)));
+    }
+    for (signature, path) in &result.slipped {
+        text.push_str(&format!("{}  {signature}  {}\n", label("slipped"), path.display()));
+    }
+    let path = result.path.display().to_string();
+    let quoted = words::quoted(&path);
+    let program = crate::program::command();
+    text.push_str(&format!("{}  {path}\n", label("case")));
+    if let Some(page) = &result.page {
+        text.push_str(&format!("{}  {}\n", label("report"), page.display()));
+    }
+    text.push_str(&format!("{}  {program} inspect {quoted} --why\n", label("inspect")));
+    text.push_str(&format!("{}  {program} corpus add {quoted}\n", label("keep")));
+    text.push_str(&format!("{}  {program} replay {quoted}\n", label("reproduce")));
+    text
+}
+
+/// The result as one JSON object.
+pub(super) fn json(result: &Smaller) -> Value {
+    let size = |size: &Size| {
+        json!({
+            "faults": size.faults,
+            "operations": size.operations,
+            "nodes": size.nodes,
+            "events": size.events,
+        })
+    };
+    let slipped = result
+        .slipped
+        .iter()
+        .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
+    json!({
+        "type": "shrink",
+        "v": "1.0",
+        "squall": crate::VERSION,
+        "scenario": result.failure.plan.scenario.name,
+        "sig": result.failure.signature,
+        "message": result.case.title,
+        "before": size(&result.shrunk.size[0]),
+        "after": size(&result.shrunk.size[1]),
+        "minimal": result.shrunk.is_minimal,
+        "ranges": result.shrunk.ranges,
+        "runs": result.shrunk.runs,
+        "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),
+        "slipped": slipped.collect::<Vec<_>>(),
+        "case": result.path.display().to_string(),
+        "report": result.page.as_ref().map(|page| page.display().to_string()),
+    })
+}

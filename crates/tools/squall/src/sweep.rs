@@ -1,0 +1,294 @@
+//! `squall sweep`: many seeds, on all processors, here or as one of many.
+//!
+//! A plan lists the seeds to run. Its chunks are stored as they are done, so a sweep that ends early
+//! continues when it is started again. A sweep on one machine is a sweep of one shard: there is no
+//! other code for it.
+
+mod args;
+mod merge;
+mod plan;
+mod progress;
+mod reports;
+mod result;
+mod signals;
+mod store;
+mod traces;
+mod worker;
+mod worker_fault;
+
+use std::path::Path;
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::{Duration, Instant};
+
+use squall_sweep::stop_condition::{Reason, StopCondition};
+use squall_sweep::{ChunkRecord, RecordSet, Shard, SweepPlan, Work};
+
+pub(crate) use args::{MergeArgs, PlanArgs, StatusArgs, SweepArgs};
+pub(crate) use merge::{merge, status};
+pub(crate) use plan::write as plan;
+pub(crate) use signals::Signals;
+pub(crate) use worker::worker;
+
+use crate::output::{self, Color, CommandError, Format, Style};
+use crate::words;
+use crate::{exit, program};
+use args::ShardArg;
+use progress::Progress;
+use squall_sweep::workers::{Journal, PoolEvent, WorkerPool};
+use store::Store;
+
+/// How long chunks that are under way may still take after a signal.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// How often progress is shown and the clock looked at.
+const TICK: Duration = Duration::from_millis(100);
+
+/// What the workers of a sweep run.
+const WORKERS: squall_sweep::workers::WorkerProgram = squall_sweep::workers::WorkerProgram {
+    command: program::again,
+    knobs: |scenario, seed| squall_sweep::knobs(&squall_testbed::plan(scenario, seed)),
+};
+
+/// Sweeps, prints the result, and returns the exit code.
+pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let (plan, words) = match &args.plan {
+        Some(path) => {
+            let plan = store::plan(path)?;
+            fits(&plan)?;
+            let words = format!("plan {}, {} runs", plan.plan, plan.runs());
+            (plan, words)
+        }
+        None => {
+            let new = plan::plan(&args.what, color)?;
+            let words = new.words();
+            (new.plan, words)
+        }
+    };
+    args.reports.check(&plan)?;
+    let shard = shard(args)?;
+    if args.list_seeds {
+        output::result(&plan::seeds_of(&plan, shard))?;
+        return Ok(exit::PASS);
+    }
+    let jobs = jobs(args);
+    if args.result.format == Format::Json {
+        output::result(&result::start(&plan, shard, jobs))?;
+    }
+    output::note(&banner(&plan, &words, shard, jobs, color));
+    let sink = Sink::open(args, &plan)?;
+    let mut set = RecordSet::new(&plan);
+    sink.load(&mut set)?;
+    let mut stop = StopCondition::new(args.signatures_max(), shard.order(&plan), &set);
+    let journal = sink.journal(shard);
+    let pool = WorkerPool::start(WORKERS, &plan, journal, stop.missing(&set), jobs);
+    run(args, color, &sink, pool, &mut set, &mut stop, &signals)?;
+    result::end(args, color, &sink, &set, &stop)
+}
+
+/// A plan is for the build that made it, with the options that it had: others may run other events.
+fn fits(plan: &SweepPlan) -> Result<(), CommandError> {
+    let build = plan::build()?;
+    if plan.build == build {
+        return plan.scenarios.iter().try_for_each(has_its_options);
+    }
+    Err(CommandError::bad_input(format!(
+        "the plan was made by build {} of squall {}, this is build {build}: all workers of a plan \
+         run the same program",
+        plan.build, plan.squall
+    )))
+}
+
+/// Whether the program still has the options with which a scenario was planned.
+pub(super) fn has_its_options(planned: &squall_sweep::PlannedScenario) -> Result<(), CommandError> {
+    let scenario = planned.parse().map_err(CommandError::bad_input)?;
+    program::check(&scenario)?;
+    let now = program::options(&scenario);
+    if now == planned.options {
+        return Ok(());
+    }
+    Err(CommandError::bad_input(format!(
+        "the plan was made for the options {}, and now the program has {now}: these are other runs",
+        planned.options
+    )))
+}
+
+/// The shard that this process runs.
+fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
+    let env = |name: &str| std::env::var(name).ok();
+    let detect = |shards| squall_sweep::detect::detect(&env, shards);
+    match (args.shard, args.shard_index, args.shards) {
+        (Some(ShardArg::Auto), _, shards) => match detect(shards) {
+            Ok(Some(detected)) => {
+                output::note(&format!("   shard  {detected}"));
+                Ok(detected.shard)
+            }
+            Ok(None) => Err(CommandError::bad_input(
+                "--shard auto: no variable of a cluster or CI system says which shard this is; use \
+                 --shard M/N",
+            )),
+            Err(problem) => Err(CommandError::bad_input(format!("--shard auto: {problem}"))),
+        },
+        (Some(ShardArg::Explicit(shard)), _, Some(shards)) if shard.count() != shards => Err(
+            CommandError::bad_input(format!("--shard {shard} and --shards {shards} contradict")),
+        ),
+        (Some(ShardArg::Explicit(shard)), ..) => Ok(shard),
+        (None, Some(index), Some(shards)) => {
+            Shard::new(index, shards).map_err(CommandError::bad_input)
+        }
+        (None, _, Some(_)) => {
+            Err(CommandError::bad_input("--shards needs --shard-index, the index of this shard"))
+        }
+        (None, _, None) => {
+            // A process that wrongly ran one shard only would leave out seeds unseen.
+            let is_alone =
+                detect(None).is_ok_and(|found| found.is_none_or(|found| found.shard.count() == 1));
+            if !is_alone {
+                output::note(
+                    "warning: this seems to be one of several processes, and each runs all seeds; \
+                     --shard auto shares them",
+                );
+            }
+            Ok(Shard::WHOLE)
+        }
+    }
+}
+
+/// How many seeds are run at once.
+fn jobs(args: &SweepArgs) -> usize {
+    let env = |name: &str| std::env::var(name).ok();
+    let here = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    args.jobs.or_else(|| squall_sweep::detect::jobs(&env)).unwrap_or_else(here).max(1)
+}
+
+fn banner(plan: &SweepPlan, words: &str, shard: Shard, jobs: usize, color: Color) -> String {
+    let share = if shard == Shard::WHOLE { String::new() } else { format!("  shard {shard}") };
+    let about = format!(
+        "{words}{share}  {}  squall {}  {} {}",
+        words::count(jobs as u64, "job", "jobs"),
+        plan.squall,
+        plan.system,
+        plan.system_version,
+    );
+    let label = output::label("sweep", Style::Plain, color.on_stderr());
+    format!("{label}  {}", words::folded(&about, 10, 10))
+}
+
+/// Where records go.
+enum Sink {
+    /// Into a directory.
+    Store(Store),
+    /// To stdout.
+    Stdout,
+}
+
+impl Sink {
+    fn open(args: &SweepArgs, plan: &SweepPlan) -> Result<Self, CommandError> {
+        if args.out.as_deref() == Some(Path::new("-")) {
+            if args.result.format == Format::Json {
+                return Err(CommandError::bad_input(
+                    "--out - and --format json both write to stdout",
+                ));
+            }
+            return Ok(Sink::Stdout);
+        }
+        let directory = args.out.clone().unwrap_or_else(|| Store::default_directory(plan));
+        Store::open(&directory, plan).map(Sink::Store)
+    }
+
+    /// Finds what an earlier incarnation stored.
+    fn load(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
+        let Sink::Store(store) = self else { return Ok(()) };
+        store::load(store.directory(), set)?;
+        for refused in set.refused() {
+            if let squall_sweep::set::RecordProblem::OtherPlan(_) = refused.why {
+                return Err(CommandError::bad_input(format!(
+                    "{refused}; remove it, or use another --out"
+                )));
+            }
+            output::note(&format!("warning: {refused}; its chunk is run again"));
+        }
+        Ok(())
+    }
+
+    fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
+        match self {
+            Sink::Store(store) => store.put(record),
+            Sink::Stdout => output::result(&record.write()),
+        }
+    }
+
+    fn journal(&self, shard: Shard) -> Journal {
+        match self {
+            Sink::Store(store) => Journal::open(store.directory(), shard),
+            Sink::Stdout => Journal::none(),
+        }
+    }
+}
+
+/// Takes in what the workers report until all of them have ended.
+fn run(
+    args: &SweepArgs,
+    color: Color,
+    sink: &Sink,
+    pool: WorkerPool,
+    set: &mut RecordSet<'_>,
+    stop: &mut StopCondition,
+    signals: &Signals,
+) -> Result<(), CommandError> {
+    let plan = set.plan();
+    let (total, found) = stop.runs(plan, set);
+    let mut progress = Progress::begin(args.progress, color, plan.expectations(), (total, found));
+    if found > 0 {
+        progress.say(&format!(" resumed  {found} of {total} runs were done before"));
+    }
+    stop.done(set).for_each(|record| progress.earlier(&record));
+    let started = Instant::now();
+    let mut deadline = None;
+    let mut broken = None;
+    loop {
+        match pool.events.recv_timeout(TICK) {
+            Ok(PoolEvent::Done(record)) => {
+                let chunk = record.footer.chunk;
+                // After an error all else is given up.
+                if broken.is_none() {
+                    broken = sink.put(&record).err();
+                }
+                if broken.is_none() {
+                    pool.settle(chunk);
+                    progress.chunk(&record, plan.work(chunk) == Some(Work::Canary));
+                    result::findings(args, plan, &record)?;
+                    set.insert(*record);
+                }
+            }
+            Ok(PoolEvent::Died { chunk }) => {
+                progress.say(&format!(
+                    "warning: a worker died in chunk {chunk}; its seeds are run one by one"
+                ));
+            }
+            Ok(PoolEvent::Broken(error)) => {
+                broken = broken.or(Some(CommandError::environment(error)));
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => break,
+        }
+        progress.tick(&pool.busy());
+        pool.end_hung(args.wall_limit);
+        if stop.reached(set) || broken.is_some() {
+            pool.kill();
+        } else if signals.came() {
+            stop.stop(Reason::Signal);
+            pool.close();
+            if deadline.get_or_insert_with(Instant::now).elapsed() > GRACE {
+                pool.kill();
+            }
+        } else if args.budget.is_some_and(|budget| started.elapsed() >= budget) {
+            stop.stop(Reason::Budget);
+            pool.close();
+        }
+    }
+    let used = pool.join();
+    let (runs, wall) = progress.end();
+    result::pace(runs, wall, &used);
+    broken.map_or(Ok(()), Err)
+}

@@ -1,0 +1,186 @@
+//! From the command line to a plan.
+
+use std::io::Read;
+use std::path::Path;
+
+use squall_scenario::Scenario;
+use squall_sweep::{PlannedScenario, ProgramInfo, Seeds, Shard, SweepPlan, Work};
+use squall_system::Digest;
+
+use super::args::{PlanArgs, PlanContentArgs};
+use super::worker_fault::WorkerFault;
+use crate::output::{self, Color, CommandError};
+use crate::seed::Seed;
+use crate::{exit, find, program, record, runs};
+
+/// How many seeds by default.
+const NUMBER: u64 = 1000;
+
+/// The stock scenario that must fail.
+const CANARY: &str = "raftexample";
+
+/// Bytes of the program that are hashed at once.
+const BUILD_BLOCK: usize = 1 << 16;
+
+/// A plan, and how its seeds were chosen, in words.
+pub(crate) struct NewPlan {
+    pub(crate) plan: SweepPlan,
+    pub(crate) seeds: String,
+}
+
+/// `squall plan`: writes a plan.
+pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
+    let asked = plan(&args.what, color)?;
+    let text = asked.plan.write();
+    match &args.out {
+        None => output::result(&text)?,
+        Some(path) => {
+            runs::write_whole(path, |out| out.write_all(text.as_bytes()))?;
+            let (name, chunks) = (&asked.plan.plan, asked.plan.chunks());
+            output::note(&format!(
+                "    plan  {name}  {}  {chunks} chunks of {}  {}",
+                asked.words(),
+                asked.plan.chunk,
+                path.display()
+            ));
+        }
+    }
+    Ok(exit::PASS)
+}
+
+impl NewPlan {
+    /// `2 scenarios x 1000 seeds from base 17 (random)`.
+    pub(crate) fn words(&self) -> String {
+        let scenarios =
+            crate::words::count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
+        format!("{scenarios} x {}", self.seeds)
+    }
+}
+
+/// Makes the plan that was asked for.
+/// Fails if a scenario is bad or missing, or the seeds are.
+pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, CommandError> {
+    if what.scenarios.is_empty() {
+        return Err(CommandError::bad_input(
+            "no scenario to sweep; `squall list scenarios` shows what there is",
+        ));
+    }
+    let set = what.overrides.all();
+    let mut version = None;
+    let planned = what.scenarios.iter().map(|argument| {
+        let scenario = find::scenario(argument, &set, color)?;
+        version.get_or_insert_with(|| record::build(&scenario));
+        let options = program::options(&scenario);
+        Ok(PlannedScenario::new(argument, &scenario).with_options(options))
+    });
+    let planned = planned.collect::<Result<Vec<PlannedScenario>, CommandError>>()?;
+    let (seeds, words) = seeds(what)?;
+    let canary = canary(what, color)?;
+    WorkerFault::read(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
+    let version = version.expect("there is a scenario");
+    let program = ProgramInfo { command: program::command(), version, build: build()? };
+    let verify = what.verify.into();
+    let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
+    let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
+    Ok(NewPlan { plan, seeds: words })
+}
+
+fn canary(what: &PlanContentArgs, color: Color) -> Result<PlannedScenario, CommandError> {
+    let scenario: Scenario = match &what.canary {
+        Some(argument) => find::scenario(argument, &[], color)?,
+        None => find::stock(CANARY, &[], color)?,
+    };
+    Ok(PlannedScenario::new(&scenario.name.clone(), &scenario))
+}
+
+/// The seeds, and how they were chosen.
+fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
+    let text = what.seeds.as_deref().unwrap_or_default();
+    let number: Option<u64> = text.parse().ok();
+    if text.is_empty() || number.is_some() {
+        let base = what.seed.unwrap_or_else(Seed::random);
+        let number = what.number.or(number).unwrap_or(NUMBER);
+        let end = base.value.checked_add(number).ok_or_else(|| {
+            CommandError::bad_input(format!("{number} seeds from {} go beyond 2^64", base.value))
+        })?;
+        let words = format!("{number} seeds from base {base}");
+        return Ok((Seeds::Range { first: base.value, end }, words));
+    }
+    if let Some(seed) = what.seed {
+        return Err(CommandError::bad_input(format!(
+            "--seeds {text} says which seeds, and so does --seed {seed}"
+        )));
+    }
+    if let Some(path) = text.strip_prefix('@') {
+        let list = list(Path::new(path))?;
+        let words = format!("{} seeds of {path}", list.len());
+        return Ok((Seeds::List(list), words));
+    }
+    let refusal =
+        || CommandError::bad_input(format!("`{text}` is not N, A..B, such as 0..1000, or @FILE"));
+    let (first, end) = text.split_once("..").ok_or_else(refusal)?;
+    let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
+    let (first, end) = (number(first)?, number(end)?);
+    let words = format!("{} seeds from base {first}", end.saturating_sub(first));
+    Ok((Seeds::Range { first, end }, words))
+}
+
+/// The seeds of a shard, as [`list`] reads them: below the name of their scenario if there are several.
+pub(super) fn seeds_of(plan: &SweepPlan, shard: Shard) -> String {
+    let mut listed: Vec<Vec<u64>> = vec![Vec::new(); plan.scenarios.len()];
+    for chunk in shard.order(plan) {
+        let work = plan.work(chunk).expect("a plan has work for its chunks");
+        if let Work::Seeds { scenario, from, to } = work {
+            listed[scenario].extend((from..to).map(|place| plan.seed(work, place)));
+        }
+    }
+    let mut lines = Vec::new();
+    for (planned, mut seeds) in plan.scenarios.iter().zip(listed) {
+        seeds.sort_unstable();
+        if plan.scenarios.len() > 1 {
+            lines.push(format!("# {}", planned.name));
+        }
+        lines.extend(seeds.iter().map(u64::to_string));
+    }
+    lines.join("\n")
+}
+
+/// Reads seeds, one on each line; what follows `#` is a comment.
+fn list(path: &Path) -> Result<Vec<u64>, CommandError> {
+    let at = path.display();
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| CommandError::bad_input(format!("cannot read seeds of {at}: {error}")))?;
+    let mut seeds = Vec::new();
+    for (number, line) in text.lines().enumerate() {
+        let line = line.split('#').next().unwrap_or_default().trim();
+        if line.is_empty() {
+            continue;
+        }
+        let seed = line.parse().map_err(|_| {
+            CommandError::bad_input(format!("{at}:{}: `{line}` is not a seed", number + 1))
+        })?;
+        seeds.push(seed);
+    }
+    Ok(seeds)
+}
+
+/// Which build this is: a hash of the program's own bytes. A version would not do, because two
+/// builds of one version may run other events.
+pub(crate) fn build() -> Result<String, CommandError> {
+    let hashed = program::path().and_then(|path| {
+        let mut file = std::fs::File::open(path)?;
+        let (mut digest, mut block) = (Digest::new(), Vec::with_capacity(BUILD_BLOCK));
+        loop {
+            let mut part = file.by_ref().take(BUILD_BLOCK as u64);
+            block.clear();
+            if part.read_to_end(&mut block)? == 0 {
+                return Ok(digest.finish());
+            }
+            digest = digest.bytes(&block);
+        }
+    });
+    let hash = hashed.map_err(|error| {
+        CommandError::environment(format!("cannot read this program to name its build: {error}"))
+    })?;
+    Ok(format!("{hash:016x}"))
+}

@@ -1,0 +1,159 @@
+//! The result of a sweep, and its exit code.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::json;
+use squall_sweep::summary::Conclusion;
+use squall_sweep::workers::Usage;
+use squall_sweep::{ChunkRecord, RecordSet, Shard, StopCondition, Summary, SweepPlan, Work};
+
+use super::args::{NoSeeds, SweepArgs};
+use super::{Sink, reports, store, traces};
+use crate::output::{self, Color, CommandError, Format};
+use crate::{exit, page, words};
+
+/// The line with which JSON begins.
+pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
+    let scenarios: Vec<&str> = plan.scenarios.iter().map(|planned| &*planned.name).collect();
+    let line = json!({
+        "type": "sweep_start",
+        "v": squall_sweep::plan::VERSION,
+        "squall": plan.squall,
+        "plan": plan.plan,
+        "system": { "name": plan.system, "version": plan.system_version },
+        "scenarios": scenarios,
+        "seeds": plan.seeds,
+        "shard": shard.to_string(),
+        "jobs": jobs,
+    });
+    format!("{line}\n")
+}
+
+/// The findings of a chunk, for programs, as soon as it is done.
+pub(crate) fn findings(
+    args: &SweepArgs,
+    plan: &SweepPlan,
+    record: &ChunkRecord,
+) -> Result<(), CommandError> {
+    let canary = plan.work(record.footer.chunk) == Some(Work::Canary);
+    if args.result.format == Format::Human || canary {
+        return Ok(());
+    }
+    for finding in &record.findings {
+        let line = serde_json::to_string(finding).expect("plain data");
+        output::result(&format!("{line}\n"))?;
+    }
+    Ok(())
+}
+
+/// How fast it was, and what it took; not part of the result.
+pub(crate) fn pace(runs: u64, wall: Duration, used: &[Usage]) {
+    if runs == 0 {
+        return;
+    }
+    let seconds = wall.as_secs_f64().max(0.001);
+    let rate = runs as f64 / seconds;
+    let (runs, wall) = (words::count(runs, "run", "runs"), words::wall(wall));
+    let mut text = format!("    pace  {runs} in {wall}, {rate:.0} a second");
+    let largest = |of: fn(&Usage) -> u64| used.iter().map(of).max();
+    if let (Some(first), Some(last)) = (largest(|u| u.first_kib), largest(|u| u.last_kib)) {
+        let cpu: Duration = used.iter().map(|used| used.cpu).sum();
+        let share = 100.0 * cpu.as_secs_f64() / (seconds * used.len() as f64);
+        let workers = words::count(used.len() as u64, "worker", "workers");
+        text.push_str(&format!(
+            "; {workers} busy for {share:.0} % of it, with at most {:.1} MiB after the first chunk \
+             and {:.1} after the last",
+            first as f64 / 1024.0,
+            last as f64 / 1024.0,
+        ));
+    }
+    output::note(&words::folded(&text, 0, 10));
+}
+
+/// Sums up, prints the result, and returns the exit code.
+pub(crate) fn end(
+    args: &SweepArgs,
+    color: Color,
+    sink: &Sink,
+    set: &RecordSet<'_>,
+    stop: &StopCondition,
+) -> Result<u8, CommandError> {
+    let budget = args.budget.map(words::wall).unwrap_or_default();
+    let (counted, stopped) = stop.counted(set, &budget);
+    let finish = match sink {
+        Sink::Store(store) => {
+            finish(set.plan(), &store.directory().join(store::PLAN), store.directory())
+        }
+        Sink::Stdout => "start the same command again".to_owned(),
+    };
+    let mut summary = squall_sweep::merge(set, &counted, &finish);
+    summary.stopped = stopped;
+    args.reports.require(&mut summary)?;
+    if stop.signalled() && !summary.chunks.missing.is_empty() {
+        output::note(" stopped  by a signal; what is done is stored");
+    }
+    let text = text(&summary, args.result.format);
+    match sink {
+        Sink::Stdout => output::note(text.trim_end()),
+        Sink::Store(store) => {
+            let shrink = args.shrink.then_some(color);
+            if !args.worker {
+                let kept = traces::keep(store, set, &summary, shrink)?;
+                if kept.differed > 0 {
+                    summary.conclusion = Conclusion::Nondeterminism;
+                }
+                let page = store.directory().join(page::PAGE);
+                reports::put(&page, &squall_sweep::html(&summary, &kept.pages));
+                if summary.conclusion != Conclusion::Pass {
+                    output::note(&format!(
+                        "  report  {}",
+                        words::quoted(&page.display().to_string())
+                    ));
+                }
+            }
+            output::result(&text)?;
+        }
+    }
+    // A worker leaves it to the merge to report what was found.
+    args.reports.write(&summary, !args.worker);
+    Ok(code(&summary, args.worker, args.no_seeds))
+}
+
+/// The command that runs what is missing.
+pub(crate) fn finish(plan: &SweepPlan, file: &Path, out: &Path) -> String {
+    let quoted = |path: &Path| words::quoted(&path.display().to_string());
+    format!("{} sweep --plan {} --out {}", plan.program, quoted(file), quoted(out))
+}
+
+/// The summary, for people or programs.
+pub(crate) fn text(summary: &Summary, format: Format) -> String {
+    match format {
+        Format::Human => squall_sweep::text::human(summary),
+        Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),
+    }
+}
+
+/// The exit code of a summary. A worker among many ends with 0 even if it found failures: only
+/// errors that a retry cannot mend count.
+pub(crate) fn code(summary: &Summary, worker: bool, no_seeds: NoSeeds) -> u8 {
+    let result = |code| if worker { exit::PASS } else { code };
+    match summary.conclusion {
+        Conclusion::Nondeterminism => exit::NONDETERMINISM,
+        Conclusion::Incomplete => exit::INCOMPLETE,
+        Conclusion::Failure if worker && !summary.chunks.missing.is_empty() => exit::INCOMPLETE,
+        Conclusion::Failure => result(exit::FAIL),
+        Conclusion::Unknown => result(exit::UNKNOWN),
+        Conclusion::Blind => result(exit::BLIND),
+        Conclusion::Nothing if worker || no_seeds == NoSeeds::Pass => exit::PASS,
+        Conclusion::Nothing if no_seeds == NoSeeds::Warn => {
+            output::note("warning: there was nothing to run");
+            exit::PASS
+        }
+        Conclusion::Nothing => {
+            output::note("error: there was nothing to run (see --no-seeds)");
+            exit::NOTHING
+        }
+        Conclusion::Pass => exit::PASS,
+    }
+}

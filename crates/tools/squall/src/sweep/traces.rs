@@ -1,0 +1,90 @@
+//! The trace of the best run of each signature, and its page, beside the records: the failure as it can
+//! be looked at. This process is not the one that found the failure, so the hash must be the same.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use squall_sweep::{RecordSet, Summary, SweepPlan};
+
+use super::store::Store;
+use crate::output::{self, Color, CommandError};
+use crate::{page, record, words};
+
+/// The directory of the traces, in that of the sweep.
+const TRACES: &str = "traces";
+
+/// Signatures of which a trace is kept.
+const TRACES_MAX: usize = 10;
+
+/// What was kept of the failures.
+#[derive(Default)]
+pub(crate) struct Kept {
+    /// Runs that did not repeat, of which there should be none.
+    pub(crate) differed: u64,
+    /// The page of a signature, relative to the directory of the sweep.
+    pub(crate) pages: BTreeMap<String, String>,
+}
+
+/// Writes the traces and pages that are not there yet, and with `shrink` a small case beside each.
+pub(crate) fn keep(
+    store: &Store,
+    set: &RecordSet<'_>,
+    summary: &Summary,
+    shrink: Option<Color>,
+) -> Result<Kept, CommandError> {
+    let mut kept = Kept::default();
+    for signature in summary.failures().take(TRACES_MAX) {
+        let (name, seed) = (&signature.best.scenario, signature.best.seed);
+        let Some(hash) = hash(set, name, seed) else { continue };
+        let path = path(store, name, seed);
+        if !path.is_file() {
+            let plan = plan(set.plan(), name, seed);
+            let header = record::header(&plan, &set.plan().set);
+            let report = record::traced_to(&path, &plan, &header, &mut |_| {})?;
+            if hash != format!("{:016x}", report.hash) {
+                let _ = std::fs::remove_file(&path);
+                output::note(&format!(
+                    "  NONDET  {name} seed {seed} had another hash when its trace was written"
+                ));
+                kept.differed += 1;
+                continue;
+            }
+            page::keep(&path, &path.with_file_name(page_name(name, seed)), report.events);
+        }
+        let page = page_name(name, seed);
+        if path.with_file_name(&page).is_file() {
+            kept.pages.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
+        }
+        let name = words::quoted(&path.display().to_string());
+        output::note(&format!("   trace  {name}  {}", signature.sig));
+        if let Some(color) = shrink {
+            // A failure that does not get smaller is a failure all the same.
+            match crate::shrink::at_once(&path, true, color) {
+                Ok(small) => output::note(small.trim_end()),
+                Err(stop) => output::note(&stop.message.replacen("error", "warning", 1)),
+            }
+        }
+    }
+    Ok(kept)
+}
+
+fn path(store: &Store, scenario: &str, seed: u64) -> PathBuf {
+    store.directory().join(TRACES).join(format!("{scenario}-{seed}.jsonl.zst"))
+}
+
+fn page_name(scenario: &str, seed: u64) -> String {
+    format!("{scenario}-{seed}.html")
+}
+
+/// The hash of a run that failed; `None` if it ended its process, and would end this one.
+fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<String> {
+    let record = set.get(set.plan().chunk_of(scenario, seed)?)?;
+    let found = record.findings.into_iter().find(|found| found.seed == seed)?;
+    Some(found.hash).filter(|hash| !hash.is_empty())
+}
+
+fn plan(plan: &SweepPlan, scenario: &str, seed: u64) -> squall_scenario::Plan {
+    let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
+    let scenario = planned.expect("it failed, so it is in the plan").parse();
+    squall_testbed::plan(&scenario.expect("the plan was checked"), seed)
+}

@@ -1,0 +1,285 @@
+//! `squall torture`: a scenario on real processes, judged as any history.
+//!
+//! The plan follows from the seed; what happens takes real time, so a seed does not bring back a
+//! run byte by byte. What failed is therefore kept: the history, which `squall check` reads, what
+//! the nemesis did, and the logs of the processes.
+
+mod args;
+mod data_directory;
+mod result;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use squall_history::foreign::{self, Foreign, Format as FileFormat, Model};
+use squall_history::linearizability::Explained;
+use squall_scenario::{Plan, Scenario, ScriptedOp};
+use squall_system::OpKind;
+use squall_torture::{Error, Program, Report};
+
+pub(crate) use args::TortureArgs;
+use data_directory::DataDirectory;
+use result::TortureResult;
+
+use crate::check::{self, Effort};
+use crate::output::{self, Color, CommandError, Format, Style};
+use crate::seed::Seed;
+use crate::sweep::Signals;
+use crate::{dry_run, exit, find, record, runs, words};
+
+/// Where failures are kept, from the current directory.
+const DIRECTORY: &str = ".squall/torture";
+
+/// The scenario if none is named.
+const SCENARIO: &str = "processes";
+
+/// How often the judge is asked whether it has decided.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// After a signal, how often it is still asked.
+const POLLS_MAX: u32 = 10;
+
+/// Runs the storm, prints the result, and returns the exit code.
+pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandError> {
+    let overrides = args.overrides();
+    let scenario = scenario(args, &overrides, color)?;
+    let seed = args.seed.seed.unwrap_or_else(Seed::random);
+    let plan = squall_testbed::plan(&scenario, seed.value);
+    needs_a_store(&plan)?;
+    if args.dry_run {
+        return dry_run::print(
+            args.output.result.format,
+            &plan,
+            &record::header(&plan, &overrides),
+        );
+    }
+    let (options, program) = (args.options()?, program(args)?);
+    let signals = Signals::gently()
+        .map_err(|error| CommandError::environment(format!("cannot listen to signals: {error}")))?;
+    let place = DataDirectory::new(args.keep.as_deref())?;
+    if !args.output.quiet {
+        banner(&plan, seed, &program, color);
+    }
+    let note = |line: &str| {
+        if !args.output.quiet {
+            output::note(&format!("          {line}"));
+        }
+    };
+    let started = Instant::now();
+    let report =
+        match squall_torture::run(&plan, &program, options, place.path(), signals.flag(), &note) {
+            Ok(report) => report,
+            Err(Error::Environment(why)) => return Err(CommandError::environment(why)),
+            Err(Error::Interrupted) => {
+                let label = output::label("UNKNOWN", Style::Open, color.on_stderr());
+                output::note(&format!("{label}  interrupted: nothing was judged"));
+                return Ok(signals.exit().unwrap_or(exit::UNKNOWN));
+            }
+        };
+    let wall = started.elapsed();
+    let found = found(&report);
+    let explained = judge(&found, args.effort, &signals);
+    let mut result = TortureResult {
+        args,
+        plan: &plan,
+        overrides: &overrides,
+        report: &report,
+        found: &found,
+        explained,
+        wall,
+        history: None,
+        interrupted: signals.exit(),
+    };
+    if result.exit() != exit::PASS || place.is_kept() {
+        result.history = Some(keep(&place, seed.value, &report)?);
+    }
+    let text = match args.output.result.format {
+        Format::Human => result.human(color.on_stdout()),
+        Format::Json => format!("{}\n", result.json()),
+    };
+    output::result(&text)?;
+    Ok(result.exit())
+}
+
+/// Judges the history on a thread of its own, so that a signal ends the wait soon. A judgement that
+/// is not finished then ends with the process.
+fn judge(found: &Foreign, effort: Effort, signals: &Signals) -> Explained {
+    let (sender, judged) = mpsc::channel();
+    let (history, asked) = (found.clone(), signals.clone());
+    std::thread::spawn(move || sender.send(check::decide_unless(asked.flag(), &history, effort)));
+    let mut looks = 0;
+    let explained = loop {
+        match judged.recv_timeout(POLL_INTERVAL) {
+            Ok(explained) => break Some(explained),
+            Err(RecvTimeoutError::Disconnected) => panic!("the judge panicked"),
+            Err(RecvTimeoutError::Timeout) => looks += u32::from(signals.came()),
+        }
+        if looks == POLLS_MAX {
+            break None;
+        }
+    };
+    match explained {
+        Some(Explained::Unknown(_)) | None if signals.came() => {
+            Explained::Unknown("interrupted before the history was judged".to_owned())
+        }
+        explained => explained.expect("only a signal ends the wait"),
+    }
+}
+
+fn scenario(
+    args: &TortureArgs,
+    overrides: &[(String, String)],
+    color: Color,
+) -> Result<Scenario, CommandError> {
+    match &args.scenario {
+        Some(name) => find::scenario(name, overrides, color),
+        None => find::stock(SCENARIO, overrides, color),
+    }
+}
+
+/// Fails if clients call objects: `raftkv` is a store.
+fn needs_a_store(plan: &Plan) -> Result<(), CommandError> {
+    let workload = &plan.scenario.workload;
+    let is_call = |scripted: &ScriptedOp| scripted.op.kind() == OpKind::Call;
+    if workload.model.is_none() && !workload.script.iter().any(is_call) {
+        return Ok(());
+    }
+    let name = &plan.scenario.name;
+    Err(CommandError::bad_input(format!(
+        "clients of {name} call objects, and raftkv is a store: --set workload.model=kv"
+    )))
+}
+
+fn program(args: &TortureArgs) -> Result<PathBuf, CommandError> {
+    if let Some(path) = &args.program {
+        let is_there = path.is_file();
+        let path = path.canonicalize().ok().filter(|_| is_there);
+        return path.ok_or_else(|| {
+            let path = args.program.as_deref().unwrap_or(Path::new("")).display();
+            CommandError::bad_input(format!("--program {path}: there is no such program"))
+        });
+    }
+    Program::find(std::env::current_exe().ok().as_deref()).ok_or_else(|| {
+        CommandError::bad_input(
+            "there is no raftkv beside squall, and none in PATH: build it with \
+             `cargo build --release --bin raftkv`, or name it with --program PATH",
+        )
+    })
+}
+
+fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
+    let scenario = &plan.scenario;
+    output::note(&format!(
+        "{}  {}  seed {}  {}  {}, {}, storm {}, {}",
+        output::label("torture", Style::Plain, color.on_stderr()),
+        scenario.name,
+        seed,
+        program.display(),
+        words::count(scenario.cluster.nodes, "node", "nodes"),
+        words::count(scenario.cluster.clients, "client", "clients"),
+        squall_trace::text::time(scenario.limits.storm),
+        words::count(plan.faults.len() as u64, "fault planned", "faults planned"),
+    ));
+    output::note(
+        "          the plan follows from the seed; real time does not, and nothing replays",
+    );
+    for difference in squall_torture::differences(plan) {
+        output::note(&format!("    note  {difference}"));
+    }
+}
+
+/// The history as `squall check` would read it.
+fn found(report: &Report) -> Foreign {
+    let history = report.history.clone();
+    Foreign { history, format: FileFormat::History, model: Model::Kv, timed: true, keyed: true }
+}
+
+/// Writes the history and the events, and copies the logs, unless they are where they stay.
+/// Returns where the history is.
+fn keep(place: &DataDirectory, seed: u64, report: &Report) -> Result<PathBuf, CommandError> {
+    let directory = match place.is_kept() {
+        true => place.path().to_owned(),
+        false => Path::new(DIRECTORY).join(format!("{seed}-{}", std::process::id())),
+    };
+    let history = directory.join("history.jsonl");
+    runs::write_whole(&history, |out| {
+        foreign::write_history_lines(&report.history, &mut &mut *out)
+    })?;
+    runs::write_whole(&directory.join("events.jsonl"), |out| {
+        let mut line = String::new();
+        report.events.iter().try_for_each(|event| {
+            line.clear();
+            squall_trace::write_line(event, &mut line);
+            writeln!(out, "{line}")
+        })
+    })?;
+    if !place.is_kept() {
+        for entry in fs::read_dir(place.path()).into_iter().flatten().flatten() {
+            if entry.path().extension().is_some_and(|extension| extension == "log") {
+                runs::copy(&entry.path(), &directory)?;
+            }
+        }
+    }
+    Ok(history)
+}
+
+#[cfg(test)]
+mod tests {
+    use squall_history::{History, OpId, Operation, Outcome};
+    use squall_system::{Op, Output, ReadPath};
+
+    use super::*;
+
+    #[test]
+    fn a_signal_ends_the_judgement() {
+        let cas = |expect: u64, value: u64| Op::Cas {
+            key: "k".into(),
+            expect: Some(expect.to_string().into()),
+            value: value.to_string().into(),
+        };
+        let ok = |output| Outcome::Ok { output, path: ReadPath::Log, index: 0 };
+        let mut operations: Vec<Operation> = Vec::new();
+        let mut add = |op, outcome, is_open| {
+            let at = 2 * operations.len() as u64;
+            let id = OpId { client: at, number: 1 };
+            let returned = if is_open { u64::MAX } else { at + 1 };
+            let (returned_seq, returned_at) = (returned, returned);
+            let (invoked_seq, invoked_at) = (at, at);
+            operations.push(Operation {
+                id,
+                op,
+                invoked_seq,
+                invoked_at,
+                returned_seq,
+                returned_at,
+                outcome,
+            });
+        };
+        add(Op::Put { key: "k".into(), value: "0".into() }, ok(Output::Done), false);
+        // Comparisons of unknown outcome, and reads that need some of them: a search of minutes.
+        let mut state: u64 = 1;
+        let mut draw = || {
+            state = (state * 1_103_515_245 + 12_345) % (1 << 31);
+            (state >> 16) % 10
+        };
+        for _ in 0..60 {
+            add(cas(draw(), draw()), Outcome::Unknown("timeout".into()), true);
+        }
+        for _ in 0..20 {
+            let output = Output::Value(Some(draw().to_string().into()));
+            add(Op::Get { key: "k".into() }, ok(output), false);
+        }
+        let history = History { initial: None, operations };
+        let (format, model) = (FileFormat::History, Model::Kv);
+        let found = Foreign { history, format, model, timed: true, keyed: true };
+        let effort = Effort { check_limit: Duration::from_secs(600), check_memory: 1 << 30 };
+        let signals = Signals::default();
+        signals.flag().store(true, std::sync::atomic::Ordering::Relaxed);
+        let started = std::time::Instant::now();
+        let Explained::Unknown(why) = judge(&found, effort, &signals) else { panic!("it judged") };
+        assert!(why.contains("interrupted"), "{why}");
+        assert!(started.elapsed() < Duration::from_secs(60), "it did not wait for the judge");
+    }
+}

@@ -1,0 +1,208 @@
+//! Numbers, names and values as people read them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde_json::Value;
+use squall_system::Role;
+use squall_testbed::LeftOut;
+
+pub(crate) use squall_sweep::words::{folded, grouped, quoted, width};
+
+/// Bytes of a value that are shown.
+const VALUE_SHOWN_MAX: usize = 16;
+
+/// Wall time: `0.09s`.
+pub(crate) fn wall(elapsed: std::time::Duration) -> String {
+    format!("{}.{:02}s", elapsed.as_secs(), elapsed.subsec_millis() / 10)
+}
+
+/// A count with its noun: `1 crash`, `2 crashes`.
+pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
+    format!("{} {}", grouped(number), if number == 1 { one } else { many })
+}
+
+/// A role's name in a sentence.
+pub(crate) fn role(role: Role) -> &'static str {
+    match role {
+        Role::Follower => "follower",
+        Role::PreCandidate => "pre-candidate",
+        Role::Candidate => "candidate",
+        Role::Leader => "leader",
+        Role::Learner => "learner",
+    }
+}
+
+/// A key or value; a long one without its middle.
+pub(crate) fn bytes(bytes: &[u8]) -> String {
+    let text: Vec<char> = squall_trace::text::bytes(bytes).chars().collect();
+    if text.len() <= VALUE_SHOWN_MAX {
+        return text.into_iter().collect();
+    }
+    let (first, last) = (&text[..VALUE_SHOWN_MAX - 6], &text[text.len() - 4..]);
+    first.iter().chain(&['.', '.']).chain(last).collect()
+}
+
+/// A value that may be absent.
+pub(crate) fn optional(value: Option<&[u8]>) -> String {
+    value.map_or("absent".to_owned(), bytes)
+}
+
+/// The beginning of a text, with dots if there is more.
+pub(crate) fn cut(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    text.chars().take(chars_max).chain("..".chars()).collect()
+}
+
+/// The name by which this program was started, as people type it.
+pub(crate) fn started_as() -> Option<String> {
+    let path = std::env::args_os().next().map(PathBuf::from)?;
+    Some(path.file_stem()?.to_string_lossy().into_owned())
+}
+
+/// Columns of a terminal.
+const COLUMNS: usize = 80;
+
+/// Columns that a name or a label has at most, before the text that belongs to it.
+const NAME_MAX: usize = 40;
+
+/// A text of which each line fits a terminal: a longer one goes on below its text, which is what follows a
+/// label or a name, or a little to the right of `name: text`. Commands are left as they are: people copy them.
+pub(crate) fn fitted(text: &str) -> String {
+    text.split('\n').map(fitted_line).collect::<Vec<_>>().join("\n")
+}
+
+fn fitted_line(line: &str) -> String {
+    // The colour of a label begins before its spaces.
+    let code = line.find('m').filter(|_| line.starts_with('\x1b')).map_or(0, |end| end + 1);
+    let (head, words) = line.split_at(line.len() - line[code..].trim_start().len());
+    let text = words.split_once("  ").map_or(words, |(_, text)| text.trim_start());
+    let (from, column) = (width(head), width(line) - width(text));
+    let is_named =
+        words.split(' ').next().is_some_and(|word| width(word) > 1 && word.ends_with(':'));
+    let (text, indent) = match column {
+        column if column > NAME_MAX || column == from && is_named => (words, from + 4),
+        column => (text, column),
+    };
+    let is_command = started_as().is_some_and(|name| text.starts_with(&format!("{name} ")));
+    match width(line) <= COLUMNS || is_command {
+        true => line.to_owned(),
+        false => format!("{head}{}", folded(words, from, indent)),
+    }
+}
+
+/// A text of several lines as one.
+pub(crate) fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// An entry of a scenario as one line: `partition at 1s for 600ms groups {n1}|{n2 n3}`.
+pub(crate) fn entry(entry: &Value) -> String {
+    let Some(fields) = entry.as_object() else { return entry.to_string() };
+    let mut words = Vec::new();
+    for (key, value) in fields.iter().filter(|(key, _)| *key != "optional") {
+        match value {
+            Value::Object(inner) => {
+                words.push(key.clone());
+                words.extend(inner.iter().map(|(key, value)| format!("{key} {}", plain(value))));
+            }
+            value if key == "id" => words.insert(0, plain(value)),
+            value => words.push(format!("{key} {}", plain(value))),
+        }
+    }
+    words.join(" ")
+}
+
+fn plain(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(list) => list.iter().map(plain).collect::<Vec<_>>().join(","),
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(key, value)| format!("{key} {}", plain(value)));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
+        }
+        other => other.to_string(),
+    }
+}
+
+/// The longest line of [`drawn`], in characters.
+const LINE: usize = 70;
+
+/// What the seed drew of the scenario, as keys and values, in as many lines as it takes.
+pub(crate) fn drawn(plan: &squall_scenario::Plan) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for (word, _) in plan.knobs.iter().filter(|(word, _)| word.contains('=')) {
+        // Quotation marks make a table of values harder to read, not easier.
+        let word = word.replace('"', "");
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() + 2 <= LINE => {
+                line.push_str("  ");
+                line.push_str(&word);
+            }
+            _ => lines.push(word),
+        }
+    }
+    lines
+}
+
+/// What the contract of the system rules out of a plan: a line for each reason.
+pub(crate) fn left_out(left_out: &BTreeMap<LeftOut, u64>) -> Vec<String> {
+    let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (LeftOut { what, why }, times) in left_out {
+        let times = if *times > 1 { format!(" ({times})") } else { String::new() };
+        reasons.entry(why).or_default().push(format!("{what}{times}"));
+    }
+    let line = |(why, what): (&str, Vec<String>)| format!("left out: {why}: {}", what.join(", "));
+    reasons.into_iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::{self, Style};
+
+    #[test]
+    fn numbers_read_well() {
+        assert_eq!(grouped(41_377), "41,377");
+        assert_eq!(grouped(999), "999");
+        assert_eq!(grouped(1_000_000), "1,000,000");
+        assert_eq!(count(1, "crash", "crashes"), "1 crash");
+    }
+
+    #[test]
+    fn long_lines_go_on_below_their_text() {
+        let text = "word ".repeat(16);
+        let gap = " ".repeat(10);
+        let label = output::label("FAIL", Style::Bad, true);
+        let line = fitted(&format!("{label}  {text}end\nshort\n"));
+        assert_eq!(
+            line,
+            format!("{label}  {}word\n{gap}word word end\nshort\n", "word ".repeat(13))
+        );
+        let named = fitted(&format!("  error: {text}"));
+        assert_eq!(named, format!("  error: {}word\n      word word", "word ".repeat(13)));
+        let sentence = fitted(&format!("{text}end"));
+        assert_eq!(sentence, format!("{}word\nend", "word ".repeat(15)));
+        let path = "a/".repeat(30);
+        let lines = fitted(&format!("{path}  {text}"));
+        assert!(lines.contains("\n    word word"), "{lines}");
+    }
+
+    #[test]
+    fn arguments_survive_a_shell() {
+        assert_eq!(quoted("limits.storm=20s"), "limits.storm=20s");
+        assert_eq!(quoted("my scenario.toml"), "'my scenario.toml'");
+        assert_eq!(quoted("it's"), r"'it'\''s'");
+        assert_eq!(quoted("a=[1]"), "'a=[1]'");
+        assert_eq!(quoted(""), "''");
+    }
+
+    #[test]
+    fn values_are_shown_as_text_if_they_are_text() {
+        assert_eq!(bytes(b"v7"), "v7");
+        assert_eq!(bytes(b"\0\x01"), "0x0001");
+        assert_eq!(optional(None), "absent");
+    }
+}

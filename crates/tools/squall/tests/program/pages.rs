@@ -1,0 +1,155 @@
+//! What the README and the pages of the crates show is what the program prints. Each block of text that
+//! begins with a command is run, page by page in a directory with the stock scenarios, and compared.
+//!
+//! Wall times and revisions may differ, `[...]` stands for any lines, and a block that is marked `no_run`
+//! takes too long or needs what a test has not. `SQUALL_RECORD=1` writes what is printed into the pages:
+//! this is how the references are made.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::test_dir::{CompletedProcess, TestDir};
+
+/// How blocks begin that are run.
+const BLOCK: &str = "```text\n$ ";
+
+/// How people start `squall` who have not installed it.
+const BY_CARGO: &str = "cargo run --bin squall -- ";
+
+/// Stands for any lines.
+const ANY: &str = "[...]";
+
+/// The README and all pages of the crates.
+fn pages() -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let mut pages = vec![root.join("README.md")];
+    for directory in fs::read_dir(root.join("crates")).expect("crates").flatten() {
+        let files = fs::read_dir(directory.path()).into_iter().flatten().flatten();
+        pages.extend(
+            files.map(|file| file.path()).filter(|path| path.extension() == Some("md".as_ref())),
+        );
+    }
+    pages.sort();
+    pages
+}
+
+/// Runs the commands of a block, and returns it as it should be.
+fn run(place: &TestDir, block: &str) -> String {
+    let mut text = String::new();
+    for line in block.lines() {
+        let Some(command) = line.strip_prefix("$ ") else { continue };
+        let command = command.replacen(BY_CARGO, "squall ", 1);
+        let shell = place.shell(&format!("{{ {command}\n}} 2>&1")).output();
+        let ran = CompletedProcess::of(shell.expect("a shell"));
+        text.push_str(&format!("{line}\n{}", ran.stdout));
+    }
+    text
+}
+
+/// A line without what differs from run to run.
+fn lasting(line: &str) -> String {
+    let mut words: Vec<&str> = line.split_whitespace().collect();
+    for place in 0..words.len() {
+        if place > 0 && words[place - 1] == "wall" {
+            words[place] = "*";
+        }
+        if words[place].starts_with(concat!(env!("CARGO_PKG_VERSION"), "+")) {
+            words[place] = "*";
+        }
+    }
+    words.join(" ")
+}
+
+/// Whether a block shows what was printed.
+fn shows(block: &[&str], printed: &[&str]) -> bool {
+    match block.split_first() {
+        None => printed.is_empty(),
+        Some((line, rest)) if line.trim() == ANY => {
+            (0..=printed.len()).any(|skipped| shows(rest, &printed[skipped..]))
+        }
+        Some((line, rest)) => printed
+            .split_first()
+            .is_some_and(|(first, others)| lasting(line) == lasting(first) && shows(rest, others)),
+    }
+}
+
+#[test]
+fn pages_show_what_is_printed() {
+    let is_recording = std::env::var_os("SQUALL_RECORD").is_some();
+    let (mut blocks, mut wrong) = (0, String::new());
+    for page in pages() {
+        let text = fs::read_to_string(&page).expect("a page");
+        let place = TestDir::with_scenarios("page");
+        let mut made = String::new();
+        for (number, part) in text.split("```text\n").enumerate() {
+            let command = format!("```text\n{part}");
+            let (block, rest) = part.split_once("```").unwrap_or((part, ""));
+            if number == 0 || !command.starts_with(BLOCK) {
+                made.push_str(if number == 0 { part } else { &command });
+                continue;
+            }
+            blocks += 1;
+            let printed = run(&place, block);
+            let lines = |text: &'_ str| text.lines().map(str::to_owned).collect::<Vec<_>>();
+            let (old, new) = (lines(block), lines(&printed));
+            let [old, new] =
+                [&old, &new].map(|lines| lines.iter().map(String::as_str).collect::<Vec<_>>());
+            let is_right = shows(&old, &new);
+            if !is_right {
+                wrong.push_str(&format!("{}:\n{printed}\n", page.display()));
+            }
+            let keeps = is_right || block.contains(ANY);
+            made.push_str(&format!("```text\n{}```{rest}", if keeps { block } else { &printed }));
+        }
+        if is_recording && made != text {
+            fs::write(&page, made).expect("the page is written");
+        }
+    }
+    assert!(blocks > 10, "only {blocks} blocks were found");
+    assert!(is_recording || wrong.is_empty(), "these pages should show this:\n{wrong}");
+}
+
+/// The blocks of a page in a language.
+fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let fence = format!("```{language}\n");
+    page.split(&*fence).skip(1).filter_map(|part| Some(part.split_once("```")?.0)).collect()
+}
+
+/// A block is a part of a scenario, or has a fault in each line.
+#[test]
+fn scenarios_on_pages_can_be_run() {
+    let place = TestDir::empty("page-scenarios");
+    let mut faults = 0;
+    for page in pages() {
+        let text = fs::read_to_string(&page).expect("a page");
+        for block in blocks(&text, "toml") {
+            let entries: Vec<String> = match block.starts_with('[') {
+                true => vec![block.to_owned()],
+                false => block.lines().map(|line| format!("[[fault]]\n{line}")).collect(),
+            };
+            for entry in entries {
+                place.write("page.toml", format!("about = 'x'\nbudget.data-loss = 1\n{entry}"));
+                let ran = place.run(&["run", "page.toml", "--dry-run", "--seed", "1"]);
+                assert_eq!(ran.code, 0, "{}: {entry}\n{ran:?}", page.display());
+                faults += 1;
+            }
+        }
+    }
+    assert!(faults > 7, "only {faults} were found");
+}
+
+/// The README shows what `squall init --system` writes.
+#[test]
+fn the_code_in_the_readme_is_that_of_the_template() {
+    let readme = fs::read_to_string(&pages()[0]).expect("the README");
+    let template = concat!(
+        include_str!("../../src/init/system/main.rs"),
+        include_str!("../../src/init/system/test.rs")
+    );
+    let functions: Vec<&str> =
+        blocks(&readme, "rust").iter().flat_map(|b| b.split("\n\n")).collect();
+    assert!(functions.len() == 2, "{functions:?}");
+    for function in functions {
+        assert!(template.contains(function.trim()), "{function}");
+    }
+}

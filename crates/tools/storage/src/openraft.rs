@@ -1,0 +1,183 @@
+//! The suite for `RaftLogStorage` of `openraft` 0.9.
+//!
+//! The trait asks that a vote is durable when `save_vote` returns, and entries when their callback is called.
+//! Other writes must keep their order, so they are durable with the next of these. There is never a hole.
+//!
+//! The library counts entries from 0; the model, and so the text of a violation, counts from 1.
+
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use openraft::{
+    CommittedLeaderId, LogId, LogIdOptionExt, RaftLogId, RaftLogReader, RaftTypeConfig, Vote,
+};
+use squall_sim::Stream;
+
+use crate::model::{Contents, Log, Model};
+use crate::run::{Driver, run};
+use crate::{Counts, Effects, Error, Options, Violation};
+
+/// How often a call may yield.
+const POLLS_MAX: u32 = 10_000;
+
+/// Runs one seed. `open` opens the storage on what the disk holds, at first nothing. `entry` makes the entry
+/// that has an id; its content should depend on that id.
+///
+/// # Errors
+///
+/// The first promise that the storage broke.
+pub fn check<C, S>(
+    open: impl Fn(&Effects<()>) -> Result<S, Error>,
+    entry: fn(LogId<C::NodeId>) -> C::Entry,
+    options: Options,
+    seed: u64,
+) -> Result<Counts, Violation>
+where
+    C: RaftTypeConfig<NodeId: From<u64>, Entry: PartialEq>,
+    S: RaftLogStorage<C>,
+{
+    let open = |effects: &Effects<()>| {
+        let mut storage = open(effects)?;
+        Ok(Opened { reader: wait(storage.get_log_reader())?, storage, entry })
+    };
+    run::<Opened<C, S>>(open, options, seed)
+}
+
+struct Opened<C: RaftTypeConfig, S: RaftLogStorage<C>> {
+    storage: S,
+    /// It is taken once, as by a task that replicates, and must see later writes.
+    reader: S::LogReader,
+    entry: fn(LogId<C::NodeId>) -> C::Entry,
+}
+
+#[derive(Debug)]
+enum Call {
+    SaveVote { term: u64, committed: bool },
+    SaveCommitted { index: u64, term: u64 },
+    Append { first: u64, count: u64, term: u64 },
+    Truncate { index: u64, term: u64 },
+    Purge { index: u64, term: u64 },
+}
+
+impl<C, S> Driver for Opened<C, S>
+where
+    C: RaftTypeConfig<NodeId: From<u64>, Entry: PartialEq>,
+    S: RaftLogStorage<C>,
+{
+    type Call = Call;
+
+    fn draw(model: &mut Model, stream: &mut Stream) -> Call {
+        let Contents { log, vote: (term, committed), .. } = model.now.clone();
+        let (commit, last) = (model.now.committed(), log.last());
+        let kind = if committed == 1 { stream.below(12) } else { 0 };
+        let mut after = |low: u64, high: u64| low + 1 + stream.below(high - low);
+        match kind {
+            0..3 => {
+                let committed = committed == 0 && term > 0;
+                let term = term + u64::from(!committed);
+                model.change(|now| now.vote = (term, committed.into()));
+                Call::SaveVote { term, committed }
+            }
+            3 if commit < last => {
+                let index = after(commit, last);
+                model.change(|now| now.commit = Some(index));
+                Call::SaveCommitted { index, term: log.term(index) }
+            }
+            4..8 if commit < last && log.term(last) < term => {
+                let index = after(commit, last);
+                model.truncate(index);
+                Call::Truncate { index, term: log.term(index) }
+            }
+            // A snapshot from the leader may end after the log.
+            8 => {
+                let index = after(log.base, last + 3);
+                let term = if index > last { term } else { log.term(index) };
+                model.purge(index, term);
+                Call::Purge { index, term }
+            }
+            _ => {
+                let count = after(0, 4);
+                model.append(count, term);
+                Call::Append { first: last + 1, count, term }
+            }
+        }
+    }
+
+    fn is_durable(call: &Call) -> bool {
+        matches!(call, Call::SaveVote { .. } | Call::Append { .. })
+    }
+
+    fn call(&mut self, call: &Call) -> Result<(), Error> {
+        let Opened { storage, entry, .. } = self;
+        let ended = match *call {
+            Call::SaveVote { term, committed } => wait(storage.save_vote(&vote(term, committed))),
+            Call::SaveCommitted { index, term } => {
+                wait(storage.save_committed(Some(id(index, term))))
+            }
+            Call::Append { first, count, term } => {
+                let entries = (first..first + count).map(|index| entry(id(index, term)));
+                wait(storage.blocking_append(entries.collect::<Vec<_>>()))
+            }
+            Call::Truncate { index, term } => wait(storage.truncate(id(index, term))),
+            Call::Purge { index, term } => wait(storage.purge(id(index, term))),
+        };
+        Ok(ended??)
+    }
+
+    fn read(&mut self, stream: &mut Stream) -> Result<Contents, Error> {
+        let state = wait(self.storage.get_log_state())??;
+        let base = state.last_purged_log_id.next_index();
+        let base_term = state.last_purged_log_id.as_ref().map_or(0, |id| id.leader_id.term);
+        let entries = wait(self.storage.try_get_log_entries(base..))??;
+        let terms = entries.iter().map(|entry| entry.get_log_id().leader_id.term).collect();
+        let log = Log { base, base_term, terms };
+        for (index, found) in (base + 1..).zip(&entries) {
+            if *found != (self.entry)(id(index, log.term(index))) {
+                return Err(format!("entry {index} is missing or changed: found {found}").into());
+            }
+        }
+        if state.last_log_id != (log.last() > 0).then(|| id(log.last(), log.term(log.last()))) {
+            return Err(format!("last_log_id is {:?} in {log:?}", state.last_log_id).into());
+        }
+        let high = stream.below(entries.len() as u64 + 1);
+        let low = stream.below(high + 1);
+        let part = wait(self.reader.try_get_log_entries(base + low..base + high))??;
+        if part[..] != entries[low as usize..high as usize] {
+            return Err(
+                format!("the reader has other entries at places {low}..{high} of {log:?}").into()
+            );
+        }
+        let found = wait(self.storage.read_vote())??.unwrap_or(vote(0, false));
+        let (term, committed) = (found.leader_id.term, found.committed);
+        if found != vote(term, committed) {
+            return Err(format!("the vote {found} was never saved").into());
+        }
+        let commit = wait(self.storage.read_committed())??.map(|id| id.index + 1);
+        Ok(Contents { log, vote: (term, committed.into()), commit })
+    }
+}
+
+/// Nodes lead in turn, so a term names its leader.
+fn leader<N: From<u64>>(term: u64) -> N {
+    N::from(term % 3)
+}
+
+fn vote<N: openraft::NodeId + From<u64>>(term: u64, committed: bool) -> Vote<N> {
+    Vote { committed, ..Vote::new(term, leader(term)) }
+}
+
+fn id<N: openraft::NodeId + From<u64>>(index: u64, term: u64) -> LogId<N> {
+    LogId::new(CommittedLeaderId::new(term, leader(term)), index - 1)
+}
+
+/// The simulated disk answers at once, so a call has nothing to wait for.
+fn wait<T>(call: impl Future<Output = T>) -> Result<T, Error> {
+    let mut call = pin!(call);
+    for _ in 0..POLLS_MAX {
+        if let Poll::Ready(result) = call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return Ok(result);
+        }
+    }
+    Err("a call does not end, or its callback is never called".into())
+}

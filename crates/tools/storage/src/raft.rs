@@ -1,0 +1,166 @@
+//! The suite for `Storage` of the `raft` crate, 0.7.
+//!
+//! That trait only reads. [`Subject`] adds what a program writes.
+
+use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
+use raft::storage::MemStorage;
+use raft::{GetEntriesContext, Storage, StorageError};
+use squall_sim::Stream;
+
+use crate::model::{Contents, Log, Model};
+use crate::run::{Driver, run};
+use crate::{Counts, Effects, Error, Options, Violation};
+
+/// A storage under test. A method returns an error if the disk fails.
+pub trait Subject: Storage {
+    /// Makes durable what a `Ready` holds. The entries replace those from the first one's index on.
+    fn save(&mut self, entries: &[Entry], state: &HardState) -> Result<(), Error>;
+    /// Replaces the log by a snapshot, durably. Its index becomes the commit index.
+    fn install(&mut self, snapshot: &Snapshot) -> Result<(), Error>;
+    /// Forgets the entries before `first`, which is committed. This is durable with the next other call.
+    fn compact(&mut self, first: u64) -> Result<(), Error>;
+}
+
+/// Runs one seed. `open` opens the storage on what the disk holds, at first nothing.
+///
+/// # Errors
+///
+/// The first promise that the storage broke.
+pub fn check<S: Subject>(
+    open: impl Fn(&Effects<()>) -> Result<S, Error>,
+    options: Options,
+    seed: u64,
+) -> Result<Counts, Violation> {
+    run(|effects| open(effects).map(Opened), options, seed)
+}
+
+impl Subject for MemStorage {
+    fn save(&mut self, entries: &[Entry], state: &HardState) -> Result<(), Error> {
+        self.wl().set_hardstate(state.clone());
+        Ok(self.wl().append(entries)?)
+    }
+
+    fn install(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
+        Ok(self.wl().apply_snapshot(snapshot.clone())?)
+    }
+
+    fn compact(&mut self, first: u64) -> Result<(), Error> {
+        Ok(self.wl().compact(first)?)
+    }
+}
+
+struct Opened<S>(S);
+
+#[derive(Debug)]
+enum Call {
+    Save { first: u64, count: u64, term: u64, vote: u64, commit: u64 },
+    Install { index: u64, term: u64 },
+    Compact { first: u64 },
+}
+
+impl<S: Subject> Driver for Opened<S> {
+    type Call = Call;
+
+    fn draw(model: &mut Model, stream: &mut Stream) -> Call {
+        let (commit, term, log) = (model.now.committed(), model.now.vote.0, &model.now.log);
+        match stream.below(10) {
+            0 if commit > log.base => {
+                let last = log.base + stream.below(commit - log.base);
+                model.purge(last, log.term(last));
+                Call::Compact { first: last + 1 }
+            }
+            // The snapshot may end inside a log that contradicts it.
+            1 if term > log.term(log.last()) => {
+                let index = commit + 1 + stream.below(8);
+                model.truncate(commit + 1);
+                model.purge(index, term);
+                model.change(|now| now.commit = Some(index));
+                Call::Install { index, term }
+            }
+            _ => draw_save(model, stream),
+        }
+    }
+
+    fn is_durable(call: &Call) -> bool {
+        !matches!(call, Call::Compact { .. })
+    }
+
+    fn call(&mut self, call: &Call) -> Result<(), Error> {
+        match *call {
+            Call::Save { first, count, term, vote, commit } => {
+                let entries: Vec<_> = (first..first + count).map(|at| entry(at, term)).collect();
+                self.0.save(&entries, &HardState { term, vote, commit, ..HardState::default() })
+            }
+            Call::Install { index, term } => {
+                let mut snapshot = Snapshot::default();
+                let meta = snapshot.mut_metadata();
+                (meta.index, meta.term) = (index, term);
+                meta.set_conf_state(ConfState::from((vec![1], vec![])));
+                self.0.install(&snapshot)
+            }
+            Call::Compact { first } => self.0.compact(first),
+        }
+    }
+
+    fn read(&mut self, stream: &mut Stream) -> Result<Contents, Error> {
+        let (first, last) = (self.0.first_index()?, self.0.last_index()?);
+        let term = |index| {
+            let term = self.0.term(index);
+            term.map_err(|error| format!("term({index}) of a log {first}..={last}: {error}"))
+        };
+        let base = first.checked_sub(1).ok_or("the first index is 0")?;
+        let terms = (first..=last).map(term).collect::<Result<_, _>>()?;
+        let log = Log { base, base_term: term(base)?, terms };
+        let HardState { term, vote, commit, .. } = self.0.initial_state()?.hard_state;
+        if !(base..=last).contains(&commit) {
+            // The library panics at its start (`load_state`).
+            return Err(format!("the commit index {commit} is outside {base}..={last}").into());
+        }
+        if last >= first {
+            read_entries(&self.0, &log, stream)?;
+        }
+        Ok(Contents { log, vote: (term, vote), commit: Some(commit) })
+    }
+}
+
+fn draw_save(model: &mut Model, stream: &mut Stream) -> Call {
+    let now = &model.now;
+    let (commit, last) = (now.committed(), now.log.last());
+    let term = now.vote.0.max(now.log.term(last)).max(1) + stream.below(2);
+    let vote = if term == now.vote.0 && now.vote.1 > 0 { now.vote.1 } else { stream.below(4) };
+    let count = stream.below(4);
+    let replaces = count > 0 && term > now.log.term(last);
+    let first = last + 1 - if replaces { stream.below(last + 1 - commit) } else { 0 };
+    let commit = commit + stream.below(first + count - commit);
+    model.truncate(first);
+    model.append(count, term);
+    model.change(|now| (now.vote, now.commit) = ((term, vote), Some(commit)));
+    Call::Save { first, count, term, vote, commit }
+}
+
+/// Reads all entries, some of them, some with a limit of size, and one that is compacted.
+fn read_entries(storage: &impl Storage, log: &Log, stream: &mut Stream) -> Result<(), Error> {
+    let read = |low, high, max| storage.entries(low, high, max, GetEntriesContext::empty(false));
+    let (first, end) = (log.base + 1, log.last() + 1);
+    let low = first + stream.below(end - first);
+    let high = low + 1 + stream.below(end - low);
+    for (low, high, max) in [(first, end, None), (low, high, None), (low, high, Some(0))] {
+        let expected = low..max.map_or(high, |_| low + 1);
+        let entries = expected.clone().map(|index| entry(index, log.term(index)));
+        if !entries.eq(read(low, high, max)?) {
+            return Err(
+                format!("entries({low}, {high}, {max:?}) are not the saved {expected:?}").into()
+            );
+        }
+    }
+    if log.base > 0 && read(log.base, end, None) != Err(StorageError::Compacted.into()) {
+        return Err(format!("entries({}, {end}) must fail as compacted", log.base).into());
+    }
+    Ok(())
+}
+
+/// Some entries are empty, and some are longer than a sector.
+fn entry(index: u64, term: u64) -> Entry {
+    let data = format!("{index} of {term};").repeat((index + term) as usize % 5 * 20);
+    Entry { index, term, data: data.into_bytes().into(), ..Entry::default() }
+}

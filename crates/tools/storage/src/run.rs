@@ -1,0 +1,143 @@
+//! The loop of both suites: draw a call, make it, perform its file operations, read, compare.
+//!
+//! An error of the storage is a violation, unless the disk has failed. Then the storage starts again.
+
+use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+
+use squall_sim::{Chance, Disk, SharedDisk, Stream, StreamName};
+use squall_system::{Effect, Effects};
+
+use crate::model::{Contents, Model};
+use crate::{Counts, Error, Options, Violation};
+
+/// Starts in a row that a fault may interrupt.
+const STARTS_MAX: u32 = 100;
+
+/// An open storage, as one library uses it.
+pub(crate) trait Driver {
+    type Call: Debug;
+
+    /// Draws a call that the library could make now, and makes it on the model.
+    fn draw(model: &mut Model, stream: &mut Stream) -> Self::Call;
+    /// Whether the call, and all before it, must be durable when it ends.
+    fn is_durable(call: &Self::Call) -> bool;
+    fn call(&mut self, call: &Self::Call) -> Result<(), Error>;
+    /// Reads everything, and a part that is drawn. Fails if the answers contradict each other.
+    fn read(&mut self, stream: &mut Stream) -> Result<Contents, Error>;
+}
+
+/// Why a storage runs no longer.
+enum End {
+    PowerCut,
+    DiskError,
+    Violation(String),
+}
+
+struct Run {
+    options: Options,
+    stream: Stream,
+    disk: SharedDisk,
+    effects: Effects<()>,
+    model: Model,
+    calls: u32,
+    steps: Vec<String>,
+}
+
+pub(crate) fn run<D: Driver>(
+    open: impl Fn(&Effects<()>) -> Result<D, Error>,
+    options: Options,
+    seed: u64,
+) -> Result<Counts, Violation> {
+    let chance = Chance::new(seed);
+    let disk = SharedDisk::new(Disk::new(options.disk, 1, &chance));
+    let (effects, stream) =
+        (Effects::new(Rc::new(disk.clone())), chance.stream(StreamName::Other(1)));
+    let (model, steps) = Default::default();
+    let mut run = Run { options, stream, disk, effects, model, calls: 0, steps };
+    let ended = catch_unwind(AssertUnwindSafe(|| run.lives(&open)));
+    let ended = ended.unwrap_or_else(|_| Err("there was a panic".to_owned()));
+    ended.map_err(|message| Violation { seed, message, steps: run.steps })
+}
+
+impl Run {
+    /// Starts the storage again and again, until all calls are made.
+    fn lives<D: Driver>(
+        &mut self,
+        open: &impl Fn(&Effects<()>) -> Result<D, Error>,
+    ) -> Result<Counts, String> {
+        let (mut counts, mut starts) = (Counts::default(), 0);
+        while starts < STARTS_MAX {
+            let calls = self.calls;
+            let end = squall_kit::fs::Disk::new(self.effects.disk()).enter(|| self.life(open));
+            // What the storage wrote when it was dropped is never performed: a crash runs no code.
+            self.effects.clear();
+            self.disk.borrow_mut().take_injected();
+            match end {
+                Ok(()) => return Ok(counts),
+                Err(End::Violation(message)) => return Err(message),
+                Err(End::PowerCut) => {
+                    self.disk.borrow_mut().power_loss();
+                    counts.power_cuts += 1;
+                    self.steps.push("restart after a loss of power".to_owned());
+                }
+                Err(End::DiskError) => {
+                    counts.disk_errors += 1;
+                    self.steps.push("restart after a disk error".to_owned());
+                }
+            }
+            starts = if self.calls == calls { starts + 1 } else { 0 };
+        }
+        Err(format!("faults interrupted {STARTS_MAX} starts in a row: lower their chances"))
+    }
+
+    fn life<D: Driver>(
+        &mut self,
+        open: &impl Fn(&Effects<()>) -> Result<D, Error>,
+    ) -> Result<(), End> {
+        let mut storage = self.perform(open(&self.effects))?;
+        let found = self.read(&mut storage)?;
+        self.model.recover(found).map_err(End::Violation)?;
+        while self.calls < self.options.calls {
+            let call = D::draw(&mut self.model, &mut self.stream);
+            self.calls += 1;
+            self.steps.push(format!("{call:?}"));
+            self.perform(storage.call(&call))?;
+            if D::is_durable(&call) {
+                self.model.settle();
+            }
+            let found = self.read(&mut storage)?;
+            self.model.compare(&found).map_err(End::Violation)?;
+            if self.stream.chance(self.options.power_cut) {
+                return Err(End::PowerCut);
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, storage: &mut impl Driver) -> Result<Contents, End> {
+        let found = storage.read(&mut self.stream);
+        self.perform(found)
+    }
+
+    /// Performs the file operations that led to a result. The result counts if the storage survives them.
+    fn perform<T>(&mut self, result: Result<T, Error>) -> Result<T, End> {
+        while let Some(effect) = self.effects.pop() {
+            let mut disk = self.disk.borrow_mut();
+            if self.stream.chance(self.options.power_cut) {
+                disk.perform_inside(&effect);
+                return Err(End::PowerCut);
+            }
+            // A storage that got the error as a result decides what follows.
+            let is_answered = matches!(&effect, Effect::Called(called) if called.is_answered);
+            if disk.perform(&effect).is_err() && !is_answered {
+                return Err(End::DiskError);
+            }
+        }
+        result.map_err(|error| match self.disk.borrow_mut().take_injected().is_empty() {
+            true => End::Violation(error.to_string()),
+            false => End::DiskError,
+        })
+    }
+}

@@ -1,0 +1,177 @@
+//! The process behind a node: started, asked, killed.
+
+use std::collections::VecDeque;
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::os::fd::AsFd;
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use squall_system::NodeId;
+
+use crate::Config;
+
+/// A process that has not answered after so long hangs.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Lines of stderr that are kept.
+const WORDS_MAX: usize = 200;
+
+/// A process with its pipes. Killed when it is dropped, as a node is that crashes.
+pub(crate) struct Child {
+    process: std::process::Child,
+    stdin: ChildStdin,
+    stdout: BufReader<TimedPipe>,
+    /// The last lines that it wrote to stderr; there when it has ended.
+    words: Receiver<VecDeque<String>>,
+}
+
+/// A pipe that is read until a deadline. A thread that reads would cost one more switch of tasks for each line.
+struct TimedPipe {
+    pipe: ChildStdout,
+    deadline: Instant,
+}
+
+impl Read for TimedPipe {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let left =
+            self.deadline.checked_duration_since(Instant::now()).ok_or(ErrorKind::TimedOut)?;
+        let left = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
+        match poll(&mut [PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)], left)? {
+            0 => Err(ErrorKind::TimedOut.into()),
+            _ => self.pipe.read(buffer),
+        }
+    }
+}
+
+impl Child {
+    /// Starts the process of a node.
+    ///
+    /// # Panics
+    ///
+    /// If the program cannot be started.
+    pub(crate) fn start(config: &Config, id: NodeId) -> Child {
+        let Config { program, arguments, .. } = config;
+        Child::of(Command::new(program).args(arguments))
+            .unwrap_or_else(|error| panic!("the process of n{id} cannot start: {error}"))
+    }
+
+    /// Starts a process and listens to it.
+    /// Fails if it cannot be started.
+    pub(crate) fn of(command: &mut Command) -> std::io::Result<Child> {
+        let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = pipes.spawn()?;
+        let stdin = process.stdin.take().expect("it is a pipe");
+        let stdout = process.stdout.take().expect("it is a pipe");
+        let stderr = process.stderr.take().expect("it is a pipe");
+        let stdout = BufReader::new(TimedPipe { pipe: stdout, deadline: Instant::now() });
+        let (ended, words) = channel();
+        thread::spawn(move || {
+            let mut last = VecDeque::new();
+            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
+                last.push_back(line);
+                if last.len() > WORDS_MAX {
+                    last.pop_front();
+                }
+            }
+            ended.send(last)
+        });
+        Ok(Child { process, stdin, stdout, words })
+    }
+
+    /// Hands over a line, with its end, and waits for one.
+    /// Fails with what the process did instead.
+    pub(crate) fn ask(&mut self, line: &[u8]) -> Result<String, String> {
+        // A process that has ended is noticed below.
+        let _ = self.stdin.write_all(line);
+        self.stdout.get_mut().deadline = Instant::now() + TIMEOUT;
+        match (&mut self.stdout).lines().next() {
+            Some(Ok(answer)) => Ok(answer),
+            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => {
+                Err(format!("did not answer for {}s", TIMEOUT.as_secs()))
+            }
+            Some(Err(error)) => Err(format!("wrote no line of text: {error}")),
+            None => Err(match self.process.wait() {
+                Ok(status) => format!("ended instead of answering: {status}"),
+                Err(error) => format!("is lost: {error}"),
+            }),
+        }
+    }
+
+    /// Ends the process. Returns what it wrote to stderr last, for the end of a sentence.
+    pub(crate) fn last_words(&mut self) -> String {
+        // It may have ended already.
+        let _ = self.process.kill();
+        // A process that it started itself may hold the pipe open.
+        let words = self.words.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
+        reason(&Vec::from(words)).map_or(String::new(), |reason| format!("; it said: {reason}"))
+    }
+}
+
+/// The line that says why a process ended: of a panic the message, else the last one. Numbers of threads and
+/// addresses are left out, because the next run has others.
+fn reason(lines: &[String]) -> Option<String> {
+    let has_text = |line: &&String| !line.trim().is_empty();
+    let panic = lines.iter().position(|line| line.contains("panic"));
+    let found = match panic {
+        // Rust puts the message below the place.
+        Some(place) if lines[place].ends_with(':') => lines[place..].iter().take(2).collect(),
+        Some(place) => vec![&lines[place]],
+        None => lines.iter().rev().find(has_text).into_iter().collect(),
+    };
+    let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
+    let changes = |word: &&str| {
+        let inner = word.strip_prefix('(').and_then(|word| word.strip_suffix(')'));
+        word.starts_with("0x") || inner.is_some_and(is_number)
+    };
+    let words = found.into_iter().flat_map(|line| line.split_whitespace());
+    let words: Vec<&str> = words.filter(|word| !changes(word)).collect();
+    (!words.is_empty()).then(|| words.join(" "))
+}
+
+impl Drop for Child {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_a_line_is_awaited_until_the_deadline() {
+        let mut child =
+            Child::of(Command::new("sh").args(["-c", "printf half; read x"])).expect("a shell");
+        child.stdout.get_mut().deadline = Instant::now() + Duration::from_millis(50);
+        let read = child.stdout.read_line(&mut String::new());
+        assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::TimedOut));
+    }
+
+    #[test]
+    fn bytes_that_are_no_text_are_reported() {
+        let mut child = Child::of(&mut Command::new("cat")).expect("a program");
+        assert_eq!(child.ask(b"text\n").as_deref(), Ok("text"));
+        assert!(child.ask(b"\xff\n").is_err_and(|why| why.contains("no line of text")));
+    }
+
+    #[test]
+    fn the_reason_is_the_same_in_the_next_run() {
+        let reason = |text: &str| reason(&text.lines().map(str::to_owned).collect::<Vec<_>>());
+        let rust = "hello\nthread 'main' (4711) panicked at src/main.rs:1:2:\nno key\nstack backtrace:\n 0: x";
+        assert_eq!(
+            reason(rust).as_deref(),
+            Some("thread 'main' panicked at src/main.rs:1:2: no key")
+        );
+        let go =
+            "panic: tocommit(7) is out of range\n\ngoroutine 1 [running]:\nmain.main(0xc000012)";
+        assert_eq!(reason(go).as_deref(), Some("panic: tocommit(7) is out of range"));
+        let python = "Traceback:\n  File \"x.py\"\nKeyError: 'k'\n";
+        assert_eq!(reason(python).as_deref(), Some("KeyError: 'k'"));
+        assert_eq!(reason(""), None);
+    }
+}

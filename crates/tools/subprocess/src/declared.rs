@@ -1,0 +1,122 @@
+//! What a program says of itself: its name, its version and its contract.
+
+use std::process::Command;
+
+use serde_json::Value;
+use squall_system::{Calls, Capabilities, Contract, LinkContract, RestartContract};
+
+use crate::child::Child;
+
+/// The answer to `{"describe":{}}`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Declared {
+    /// The system's name.
+    pub name: String,
+    /// Its version.
+    pub version: String,
+    /// What it demands and offers.
+    pub contract: Contract,
+}
+
+impl Declared {
+    /// Starts a program once and asks.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be started, or answers something else; says what was expected.
+    pub fn ask(program: &str, arguments: &[String]) -> Result<Declared, String> {
+        let mut child = Child::of(Command::new(program).args(arguments))
+            .map_err(|error| format!("cannot start `{program}`: {error}"))?;
+        let answer = child.ask(b"{\"describe\":{}}\n").and_then(|line| {
+            let answer = serde_json::from_str(&line);
+            let answer = answer.map_err(|error| format!("answers no JSON ({error}): {line}"))?;
+            read(&answer)
+        });
+        answer.map_err(|problem| format!("`{program}` {problem}{}", child.last_words()))
+    }
+}
+
+fn read(answer: &Value) -> Result<Declared, String> {
+    let text = |key: &str| {
+        let text = answer[key].as_str().filter(|text| !text.is_empty());
+        text.map(str::to_owned).ok_or_else(|| format!("does not say its `{key}`"))
+    };
+    let mut contract = Contract::LEAST;
+    contract.link = match answer["links"].as_str() {
+        Some("datagrams") => LinkContract::DATAGRAMS,
+        Some("streams") | None => LinkContract::STREAMS,
+        Some(other) => {
+            return Err(format!("has `links` \"{other}\": expected datagrams or streams"));
+        }
+    };
+    contract.restart = match answer["restart"].as_str() {
+        Some("durable") => RestartContract::Durable,
+        Some("volatile") | None => RestartContract::Volatile,
+        Some(other) => {
+            return Err(format!("has `restart` \"{other}\": expected durable or volatile"));
+        }
+    };
+    for offered in answer["offers"].as_array().into_iter().flatten() {
+        let offered = offered.as_str().unwrap_or_default();
+        if offered == "call" {
+            contract.capabilities.calls = Calls::All;
+            continue;
+        }
+        *capability(&mut contract.capabilities, offered).ok_or_else(|| {
+            format!("offers `{offered}`: expected some of call, {}", NAMES.join(", "))
+        })? = true;
+    }
+    Ok(Declared { name: text("name")?, version: text("version")?, contract })
+}
+
+/// What a process can offer. Sessions, leases and transfers have no form in the lines yet.
+const NAMES: [&str; 8] =
+    ["delete", "cas", "append", "answers", "undisturbed", "membership", "joint", "learners"];
+
+fn capability<'a>(offers: &'a mut Capabilities, name: &str) -> Option<&'a mut bool> {
+    Some(match name {
+        "delete" => &mut offers.delete,
+        "cas" => &mut offers.cas,
+        "append" => &mut offers.append,
+        "answers" => &mut offers.answers,
+        "undisturbed" => &mut offers.undisturbed,
+        "membership" => &mut offers.membership,
+        "joint" => &mut offers.joint,
+        "learners" => &mut offers.learners,
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_is_not_said_is_the_least() {
+        let least = read(&json!({ "name": "x", "version": "1" })).expect("it is enough");
+        assert_eq!(least.contract, Contract::LEAST);
+        let more = json!({ "name": "x", "version": "1", "links": "datagrams", "offers": ["cas"] });
+        let more = read(&more).expect("it is sound").contract;
+        assert!(more.capabilities.cas && more.link.loss && !more.capabilities.delete);
+    }
+
+    #[test]
+    fn a_slip_is_told_with_what_was_expected() {
+        for (answer, expected) in [
+            (json!({ "version": "1" }), "does not say its `name`"),
+            (
+                json!({ "name": "x", "version": "1", "links": "tcp" }),
+                "expected datagrams or streams",
+            ),
+            (
+                json!({ "name": "x", "version": "1", "offers": ["sessions"] }),
+                "expected some of call, delete",
+            ),
+        ] {
+            let problem = read(&answer).expect_err("it is wrong");
+            assert!(problem.contains(expected), "{problem}");
+        }
+    }
+}

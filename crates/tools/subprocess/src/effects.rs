@@ -1,0 +1,188 @@
+//! From the answer of a process to its effects, in order, and the state of the node.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use serde_json::{Value, json};
+use squall_system::{
+    Effect, Effects, Halt, MessageKind, NodeSet, Note, Output, ReadPath, Refusal, Reply, Response,
+    Summary, Timer, View,
+};
+
+use crate::Message;
+use crate::answer::{Answer, Asked, Ids, Replied, Sent};
+
+/// Fails with the place of what is wrong, and what was expected.
+pub(crate) fn take(
+    answer: Answer,
+    view: &mut View,
+    effects: &Effects<Message>,
+) -> Result<(), String> {
+    for (number, asked) in (1..).zip(answer.effects.unwrap_or_default()) {
+        let effect = effect_of(asked)
+            .map_err(|problem| format!("wrote effect {number} wrongly: {problem}"))?;
+        if let Effect::Note(Note::Conf { voters, outgoing, learners, .. }) = effect {
+            *view = View { voters, outgoing, learners, ..*view };
+        }
+        effects.push(effect);
+    }
+    if let Some(shown) = answer.view {
+        *view = View {
+            role: shown.role.map_or(view.role, |role| role.0),
+            term: shown.term.unwrap_or(view.term),
+            vote: shown.vote.unwrap_or(view.vote),
+            leader: shown.leader.unwrap_or(view.leader),
+            commit: shown.commit.unwrap_or(view.commit),
+            applied: shown.applied.unwrap_or(view.applied),
+            last_index: shown.last.unwrap_or(view.last_index),
+            digest: shown.digest.unwrap_or(view.digest),
+            ..*view
+        };
+    }
+    Ok(())
+}
+
+fn effect_of(asked: Asked) -> Result<Effect<Message>, String> {
+    Ok(match asked {
+        Asked::Append { path, data } => Effect::Append { path: path.into(), data: data.0 },
+        Asked::Write { path, offset, data } => {
+            Effect::Write { path: path.into(), offset, data: data.0 }
+        }
+        Asked::Truncate { path, len } => Effect::Truncate { path: path.into(), len },
+        Asked::Sync { path } => Effect::Sync { path: path.into() },
+        Asked::Rename { from, to } => Effect::Rename { from: from.into(), to: to.into() },
+        Asked::Remove { path } => Effect::Remove { path: path.into() },
+        Asked::SyncDir(of) => {
+            Effect::SyncDir { dir: of["dir"].as_str().unwrap_or_default().into() }
+        }
+        Asked::Submit { token, effects } => {
+            let submitted = effects.into_iter().flatten().map(effect_of);
+            let submitted = submitted.collect::<Result<Vec<_>, _>>()?;
+            if let Some(other) = submitted.iter().find(|effect| !effect.is_disk()) {
+                return Err(format!("`submit` takes effects on files, not `{}`", other.name()));
+            }
+            Effect::Submit {
+                token,
+                effects: submitted.into_iter().map(Effect::into_file).collect(),
+            }
+        }
+        Asked::Send(sent) => {
+            let to = sent.to.ok_or("`send` needs a number `to`")?;
+            Effect::Send { to, report: sent.token, message: message(sent) }
+        }
+        Asked::Reply(replied) => Effect::Reply { request: replied.id, reply: reply(replied)? },
+        Asked::SetTimer { name, after, periodic } => {
+            Effect::SetTimer { timer: timer(&name), after, periodic: periodic == Some(true) }
+        }
+        Asked::CancelTimer { name } => Effect::CancelTimer { timer: timer(&name) },
+        Asked::Members { index, voters, outgoing, learners } => Effect::Note(Note::Conf {
+            index,
+            voters: nodes("voters", voters)?,
+            outgoing: nodes("outgoing", outgoing)?,
+            learners: nodes("learners", learners)?,
+        }),
+        Asked::Halt { reason, detail } => {
+            Effect::Halt(Halt { reason: reason.0, detail: detail.unwrap_or_default() })
+        }
+    })
+}
+
+fn nodes(key: &str, ids: Ids) -> Result<NodeSet, String> {
+    let ids = ids.into_iter().flatten().map(|id| (1..=NodeSet::MAX).contains(&id).then_some(id));
+    let nodes: Option<NodeSet> = ids.collect();
+    nodes.ok_or_else(|| format!("`{key}` must be a list of ids from 1 to {}", NodeSet::MAX))
+}
+
+/// The body counts for the size of a message, unless the system reports that.
+pub(crate) fn message(sent: Sent) -> Message {
+    let bytes = sent.bytes.filter(|bytes| *bytes > 0);
+    let summary = Summary {
+        kind: sent.kind.map_or(MessageKind::Other, |kind| kind.0),
+        reject: sent.reject.unwrap_or_default(),
+        entries: sent.entries.unwrap_or_default(),
+        bytes: bytes.unwrap_or_else(|| sent.body.to_string().len() as u32),
+        term: sent.term.unwrap_or_default(),
+        index: sent.index.unwrap_or_default(),
+        log_term: sent.log_term.unwrap_or_default(),
+        commit: sent.commit.unwrap_or_default(),
+    };
+    Message { body: sent.body, summary }
+}
+
+/// As [`Sent`] has it.
+pub(crate) fn summary_document(of: &Summary) -> Value {
+    let Summary { kind, reject, entries, bytes, term, index, log_term, commit } = of;
+    json!({
+        "kind": kind.name(), "reject": reject, "entries": entries, "bytes": bytes, "term": term,
+        "index": index, "log_term": log_term, "commit": commit,
+    })
+}
+
+/// One of `value`, `done`, `swapped`, `changed`, `refused` and `unknown`.
+fn reply(of: Replied) -> Result<Reply, String> {
+    let index = of.index.unwrap_or_default();
+    let output = if let Some(value) = of.value {
+        Output::Value(value.map(Into::into))
+    } else if of.done == Some(true) {
+        Output::Done
+    } else if let Some(swapped) = of.swapped {
+        Output::Swapped(swapped)
+    } else if of.changed == Some(true) {
+        return Ok(Reply::Ok { response: Response::Changed, index, path: ReadPath::Log });
+    } else if let Some(why) = of.refused.as_deref() {
+        return Ok(Reply::Failed(match why {
+            "not-leader" => Refusal::NotLeader { hint: of.leader.unwrap_or_default() },
+            "dropped" => Refusal::Dropped,
+            "overloaded" => Refusal::Overloaded,
+            "stopping" => Refusal::Stopping,
+            "unsupported" => Refusal::Unsupported,
+            "invalid-change" => Refusal::InvalidChange,
+            "change-pending" => Refusal::ChangePending,
+            "too-large" => Refusal::TooLarge,
+            _ => {
+                let expected = "not-leader, dropped, overloaded, stopping, invalid-change, \
+                                change-pending, unsupported or too-large";
+                return Err(format!("`refused` is \"{why}\", expected {expected}"));
+            }
+        }));
+    } else if of.unknown == Some(true) {
+        return Ok(Reply::Unknown("the process says so"));
+    } else {
+        return Err("`reply` needs `value`, `done`, `swapped`, `changed`, `refused` or `unknown`"
+            .to_owned());
+    };
+    let path = of.path.map_or(ReadPath::Log, |path| path.0);
+    Ok(Reply::Ok { response: Response::Output(output), index, path })
+}
+
+/// The timer with this name. Names live as long as the program, and a process has few.
+fn timer(name: &str) -> Timer {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = names.get(name) {
+        return Timer(known);
+    }
+    let name: &'static str = Box::leak(name.to_owned().into_boxed_str());
+    names.insert(name);
+    Timer(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_are_lists_of_ids() {
+        let members = |voters: Value| {
+            let asked =
+                serde_json::from_value(json!({ "members": { "index": 7, "voters": voters } }));
+            effect_of(asked.expect("an effect"))
+        };
+        let Ok(Effect::Note(note)) = members(json!([1, 2])) else { panic!("no note") };
+        let (voters, none) = (NodeSet::first(2), NodeSet::EMPTY);
+        assert_eq!(note, Note::Conf { index: 7, voters, outgoing: none, learners: none });
+        for wrong in [json!([0]), json!([1000])] {
+            assert!(members(wrong).is_err_and(|why| why.contains("list of ids")));
+        }
+    }
+}

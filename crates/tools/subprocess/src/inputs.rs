@@ -1,0 +1,118 @@
+//! What has happened to a node, as JSON.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+use squall_system::{
+    Admin, ConfChange, DiskError, DiskFailure, Effects, Halt, HaltReason, Input, Nanos, NodeId,
+    NodeSet, Op, ReadMode, Request, Transition, files::directory,
+};
+
+use crate::Message;
+
+/// Ids in ascending order.
+pub(crate) fn nodes(set: NodeSet) -> Vec<u64> {
+    set.iter().collect()
+}
+
+/// Every file of the node, by its path, in base64.
+/// Fails if the disk cannot read one: then the node does not start.
+pub(crate) fn files(effects: &Effects<Message>) -> Result<Value, Halt> {
+    let halt = |path: &str, error: DiskError| Halt {
+        reason: HaltReason::DiskFailed,
+        detail: format!("cannot read {path}: {}", error.name()),
+    };
+    let mut files = Map::new();
+    let paths = effects.list("").map_err(|error| halt("the directory", error))?;
+    for path in paths.iter().filter(|path| directory(path).is_empty()) {
+        let content = effects.read(path).map_err(|error| halt(path, error))?.unwrap_or_default();
+        files.insert(path.to_string(), STANDARD.encode(content).into());
+    }
+    Ok(files.into())
+}
+
+/// What has happened since the last line.
+#[derive(Serialize)]
+pub(crate) struct Line {
+    pub(crate) inputs: Vec<Written>,
+    pub(crate) now: Nanos,
+}
+
+/// An input, under the name of its kind.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Written {
+    Timer(&'static str),
+    Message { body: Value, from: NodeId },
+    Request(Value),
+    Delivery { delivered: bool, to: NodeId, token: u64 },
+    Link { peer: NodeId, up: bool },
+    DiskFailed(Value),
+    Completed { failure: Option<Value>, token: u64 },
+    Stop {},
+}
+
+pub(crate) fn write(input: Input<Message>) -> Written {
+    match input {
+        Input::Timer(timer) => Written::Timer(timer.0),
+        Input::Message { from, message } => Written::Message { from, body: message.body },
+        Input::Request { id, request } => Written::Request(request_of(id, &request)),
+        Input::Delivery { to, token, delivered } => Written::Delivery { to, token, delivered },
+        Input::Link { peer, up } => Written::Link { peer, up },
+        Input::DiskFailed(failure) => Written::DiskFailed(failure_of(&failure)),
+        Input::Completed { token, failure } => {
+            Written::Completed { token, failure: failure.as_ref().map(failure_of) }
+        }
+        Input::Stop => Written::Stop {},
+    }
+}
+
+fn failure_of(failure: &DiskFailure) -> Value {
+    json!({
+        "effect": failure.effect,
+        "path": &*failure.path,
+        "error": failure.error.name(),
+        "dropped": failure.dropped,
+    })
+}
+
+fn request_of(id: u64, request: &Request) -> Value {
+    match request {
+        Request::Op { op, read, .. } => {
+            let mut fields = op_of(op);
+            fields["id"] = id.into();
+            if op.is_read() && *read != ReadMode::ReadIndex {
+                fields["read"] = read.name().into();
+            }
+            fields
+        }
+        Request::Admin(Admin::Reconfigure { changes, transition }) => {
+            let of = |kind: fn(u64) -> ConfChange| {
+                let changes = changes.iter().filter(|change| **change == kind(change.node()));
+                changes.map(|change| change.node()).collect::<Vec<_>>()
+            };
+            json!({
+                "id": id, "op": "reconfigure", "joint": *transition == Transition::Joint,
+                "voters": of(ConfChange::AddVoter), "learners": of(ConfChange::AddLearner),
+                "remove": of(ConfChange::Remove),
+            })
+        }
+        // A contract that a process can declare has neither, so nobody asks.
+        Request::OpenSession => json!({ "id": id, "op": "open-session" }),
+        Request::Admin(Admin::Transfer { .. }) => json!({ "id": id, "op": "transfer" }),
+    }
+}
+
+fn op_of(op: &Op) -> Value {
+    // Clients write text, unless a scenario says otherwise.
+    let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
+    let mut fields = json!({ "op": op.name(), "key": text(op.key()) });
+    if let Some(value) = op.value() {
+        fields["value"] = text(value);
+    }
+    if let Some(expect) = op.expect() {
+        fields["expect"] = expect.map_or(Value::Null, |value| text(value));
+    }
+    fields
+}

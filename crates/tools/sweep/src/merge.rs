@@ -1,0 +1,255 @@
+//! From records to the sum: a function of the plan, the set of records, and which chunks were
+//! asked for. The order of the records, and who made them, changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use squall_scenario::{Expect, RecoveryBounds, Scenario};
+use squall_trace::{Histogram, Situation};
+
+use crate::plan::{PlannedScenario, SweepPlan, VERSION, Work};
+use crate::record::{ChunkRecord, Finding, FindingVerdict, add_digits};
+use crate::recovery::{self, Recovery};
+use crate::set::RecordSet;
+use crate::summary::{
+    Canary, Chunks, Conclusion, Knob, Nondeterminism, RunId, ScenarioSummary, Summary,
+};
+use crate::text::reproduce;
+use crate::words::grouped;
+
+mod groups;
+
+/// Sums up the records of the chunks that were asked for. `finish` is the command that runs what
+/// is missing.
+///
+/// # Panics
+///
+/// If a chunk that was asked for is not in the plan, or a scenario of the plan cannot be read.
+#[must_use]
+pub fn merge(set: &RecordSet<'_>, asked: &[u64], finish: &str) -> Summary {
+    let plan = set.plan();
+    let asked: BTreeSet<u64> = asked.iter().copied().collect();
+    let missing: Vec<u64> = asked.iter().copied().filter(|chunk| !set.contains(*chunk)).collect();
+    let mut canary = None;
+    let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
+    for record in asked.iter().filter_map(|chunk| set.get(*chunk)) {
+        match plan.work(record.footer.chunk).expect("the chunk is in the plan") {
+            Work::Canary => canary = Some(canary_of(&record)),
+            Work::Seeds { scenario, .. } => sums[scenario].append(record),
+        }
+    }
+    let findings: Vec<&Finding> = sums.iter().flat_map(|sum| &sum.findings).collect();
+    let scenarios: Vec<ScenarioSummary> = plan
+        .scenarios
+        .iter()
+        .zip(&sums)
+        .map(|(planned, sum)| scenario(plan, planned, sum))
+        .collect();
+    let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
+    let mut summary = Summary {
+        kind: "summary".to_owned(),
+        v: VERSION.to_owned(),
+        plan: plan.plan.clone(),
+        squall: plan.squall.clone(),
+        build: plan.build.clone(),
+        system: plan.system.clone(),
+        system_version: plan.system_version.clone(),
+        set: plan.set.clone(),
+        seeds: plan.seeds.clone(),
+        conclusion: Conclusion::Nothing,
+        stopped: None,
+        planned: plan.runs(),
+        run: total(|scenario| scenario.run),
+        pass: total(|scenario| scenario.pass),
+        fail: total(|scenario| scenario.fail),
+        expected: total(|scenario| scenario.expected),
+        unknown: total(|scenario| scenario.unknown),
+        twice: sums.iter().map(|sum| sum.footer.twice).sum(),
+        differed: sums.iter().map(|sum| sum.footer.differed).sum(),
+        digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digits(&sum, &one.digest)),
+        canary,
+        signatures: groups::signatures(plan, &findings),
+        unknowns: groups::unknowns(plan, &findings),
+        nondeterminism: nondeterminism(set, &asked, &findings),
+        chunks: Chunks {
+            planned: asked.len() as u64,
+            found: (asked.len() - missing.len()) as u64,
+            finish: (!missing.is_empty()).then(|| finish.to_owned()),
+            missing: rows(&missing),
+        },
+        scenarios,
+    };
+    summary.conclusion = summary.conclude();
+    summary
+}
+
+impl Summary {
+    /// Takes failures for expected if an earlier sweep has their signature, too: what is left is new.
+    pub fn expect_known(&mut self, earlier: &Summary) {
+        let is_known = |sig: &str| earlier.signatures.iter().any(|known| known.sig == sig);
+        for signature in &mut self.signatures {
+            if signature.expected || !is_known(&signature.sig) {
+                continue;
+            }
+            signature.expected = true;
+            self.fail -= signature.seeds;
+            self.expected += signature.seeds;
+            for scenario in &mut self.scenarios {
+                let runs = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
+                scenario.fail -= runs;
+                scenario.expected += runs;
+            }
+        }
+        self.signatures.sort_by_key(|signature| signature.expected);
+        self.conclusion = self.conclude();
+    }
+
+    /// The conclusion over all scenarios.
+    pub(crate) fn conclude(&self) -> Conclusion {
+        let is_blind = self.canary.as_ref().is_some_and(|canary| !canary.caught);
+        if !self.nondeterminism.is_empty() {
+            Conclusion::Nondeterminism
+        } else if self.fail > 0 || self.scenarios.iter().any(ScenarioSummary::is_broken) {
+            Conclusion::Failure
+        } else if !self.chunks.missing.is_empty() {
+            Conclusion::Incomplete
+        } else if self.unknown > 0 {
+            Conclusion::Unknown
+        } else if is_blind {
+            Conclusion::Blind
+        } else if self.run == 0 {
+            Conclusion::Nothing
+        } else if !self.not_reached().is_empty() {
+            Conclusion::Blind
+        } else {
+            Conclusion::Pass
+        }
+    }
+}
+
+/// The summary of a scenario, from the sum of its records.
+fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioSummary {
+    let scenario = planned.parse().expect("the scenarios of a plan are read before it is run");
+    let footer = &sum.footer;
+    let expected = sum.findings.iter().filter(|finding| finding.is_expected(&scenario.expect));
+    let expected = expected.count() as u64;
+    let recoveries = Histogram::from_buckets(footer.recoveries.clone());
+    let (slow, unjudged) = match footer.run {
+        0 => (Vec::new(), Vec::new()),
+        _ => recovery::judge(scenario.recovery, &recoveries),
+    };
+    let rerun = footer.slowest.filter(|_| !slow.is_empty());
+    ScenarioSummary {
+        name: planned.name.clone(),
+        argument: planned.argument.clone(),
+        fails: scenario.expect != Expect::Pass,
+        run: footer.run,
+        pass: footer.pass,
+        fail: footer.fail - expected,
+        expected,
+        missed: missed(&planned.name, footer.run, expected, &scenario.expect),
+        unknown: footer.unknown,
+        digest: add_digits(&footer.digest, ""),
+        counters: footer.counters.clone(),
+        require: scenario.require.iter().map(|known| known.name().to_owned()).collect(),
+        impossible: impossible(&scenario),
+        situations: footer.situations.clone(),
+        checks: footer.checks.clone(),
+        left_out: footer.left_out.clone(),
+        matrix: footer.matrix.clone(),
+        knobs: knobs(sum),
+        recovery: Recovery::of(&recoveries),
+        slowest: footer.slowest,
+        bounded: scenario.recovery != RecoveryBounds::default(),
+        rerun: rerun.map(|slowest| reproduce(plan, &planned.name, slowest.seed)),
+        slow,
+        unjudged,
+        excuse: scenario.excuse,
+    }
+}
+
+/// What a scenario must fail with and did not, although it was run as often as that may take.
+fn missed(name: &str, run: u64, expected: u64, expect: &Expect) -> Option<String> {
+    let Expect::Fail { signatures, within } = expect else { return None };
+    let (names, runs) = (signatures.join(" or "), grouped(run));
+    (expected == 0 && run >= *within).then(|| {
+        format!("{name} must fail with {names} within {within} seeds and did not in {runs}")
+    })
+}
+
+/// The situations that cannot come about, and what each needs.
+fn impossible(scenario: &Scenario) -> BTreeMap<String, String> {
+    let needs = Situation::ALL.iter().filter_map(|situation| {
+        Some((situation.name().to_owned(), scenario.lacks(*situation)?.to_string()))
+    });
+    needs.collect()
+}
+
+/// The random faults that seeds drew, and how often those failed that did.
+fn knobs(sum: &ChunkRecord) -> BTreeMap<String, Knob> {
+    let drawn = sum.footer.knobs.iter();
+    let knob = |seeds: &u64| Knob { seeds: *seeds, failing: BTreeMap::new() };
+    let mut knobs: BTreeMap<String, Knob> =
+        drawn.map(|(name, seeds)| (name.clone(), knob(seeds))).collect();
+    for finding in sum.findings.iter().filter(|f| f.verdict == FindingVerdict::Fail) {
+        for name in &finding.knobs {
+            let knob = knobs.entry(name.clone()).or_default();
+            *knob.failing.entry(finding.sig.clone()).or_default() += 1;
+        }
+    }
+    knobs
+}
+
+fn canary_of(record: &ChunkRecord) -> Canary {
+    let caught = record.failure();
+    Canary {
+        scenario: record.footer.scenario.clone(),
+        seeds: record.footer.run,
+        caught: caught.is_some(),
+        sig: caught.map(|finding| finding.sig.clone()).unwrap_or_default(),
+        seed: caught.map(|finding| finding.seed),
+    }
+}
+
+/// Runs that a fresh process did not repeat, and chunks of which there are two records.
+fn nondeterminism(
+    set: &RecordSet<'_>,
+    asked: &BTreeSet<u64>,
+    findings: &[&Finding],
+) -> Vec<Nondeterminism> {
+    let found = |chunk, seed, scenario: &str, message, diverged| Nondeterminism {
+        chunk,
+        place: RunId { seed, scenario: scenario.to_owned() },
+        message,
+        diverged,
+        reproduce: reproduce(set.plan(), scenario, seed),
+    };
+    let unrepeated = findings.iter().filter(|f| f.verdict == FindingVerdict::Nondeterministic);
+    let unrepeated = unrepeated.map(|f| {
+        let message = "a fresh process ran other events".to_owned();
+        found(f.chunk, f.seed, &f.scenario, message, f.diverged.clone())
+    });
+    let twofold = set.differing().filter(|(chunk, _)| asked.contains(chunk));
+    let twofold = twofold.map(|(chunk, texts)| {
+        let footer = set.get(chunk).expect("one of them is counted").footer;
+        let (records, seeds, first) = (texts.len(), footer.run, footer.first);
+        let message = format!(
+            "there are {records} different records of chunk {chunk} ({seeds} seeds from {first})"
+        );
+        found(chunk, first, &footer.scenario, message, None)
+    });
+    let mut all: Vec<Nondeterminism> = unrepeated.chain(twofold).collect();
+    all.sort_by(|a, b| (a.chunk, &a.place).cmp(&(b.chunk, &b.place)));
+    all
+}
+
+/// Numbers that follow each other as first and last.
+fn rows(numbers: &[u64]) -> Vec<(u64, u64)> {
+    let mut rows: Vec<(u64, u64)> = Vec::new();
+    for number in numbers {
+        match rows.last_mut() {
+            Some((_, last)) if *last + 1 == *number => *last = *number,
+            _ => rows.push((*number, *number)),
+        }
+    }
+    rows
+}

@@ -1,0 +1,274 @@
+//! The summary for people. The most important line is the last one.
+
+use squall_trace::text::time;
+
+use crate::plan::SweepPlan;
+use crate::recovery::Recovery;
+use crate::summary::{Conclusion, Summary};
+use crate::view::{self, SituationRow};
+use crate::words::{folded, grouped, quoted};
+
+/// Commands that are shown at most.
+const COMMANDS_MAX: usize = 10;
+
+/// Situations that are named as never reached, at most.
+const NEVER_MAX: usize = 5;
+
+/// Where the text after a label begins.
+const TEXT: usize = 10;
+
+/// The command that runs a seed of a scenario with what the command line changed in it.
+#[must_use]
+pub fn run_command(program: &str, scenario: &str, seed: u64, set: &[(String, String)]) -> String {
+    let mut command = format!("{program} run {} --seed {seed}", quoted(scenario));
+    for (key, value) in set {
+        let (flag, text) = match key.as_str() {
+            "flaw" | "sut" => (key.as_str(), value.clone()),
+            _ => ("set", format!("{key}={value}")),
+        };
+        command.push_str(&format!(" --{flag} {}", quoted(&text)));
+    }
+    command
+}
+
+/// The command that runs a seed of a plan again.
+#[must_use]
+pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
+    let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
+    let argument = planned.map_or(scenario, |planned| &planned.argument);
+    run_command(&plan.program, argument, seed, &plan.set)
+}
+
+/// The summary for people.
+#[must_use]
+pub fn human(summary: &Summary) -> String {
+    let runs = format!(
+        "{} of {} runs: {} pass, {} fail{}, {} unknown; {} run twice{}",
+        grouped(summary.run),
+        grouped(summary.planned),
+        grouped(summary.pass),
+        grouped(summary.fail),
+        expected(summary),
+        grouped(summary.unknown),
+        grouped(summary.twice),
+        match summary.differed {
+            0 if summary.twice == 0 => String::new(),
+            0 => ", all identical".to_owned(),
+            differed => format!(", {} DIFFERED", grouped(differed)),
+        },
+    );
+    let mut text = format!("   sweep  {}\n", folded(&runs, TEXT, TEXT));
+    write_canary(&mut text, summary);
+    if let Some(stopped) = &summary.stopped {
+        write_line(&mut text, " stopped", stopped);
+    }
+    write_recovery(&mut text, summary);
+    write_signatures(&mut text, summary);
+    for (_, sentence) in summary.missed() {
+        write_line(&mut text, "! missed", sentence);
+    }
+    write_situations(&mut text, summary);
+    write_unexercised(&mut text, summary);
+    write_left_out(&mut text, summary);
+    write_unknowns(&mut text, summary);
+    write_nondeterminism(&mut text, summary);
+    write_missing(&mut text, summary);
+    write_commands(&mut text, summary);
+    text
+}
+
+/// How many runs failed as their scenario expects, in words; nothing if none did.
+pub(crate) fn expected(summary: &Summary) -> String {
+    match summary.expected {
+        0 => String::new(),
+        runs => format!(", {} fail as expected", grouped(runs)),
+    }
+}
+
+/// A sentence after a label of eight columns.
+fn write_line(text: &mut String, label: &str, sentence: &str) {
+    text.push_str(&format!("{label:<8}  {}\n", folded(sentence, TEXT, TEXT)));
+}
+
+fn write_canary(text: &mut String, summary: &Summary) {
+    let Some(canary) = &summary.canary else { return };
+    let seeds = canary.seeds;
+    let (label, sentence) = match canary.seed {
+        Some(seed) => {
+            ("  canary", format!("{} caught: {}, seed {seed}", canary.scenario, canary.sig))
+        }
+        None => {
+            let name = &canary.scenario;
+            let what = format!("{name} must fail and did not, in {seeds} seeds");
+            ("! canary", format!("{what}: this sweep finds nothing"))
+        }
+    };
+    write_line(text, label, &sentence);
+}
+
+fn write_recovery(text: &mut String, summary: &Summary) {
+    let Some(all) = Recovery::of_all(summary) else { return };
+    let (p50, p99, max) = (time(all.p50), time(all.p99), time(all.max));
+    let count = grouped(all.count);
+    text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  (of {count})\n"));
+    for scenario in &summary.scenarios {
+        for sentence in &scenario.unjudged {
+            write_line(text, "", &format!("{}: {sentence}", scenario.name));
+        }
+        for sentence in &scenario.slow {
+            write_line(text, "!   slow", &format!("{}: {sentence}", scenario.name));
+        }
+        if let (Some(slowest), Some(rerun)) = (scenario.slowest, &scenario.rerun) {
+            write_line(text, "", &format!("the slowest recovery took {}:", time(slowest.t)));
+            text.push_str(&format!("          {rerun}\n"));
+        }
+    }
+}
+
+fn write_signatures(text: &mut String, summary: &Summary) {
+    if summary.signatures.is_empty() {
+        return;
+    }
+    let count = summary.failures().count();
+    let noun = if count == 1 { "signature" } else { "signatures" };
+    let expected = match summary.signatures.len() - count {
+        0 => String::new(),
+        expected => format!(", {expected} expected"),
+    };
+    text.push_str(&format!("\n  {count} failure {noun}{expected}\n"));
+    for signature in &summary.signatures {
+        let scenarios: Vec<&str> = signature.scenarios.keys().map(String::as_str).collect();
+        let expected = if signature.expected { " (expected)" } else { "" };
+        let of = format!("{}{expected}", scenarios.join(", "));
+        let seeds = grouped(signature.seeds);
+        text.push_str(&format!(
+            "    {:<32} {seeds:>7} seeds  {}\n",
+            signature.sig,
+            folded(&of, 52, 52)
+        ));
+        let earliest = signature.t.map_or(String::new(), |t| {
+            format!(", earliest at {} in seed {}", time(t), signature.best.seed)
+        });
+        text.push_str(&format!("      first in seed {}{earliest}\n", signature.first.seed));
+    }
+}
+
+/// Those that are required, and how many others there were; the bad ones last.
+fn write_situations(text: &mut String, summary: &Summary) {
+    let rows = view::situations(summary);
+    let (required, others): (Vec<SituationRow>, Vec<SituationRow>) =
+        rows.into_iter().partition(|row| !row.required_by.is_empty());
+    let reached = others.iter().filter(|row| row.seeds > 0).count();
+    if summary.run == 0 || required.is_empty() && reached == 0 {
+        return;
+    }
+    let head = "situations (seeds that reached it / times)";
+    text.push_str(&format!("\n  {head:<54}  required by\n"));
+    let (missing, there): (Vec<&SituationRow>, Vec<&SituationRow>) =
+        required.iter().partition(|row| !row.missing_in.is_empty());
+    for row in there.into_iter().chain(missing) {
+        let counts = format!("{:>9} / {:>9}", grouped(row.seeds), grouped(row.hits));
+        let by = view::required_by(summary, row);
+        let mark = if row.missing_in.is_empty() { ' ' } else { '!' };
+        let by = folded(&by, 58, 58);
+        text.push_str(&format!("  {mark} {:<30} {counts}  {by}\n", row.name));
+        if !row.missing_in.is_empty() {
+            let missing = format!("NOT REACHED in {}", row.missing_in.join(", "));
+            text.push_str(&format!("      {}\n", folded(&missing, 6, 6)));
+        }
+    }
+    let never: Vec<&str> = others
+        .iter()
+        .filter(|row| row.seeds == 0 && row.needs.is_none())
+        .map(|row| &*row.name)
+        .collect();
+    let impossible = others.len() - reached - never.len();
+    text.push_str(&format!("    others: {reached} reached, {impossible} impossible here\n"));
+    if !never.is_empty() {
+        let names = never.iter().take(NEVER_MAX).copied().collect::<Vec<_>>().join(", ");
+        let more = never.len().saturating_sub(NEVER_MAX);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let names = folded(&format!("{names}{more}"), 19, 19);
+        text.push_str(&format!("    never reached: {names}\n"));
+    }
+}
+
+/// The checks that had nothing to judge in any run.
+fn write_unexercised(text: &mut String, summary: &Summary) {
+    let (bare, excused) = view::not_exercised(summary);
+    if !bare.is_empty() {
+        text.push_str(&format!("\n  not exercised: {}\n", folded(&bare.join(", "), 17, 17)));
+    }
+    for (check, reason) in excused {
+        let sentence = format!("excused: {check}: {reason}");
+        text.push_str(&format!("  {}\n", folded(&sentence, 2, 4)));
+    }
+}
+
+/// What was not done, because the contract of the system rules it out.
+fn write_left_out(text: &mut String, summary: &Summary) {
+    for (position, sentence) in view::left_out(summary).iter().enumerate() {
+        let head = if position == 0 { "\n" } else { "" };
+        text.push_str(&format!("{head}  left out: {}\n", folded(sentence, 12, 12)));
+    }
+}
+
+fn write_unknowns(text: &mut String, summary: &Summary) {
+    for unknown in &summary.unknowns {
+        text.push('\n');
+        write_line(text, " unknown", &format!("{}: {}", grouped(unknown.seeds), unknown.reason));
+        text.push_str(&format!("          {}\n", unknown.reproduce));
+    }
+}
+
+fn write_nondeterminism(text: &mut String, summary: &Summary) {
+    for found in &summary.nondeterminism {
+        let (scenario, seed) = (&found.place.scenario, found.place.seed);
+        text.push_str(&format!("\n  NONDET  {scenario} seed {seed}: {}\n", found.message));
+        if let Some(diverged) = &found.diverged {
+            let line = |line: &Option<String>| line.clone().unwrap_or("nothing, it is over".into());
+            let at = time(diverged.t);
+            text.push_str(&format!("          diverged at event {} (sim {at})\n", diverged.seq));
+            text.push_str(&format!("          first   {}\n", line(&diverged.first)));
+            text.push_str(&format!("          second  {}\n", line(&diverged.second)));
+        }
+    }
+}
+
+fn write_missing(text: &mut String, summary: &Summary) {
+    let chunks = &summary.chunks;
+    let Some(finish) = &chunks.finish else { return };
+    let rows: Vec<String> = chunks
+        .missing
+        .iter()
+        .map(|(first, last)| match first == last {
+            true => format!("{first}"),
+            false => format!("{first}-{last}"),
+        })
+        .collect();
+    let missing = chunks.planned - chunks.found;
+    text.push_str(&format!(
+        "\n missing  {missing} of {} chunks: {}\n",
+        chunks.planned,
+        rows.join(" ")
+    ));
+    text.push_str(&format!("  finish  {finish}\n"));
+}
+
+fn write_commands(text: &mut String, summary: &Summary) {
+    for (position, command) in reproduce_lines(summary).into_iter().enumerate() {
+        let head = if position == 0 { "\n  reproduce" } else { "           " };
+        text.push_str(&format!("{head}  {command}\n"));
+    }
+}
+
+/// The commands that run again what is bad, one for each signature.
+pub(crate) fn reproduce_lines(summary: &Summary) -> Vec<&str> {
+    let bad = matches!(summary.conclusion, Conclusion::Nondeterminism | Conclusion::Failure);
+    if !bad {
+        return Vec::new();
+    }
+    let signatures = summary.failures().map(|signature| &signature.reproduce);
+    let others = summary.nondeterminism.iter().map(|found| &found.reproduce);
+    signatures.chain(others).take(COMMANDS_MAX).map(String::as_str).collect()
+}

@@ -1,0 +1,103 @@
+//! Seeds that are run alone after a worker died: how often one must die of its seed, and what the
+//! journal holds meanwhile.
+
+// The workers are processes here too.
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use squall_sweep::record::RunRecord;
+use squall_sweep::workers::isolate::{self, Supervision};
+use squall_sweep::workers::{Journal, WorkerProgram};
+use squall_sweep::{ChunkRecord, PlannedScenario, Seeds, Shard, SweepPlan, Verify};
+use squall_trace::Build;
+
+/// A worker that answers from files in the directory `$0`. It aborts as often as a file `dies-SEED-*`
+/// is there, and removes one each time.
+const WORKER: &str = r#"
+read -r plan
+while read -r chunk from to; do
+    echo "seed $from"
+    for file in "$0/dies-$from-"*; do
+        if [ -e "$file" ]; then rm "$file"; kill -ABRT $$; fi
+    done
+    cat "$0/record-$from"
+done
+"#;
+
+thread_local! {
+    /// Where the workers of this test find their files.
+    static DIRECTORY: RefCell<PathBuf> = RefCell::default();
+}
+
+const PROGRAM: WorkerProgram = WorkerProgram { command: worker, knobs: |_, _| BTreeSet::new() };
+
+fn worker() -> io::Result<Command> {
+    let mut command = Command::new("sh");
+    DIRECTORY.with_borrow(|directory| command.args(["-c", WORKER]).arg(directory));
+    Ok(command)
+}
+
+/// Three seeds of a scenario, in one chunk.
+fn plan() -> SweepPlan {
+    let scenario =
+        squall_scenario::parse_scenario("calm", "about = 'calm'", &[]).expect("a scenario");
+    let planned = PlannedScenario::new("calm", &scenario);
+    let word = || "test".to_owned();
+    let version = Build { squall: word(), system: word(), ..Build::default() };
+    let program = squall_sweep::ProgramInfo { command: word(), version, build: word() };
+    let seeds = Seeds::Range { first: 0, end: 3 };
+    SweepPlan::new(&program, vec![planned.clone()], &[], seeds, Some(3), Verify::None, planned)
+        .expect("a plan")
+}
+
+/// Runs the seeds alone; the worker of seed 1 dies so often. `watch` sees the journal as each process
+/// begins its seed.
+fn run_alone(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecord {
+    let directory = std::env::temp_dir().join(format!("squall-{name}-{}", std::process::id()));
+    fs::create_dir_all(&directory).expect("a directory");
+    DIRECTORY.set(directory.clone());
+    let write = |name: &str, text: &str| fs::write(directory.join(name), text).expect("written");
+    (0..deaths).for_each(|death| write(&format!("dies-1-{death}"), ""));
+    let plan = plan();
+    for seed in 0..3 {
+        let mut record = ChunkRecord::new(&plan.plan, 0, "calm", seed);
+        record.push(RunRecord::new(seed, BTreeSet::new()));
+        write(&format!("record-{seed}"), &record.write());
+    }
+    let journal = Journal::open(&directory, Shard::WHOLE);
+    let supervision = Supervision { journal: &journal, stopped: &|| false, hung: &|_| false };
+    let file = directory.join("inflight-0-1");
+    let mut begun = |seed, _| watch(seed, read(&file));
+    let record = isolate::run(PROGRAM, &plan, 0, &supervision, &mut begun);
+    assert_eq!(read(&file), "", "a seed that is done is struck out");
+    fs::remove_dir_all(directory).expect("removed");
+    record.expect("workers start").expect("nobody stops it")
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+#[test]
+fn a_seed_is_to_blame_only_if_its_process_dies_twice() {
+    for (deaths, failed) in [(1, 0), (2, 1)] {
+        let record = run_alone(&format!("blame-{deaths}"), deaths, &mut |_, _| {});
+        let counts = (record.footer.run, record.footer.pass, record.footer.fail);
+        assert_eq!(counts, (3, 3 - failed, failed), "{deaths} deaths");
+        let found = record.findings.iter().map(|finding| (finding.seed, &*finding.sig));
+        assert!(found.eq((0..failed).map(|_| (1, "sut/aborted"))), "{:?}", record.findings);
+    }
+}
+
+#[test]
+fn the_journal_holds_only_the_seed_that_is_run_alone() {
+    let mut seen = Vec::new();
+    run_alone("journal", 1, &mut |seed, journal| seen.push((seed, journal)));
+    let entry = |seed: u64| (seed, format!("{{\"0/{seed}\":1}}"));
+    assert_eq!(seen, [0, 1, 1, 2].map(entry));
+}

@@ -1,0 +1,40 @@
+//! What a process reports at `/v1/status`.
+
+use squall_system::{NodeId, NodeSet};
+
+/// What a process reports of itself and the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct View {
+    pub(crate) id: NodeId,
+    pub(crate) leads: bool,
+    pub(crate) term: u64,
+    pub(crate) commit: u64,
+    pub(crate) applied: u64,
+    /// Of the state after that.
+    pub(crate) digest: u64,
+    pub(crate) voters: NodeSet,
+    pub(crate) learners: NodeSet,
+    /// Whether it knows the disk of every member.
+    pub(crate) knows_disks: bool,
+}
+
+impl View {
+    pub(super) fn of(id: NodeId, status: &serde_json::Value) -> Option<View> {
+        let members = status["members"].as_array()?;
+        let with_vote = |vote| -> NodeSet {
+            let those = members.iter().filter(|member| member["voter"].as_bool() == Some(vote));
+            those.filter_map(|member| member["id"].as_u64()).collect()
+        };
+        Some(View {
+            id,
+            leads: status["role"].as_str()? == "leader",
+            term: status["term"].as_u64()?,
+            commit: status["commit"].as_u64()?,
+            applied: status["applied"].as_u64()?,
+            digest: u64::from_str_radix(status["digest"].as_str()?, 16).ok()?,
+            voters: with_vote(true),
+            learners: with_vote(false),
+            knows_disks: members.iter().all(|member| member["disk"].is_string()),
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! A member loses its disk, and the operator replaces it.
+//!
+//! The process starts again by its usual command line, on an empty directory. It must notice the loss and
+//! end. Only then is it removed and a spare added, so a cluster that takes it back never settles.
+
+use std::time::Duration;
+
+use squall_system::{Admin, ConfChange, DiskFault, NodeId, Transition};
+use squall_trace::{Event, FaultId, Kind};
+
+use super::Cluster;
+use crate::process::Life;
+
+/// For one attempt to change the members.
+const CHANGE_TIME: Duration = Duration::from_secs(1);
+
+/// A member without its disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wipe {
+    pub(super) node: NodeId,
+    /// The spare that takes its place.
+    successor: NodeId,
+}
+
+impl Cluster {
+    /// Plans the loss of a voter's disk, if the cluster can bear it: the last one is replaced, two other
+    /// voters know this one, and a spare is left.
+    pub(crate) fn plan_wipe(&self, node: NodeId) -> Option<Wipe> {
+        if self.wipe.is_some() || !self.reports_itself() {
+            return None;
+        }
+        let voters = self.roster()?.voters;
+        let knows =
+            |id: &NodeId| *id != node && self.view(*id).is_some_and(|view| view.knows_disks);
+        let witnesses = voters.intersection(self.up()).iter().filter(knows).count();
+        let successor = self.processes.iter().find(|process| process.life == Life::Unborn)?.id;
+        (voters.contains(node) && witnesses >= 2).then_some(Wipe { node, successor })
+    }
+
+    /// Removes the directory of a process that is down.
+    pub(crate) fn wipe(&mut self, wipe: Wipe, fault: FaultId) {
+        let node = wipe.node;
+        assert!(!self.process(node).is_up(), "n{node} loses its disk while it runs");
+        if let Err(error) = std::fs::remove_dir_all(&self.process(node).directory) {
+            eprintln!("warning: the directory of n{node} cannot be removed: {error}");
+        }
+        self.wipe = Some(wipe);
+        let kind =
+            Kind::DiskFault { node, what: DiskFault::Wipe, fault, path: "".into(), bytes: 0 };
+        self.recorder.record(Event::NO_CAUSE, kind);
+    }
+
+    /// What is still to happen about a lost disk, in words.
+    pub(crate) fn open_wipe(&self) -> Option<String> {
+        let Wipe { node, successor } = self.wipe?;
+        Some(match self.processes[node as usize - 1].life {
+            Life::Refused => format!("n{successor} has not replaced n{node}, which lost its disk"),
+            _ => format!("n{node} has lost its disk, and was not refused"),
+        })
+    }
+
+    /// Takes the next step of the replacement. A step that fails is taken again by the next call.
+    pub(crate) fn replace_wiped(&mut self) {
+        let Some(Wipe { node, successor }) = self.wipe else { return };
+        if !matches!(self.process(node).life, Life::Refused | Life::Left) {
+            return;
+        }
+        self.process(node).life = Life::Refused;
+        let Some(roster) = self.roster().filter(|roster| roster.leader != 0) else { return };
+        let change = if roster.voters.union(roster.learners).contains(node) {
+            ConfChange::Remove(node)
+        } else if !roster.voters.contains(successor) {
+            if self.process(successor).life == Life::Unborn && self.start(successor).is_err() {
+                return;
+            }
+            ConfChange::AddVoter(successor)
+        } else {
+            if self.view(successor).is_some_and(|view| view.voters.contains(successor)) {
+                self.wipe = None;
+            }
+            return;
+        };
+        let admin = Admin::Reconfigure { changes: vec![change], transition: Transition::Auto };
+        let leader = self.process(roster.leader).url();
+        self.api.change(&leader, &admin, |id| self.address(id), CHANGE_TIME);
+    }
+}

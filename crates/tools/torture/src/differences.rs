@@ -1,0 +1,196 @@
+//! What real processes do not have of a scenario. It is left out, and reported before the run.
+
+use crate::program::RESTART_KEYS;
+use squall_scenario::{
+    Crash, CrashHow, CrashLoop, CrashPoint, DiskFaultKind, DiskOptions, Fault, Heal, LinkFault,
+    Links, MemberKind, Membership, Plan, Reconfigure, Restart,
+};
+use squall_system::Transition;
+
+use crate::links::Change;
+
+/// What is left out or is another thing on real processes, a sentence each.
+#[must_use]
+pub fn differences(plan: &Plan) -> Vec<String> {
+    let scenario = &plan.scenario;
+    let mut found: Vec<String> = missing(plan).into_iter().map(left_out).collect();
+    let mut note = |is_so: bool, words: &str| {
+        if is_so {
+            found.push(words.to_owned());
+        }
+    };
+    let faults = || plan.faults.iter().map(|scripted| &scripted.fault);
+    let is_power = |fault: &Fault| match fault {
+        Fault::Crash(Crash { how, .. })
+        | Fault::CrashLoop(CrashLoop { how, .. })
+        | Fault::Restart(Restart { how, .. }) => *how == CrashHow::Power,
+        _ => false,
+    };
+    note(
+        faults().any(is_power),
+        "loss of power is a kill -9: what the operating system holds survives",
+    );
+    let at_effect =
+        |f: &Fault| matches!(f, Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }));
+    note(faults().any(at_effect), "a kill comes at its time, not at an effect");
+    let has_switch = |fault: &Fault| match fault {
+        Fault::Restart(Restart { setup, .. }) => {
+            setup.0.iter().any(|(key, _)| !RESTART_KEYS.contains(key))
+        }
+        _ => false,
+    };
+    note(
+        faults().any(has_switch),
+        "a restart changes snapshot-every, catch-up-entries and segment-bytes alone",
+    );
+    note(
+        faults().any(is_joint),
+        "members change one by one, not jointly: the public interface has no more",
+    );
+    let has_more = |fault: &Fault| match fault {
+        Fault::Links(Links { quality: links, .. }) => {
+            [links.loss, links.duplicate, links.reorder, links.corrupt].iter().any(Option::is_some)
+        }
+        _ => false,
+    };
+    let net = &scenario.net;
+    let net_has_more = [net.loss, net.duplicate, net.reorder, net.corrupt].iter().any(|p| *p > 0);
+    note(
+        net_has_more || faults().any(has_more),
+        "TCP loses, doubles, reorders and damages nothing: only delay and bandwidth of links change",
+    );
+    note(
+        faults().any(|fault| matches!(fault, Fault::Disk(_)) && exists(fault)),
+        "a wipe strikes one voter of raftkv at a time, and only while a spare can replace it",
+    );
+    note(!scenario.links.is_empty(), "all links are alike: [[net.link]] is left out");
+    note(
+        scenario.disk != DiskOptions::default(),
+        "the disk is that of this machine: [disk] is left out",
+    );
+    note(scenario.cluster.learners > 0, "learners are not members until a fault adds them");
+    note(scenario.limits.heal == Heal::Quorum, "everything is healed, not only a quorum");
+    note(scenario.limits.stop_on_violation, "the history is judged at its end");
+    note(!scenario.require.is_empty(), "[require] is left out: situations are not counted");
+    found
+}
+
+fn left_out((kind, count): (&str, usize)) -> String {
+    let times = if count == 1 { "once".to_owned() } else { format!("{count} times") };
+    format!("`{kind}` (planned {times}) does not exist for real processes: left out")
+}
+
+/// Whether a fault asks for several changes at once, or for joint consensus.
+fn is_joint(fault: &Fault) -> bool {
+    use MemberKind::{Grow, Replace, Reshape, Shrink};
+    match fault {
+        Fault::Reconfigure(Reconfigure { changes, transition }) => {
+            changes.len() > 1 || *transition == Transition::Joint
+        }
+        Fault::Membership(Membership { change }) => {
+            change.joint || matches!(change.kind, Grow | Replace | Reshape | Shrink)
+        }
+        _ => false,
+    }
+}
+
+/// The kinds of fault that are left out, and how often each was planned.
+fn missing(plan: &Plan) -> Vec<(&'static str, usize)> {
+    let mut missing: Vec<(&'static str, usize)> = Vec::new();
+    for fault in plan.faults.iter().map(|scripted| &scripted.fault) {
+        if !exists(fault) {
+            match missing.iter_mut().find(|(kind, _)| *kind == fault.kind()) {
+                Some((_, count)) => *count += 1,
+                None => missing.push((fault.kind(), 1)),
+            }
+        }
+    }
+    missing
+}
+
+/// Whether real processes have a fault. A kind that is not named here does not exist for them.
+pub(crate) fn exists(fault: &Fault) -> bool {
+    match fault {
+        // Other qualities that are left out are reported for the network as a whole.
+        Fault::Links(Links { shape: Some(_), .. }) => false,
+        Fault::Links(Links { quality, kinds, .. }) if kinds.is_empty() => {
+            quality.in_order != Some(false) || of_links(quality).is_some()
+        }
+        Fault::Disk(disk) => disk.fault.kind == DiskFaultKind::Wipe,
+        Fault::Partition(_)
+        | Fault::Clog(_)
+        | Fault::Flap(_)
+        | Fault::Crash(_)
+        | Fault::Restart(_)
+        | Fault::CrashLoop(_)
+        | Fault::Pause(_)
+        | Fault::Reconfigure(_)
+        | Fault::Transfer(_)
+        | Fault::Membership(_) => true,
+        _ => false,
+    }
+}
+
+/// What is left of a change of links; `None` if nothing is.
+pub(crate) fn of_links(fault: &LinkFault) -> Option<Change> {
+    let change = Change { delay: fault.delay, bandwidth: fault.bandwidth };
+    (change != Change::default()).then_some(change)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(scenario: &str, seed: u64) -> Vec<String> {
+        let text = format!("about = \"x\"\n{scenario}");
+        let scenario =
+            squall_scenario::parse_scenario("test.toml", &text, &[]).expect("a scenario");
+        differences(&squall_testbed::plan(&scenario, seed))
+    }
+
+    #[test]
+    fn a_scenario_of_what_exists_is_left_as_it_is() {
+        let text = r#"
+            [[swarm]]
+            crash = { on = 1, every = "1s", for = "1s", target = "any", how = "kill" }
+            [[swarm]]
+            partition = { on = 1, every = "1s", for = "1s", shape = "halves" }
+            [[swarm]]
+            pause = { on = 1, every = "1s", for = "1s", target = "leader" }
+            [[swarm]]
+            links = { on = 1, every = "1s", for = "1s", delay = "5ms" }
+        "#;
+        assert_eq!(found(text, 1), Vec::<String>::new());
+    }
+
+    #[test]
+    fn what_does_not_exist_is_said() {
+        let text = r#"
+            [net]
+            loss = 0.1
+            [disk]
+            io-error = "1ppm"
+            [[fault]]
+            drift = { at = "1s", for = "1s", target = "n1", rate = [0.1, 0.2] }
+            [[fault]]
+            jump = { at = "1s", target = "n1", by = "1s" }
+            [[fault]]
+            jump = { at = "2s", target = "n1", by = "1s" }
+            [[fault]]
+            crash = { at = "1s", for = "1s", target = "n1", how = "power" }
+            [[fault]]
+            reconfigure = { at = "3s", for = "1s", remove = ["n1", "n2"] }
+        "#;
+        let found = found(text, 1).join("\n");
+        for words in [
+            "`drift` (planned once)",
+            "`jump` (planned 2 times)",
+            "kill -9",
+            "TCP",
+            "disk",
+            "jointly",
+        ] {
+            assert!(found.contains(words), "{words}: {found}");
+        }
+    }
+}

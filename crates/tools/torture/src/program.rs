@@ -1,0 +1,186 @@
+//! The program that the processes run: where it is found, and with which flags it is started.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+use squall_scenario::{NodeOptions, Profile, Scenario};
+use squall_system::options::Value;
+
+use crate::api::{Api, Dialect};
+use crate::credentials::Credentials;
+use crate::process::Process;
+use crate::templates::Templates;
+
+/// The name of the program.
+const NAME: &str = "raftkv";
+
+/// The options that a restart can change: they are flags of the program.
+pub(crate) const RESTART_KEYS: [&str; 3] = ["snapshot-every", "catch-up-entries", "segment-bytes"];
+
+/// The command line of a program, and what it answers over HTTP.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Interface {
+    /// Those of `raftkv`.
+    #[default]
+    Raftkv,
+    /// Those that a file describes. Such a program does not report who leads or what it has applied.
+    Templates(Arc<Templates>),
+}
+
+/// A program to be tortured.
+#[derive(Clone, Debug)]
+pub struct Program {
+    path: PathBuf,
+    interface: Interface,
+    flags: Vec<String>,
+    node: NodeOptions,
+    dialect: Dialect,
+    /// With them, clients use TLS and a token.
+    pub(crate) credentials: Option<Credentials>,
+}
+
+impl Program {
+    /// The program at a path, set up as a scenario asks.
+    #[must_use]
+    pub fn new(path: PathBuf, interface: Interface, scenario: &Scenario) -> Self {
+        let node = &scenario.node;
+        let millis = |ticks: u32| (node.tick * u64::from(ticks) / 1_000_000).to_string();
+        let mut flags = vec![
+            "--heartbeat-millis".to_owned(),
+            millis(node.heartbeat_ticks),
+            "--election-millis".to_owned(),
+            millis(node.election_ticks),
+            // The process ends when its parent does.
+            "--stop-with-stdin".to_owned(),
+        ];
+        let mut dialect = match &interface {
+            Interface::Raftkv => Dialect::Own,
+            Interface::Templates(templates) => Dialect::Templates(Arc::clone(templates)),
+        };
+        if scenario.profile == Profile::Raftexample && interface == Interface::Raftkv {
+            dialect = Dialect::Templates(Arc::new(Templates::raftexample()));
+            flags.extend(["--compat".to_owned(), "raftexample".to_owned()]);
+        }
+        Program { path, interface, flags, node: *node, dialect, credentials: None }
+    }
+
+    /// The program beside another one, or else the one of the path.
+    #[must_use]
+    pub fn find(beside: Option<&Path>) -> Option<PathBuf> {
+        let name = format!("{NAME}{}", std::env::consts::EXE_SUFFIX);
+        let beside = beside.and_then(Path::parent).map(Path::to_owned);
+        // Tests and examples lie one directory below the programs of a build.
+        let above = beside.as_deref().and_then(Path::parent).map(Path::to_owned);
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let places = beside.into_iter().chain(above).chain(std::env::split_paths(&path));
+        places.map(|place| place.join(&name)).find(|path| path.is_file())
+    }
+
+    /// Whether a process reports its role, its members and what it has applied.
+    pub(crate) fn reports_itself(&self) -> bool {
+        self.interface == Interface::Raftkv
+    }
+
+    /// How clients ask it.
+    pub(crate) fn api(&self) -> Api {
+        Api::new(&self.dialect, self.credentials.as_ref())
+    }
+
+    /// The command that starts a process. `peers` are the addresses at which it dials the others.
+    pub(crate) fn command(
+        &self,
+        process: &Process,
+        cluster: &[String],
+        peers: &[String],
+        joins: bool,
+    ) -> Command {
+        if let Interface::Templates(templates) = &self.interface {
+            return self.described(templates, process, cluster, peers, joins);
+        }
+        let mut command = Command::new(&self.path);
+        command.arg("--id").arg(process.id.to_string());
+        command.arg("--cluster").arg(cluster.join(","));
+        command.arg("--port").arg(process.http.port().to_string());
+        for peer in peers {
+            command.arg("--peer").arg(peer);
+        }
+        command.arg("--data-dir").arg(&process.directory);
+        if joins {
+            command.arg("--join");
+        }
+        command.args(&self.flags);
+        command.args(self.credentials.iter().flat_map(|credentials| &credentials.flags));
+        let (setup, node) = (&process.setup, &self.node);
+        let usual = [node.snapshot_every, node.catch_up_entries, node.segment_bytes];
+        for (key, usual) in RESTART_KEYS.into_iter().zip(usual) {
+            let value = match setup.get(key) {
+                Some(Value::Int(value)) => value,
+                _ => usual,
+            };
+            command.arg(format!("--{key}")).arg(value.to_string());
+        }
+        if node.snapshot_piece_bytes < NodeOptions::default().snapshot_piece_bytes {
+            command.arg("--snapshot-piece-bytes").arg(node.snapshot_piece_bytes.to_string());
+        }
+        command
+    }
+}
+
+impl Program {
+    /// The command that a file describes. A process listens at its own address in the cluster and dials the
+    /// others there, so these are the addresses of the links.
+    fn described(
+        &self,
+        templates: &Templates,
+        process: &Process,
+        cluster: &[String],
+        peers: &[String],
+        joins: bool,
+    ) -> Command {
+        let dialed = |id: u64| {
+            let url = peers.iter().find_map(|peer| peer.strip_prefix(&format!("{id}=")));
+            url.unwrap_or(&cluster[id as usize - 1])
+        };
+        let urls: Vec<&str> = (1..=cluster.len() as u64).map(dialed).collect();
+        let (id, port) = (process.id.to_string(), process.http.port().to_string());
+        let (cluster, data) = (urls.join(","), process.directory.display().to_string());
+        let values =
+            [("{id}", &id[..]), ("{port}", &port), ("{cluster}", &cluster), ("{data}", &data)];
+        let mut command = Command::new(&self.path);
+        command.args(templates.arguments(&values, joins)).current_dir(&process.directory);
+        command
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use squall_system::Setup;
+
+    #[test]
+    fn a_process_is_started_as_the_scenario_and_its_setup_say() {
+        let text = "about = \"x\"\nprofile = \"raftexample\"\n[node]\nsnapshot-every = 60";
+        let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).expect("a scenario");
+        let program = Program::new("raftkv".into(), Interface::Raftkv, &scenario);
+        let address = |port: u16| (std::net::Ipv4Addr::LOCALHOST, port).into();
+        let mut process = Process::new(4, address(7), address(8), "data/n4".into());
+        process.setup = Setup(vec![("segment-bytes", Value::Int(4096))]);
+        let cluster = ["http://127.0.0.1:1".to_owned(), "http://127.0.0.1:8".to_owned()];
+        let peers = ["1=http://127.0.0.1:9".to_owned()];
+        let command = program.command(&process, &cluster, &peers, true);
+        let arguments: Vec<_> = command.get_args().map(|a| a.to_string_lossy()).collect();
+        let expected = "--id 4 --cluster http://127.0.0.1:1,http://127.0.0.1:8 --port 7 \
+                        --peer 1=http://127.0.0.1:9 --data-dir data/n4 --join \
+                        --heartbeat-millis 50 --election-millis 150 --stop-with-stdin \
+                        --compat raftexample --snapshot-every 60 --catch-up-entries 50 \
+                        --segment-bytes 4096";
+        assert_eq!(arguments.join(" "), expected);
+        let raftexample = Interface::Templates(Arc::new(Templates::raftexample()));
+        let program = Program::new("raftexample".into(), raftexample, &scenario);
+        let command = program.command(&process, &cluster, &peers, false);
+        let arguments: Vec<_> = command.get_args().map(|a| a.to_string_lossy()).collect();
+        let urls = "http://127.0.0.1:9,http://127.0.0.1:8";
+        assert_eq!(arguments.join(" "), format!("--id 4 --cluster {urls} --port 7"));
+    }
+}

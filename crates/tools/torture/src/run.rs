@@ -1,0 +1,279 @@
+//! A run from its first process to its last: start, storm, heal, settle, start all over, read, write.
+
+mod ballast;
+mod closing;
+mod settled;
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use squall_history::{History, HistoryBuilder, OpId, Violation};
+use squall_scenario::Plan;
+use squall_sim::Chance;
+use squall_trace::{Event, Kind, Phase};
+
+use crate::admin::Administrator;
+use crate::api::Api;
+use crate::client::{Client, Field};
+use crate::cluster::Cluster;
+use crate::credentials::Credentials;
+use crate::links::{Links, Quality};
+use crate::nemesis::Nemesis;
+use crate::process::Process;
+use crate::program::{Interface, Program};
+use crate::proxy::Proxies;
+use crate::recorder::Recorder;
+
+/// A machine may be slow: nothing that must come is given up before this.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often a condition is checked that is waited for.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a process may take to end in good order.
+const SHUT_DOWN: Duration = Duration::from_secs(10);
+
+/// How the processes are run, beside what the scenario says.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Their command line and HTTP interface.
+    pub interface: Interface,
+    /// Whether clients use TLS and a token. It needs `raftkv` and [`crate::HAS_TLS`].
+    pub client_tls: bool,
+    /// MiB that are written before the storm and read after it, outside of the history.
+    pub ballast_mib: u64,
+}
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// What happened, as far as it can be seen from outside of the processes.
+    pub events: Vec<Event>,
+    /// What the clients saw.
+    pub history: History,
+    /// What was found besides: processes that ended, a cluster that did not settle.
+    pub findings: Vec<Violation>,
+    /// Connections between processes that were led through, and those broken by a cut.
+    pub connections: (u64, u64),
+    /// Bytes between processes.
+    pub bytes: u64,
+}
+
+/// Why there is no report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Error {
+    /// Something that is not under test failed: its description.
+    Environment(String),
+    /// A signal asked for an end.
+    Interrupted,
+}
+
+/// Runs a plan on processes of a program, whose data lies in `place`. Ends early when `stop`
+/// becomes true. `log` gets a line for each thing that happens.
+///
+/// # Errors
+///
+/// If a process cannot be started, if the first cluster elects no leader, or if `stop` became true.
+pub fn run(
+    plan: &Plan,
+    program: &Path,
+    options: Options,
+    place: &Path,
+    stop: &AtomicBool,
+    log: &dyn Fn(&str),
+) -> Result<Report, Error> {
+    let recorder = Arc::new(Recorder::new());
+    let net = &plan.scenario.net;
+    let base = Quality { delay: net.delay, bandwidth: net.bandwidth };
+    let links = Arc::new(Links::new(base));
+    let mut program = Program::new(program.to_owned(), options.interface, &plan.scenario);
+    let credentials = options.client_tls.then(|| Credentials::make(place)).transpose();
+    program.credentials =
+        credentials.map_err(|error| Error::Environment(format!("no TLS: {error}")))?;
+    let api = program.api();
+    let chance = Chance::new(plan.seed);
+    let (cluster, proxies) =
+        Cluster::new(&plan.scenario, program, place, &links, &recorder, chance.clone())
+            .map_err(|error| Error::Environment(format!("no proxies: {error}")))?;
+    let servers = cluster.urls();
+    let over = AtomicBool::new(false);
+    let workload = &plan.scenario.workload;
+    let field = Field { workload, recorder: &recorder, servers: &servers, over: &over, stop };
+    let clients = 1..=plan.scenario.cluster.clients;
+    let mut clients: Vec<Client<'_>> =
+        clients.map(|id| Client::new(&field, id, &chance, api.clone())).collect();
+    let run = Run {
+        plan,
+        cluster: Mutex::new(cluster),
+        links: &links,
+        recorder: &recorder,
+        api: api.clone(),
+        stop,
+        over: &over,
+        log,
+    };
+    run.found()?;
+    run.write_ballast(options.ballast_mib)?;
+    run.storm(&mut clients)?;
+    let mut findings = run.heal()?;
+    findings.extend(run.start_all_over()?);
+    findings.extend(run.final_reads(&mut clients)?);
+    findings.extend(run.read_ballast(options.ballast_mib)?);
+    findings.extend(run.final_writes(&mut clients)?);
+    findings.extend(run.shut_down());
+    Ok(report(&recorder, &proxies, findings))
+}
+
+/// What a run is made of.
+struct Run<'a> {
+    plan: &'a Plan,
+    cluster: Mutex<Cluster>,
+    links: &'a Links,
+    recorder: &'a Arc<Recorder>,
+    api: Api,
+    stop: &'a AtomicBool,
+    over: &'a AtomicBool,
+    log: &'a dyn Fn(&str),
+}
+
+impl Run<'_> {
+    /// Starts the founders and waits until one of them leads.
+    fn found(&self) -> Result<(), Error> {
+        let begun = Instant::now();
+        for id in 1..=self.plan.scenario.cluster.nodes {
+            let started = self.cluster().start(id);
+            started
+                .map_err(|error| Error::Environment(format!("n{id} does not start: {error}")))?;
+        }
+        while !self.cluster().has_leader() {
+            self.rest(POLL_INTERVAL)?;
+            let mut cluster = self.cluster();
+            cluster.reap();
+            if let Some(finding) = cluster.findings.first() {
+                return Err(Error::Environment(finding.message.clone()));
+            }
+            let none_is_left = cluster.processes.iter().all(|process| !process.is_up());
+            if none_is_left || begun.elapsed() > TIMEOUT {
+                let words = cluster.last_words();
+                return Err(Error::Environment(format!("no leader was elected{words}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Clients work, the nemesis strikes.
+    fn storm(&self, clients: &mut [Client<'_>]) -> Result<(), Error> {
+        self.phase(Phase::Storm);
+        let begun = self.recorder.now();
+        let end = self.recorder.instant(begun + self.plan.scenario.limits.storm);
+        let administrator = Administrator {
+            cluster: &self.cluster,
+            recorder: self.recorder,
+            api: self.api.clone(),
+            over: self.over,
+            number: AtomicU64::new(0),
+        };
+        let mut nemesis = Nemesis::new(
+            self.plan,
+            &self.cluster,
+            self.links,
+            self.recorder,
+            &administrator,
+            self.over,
+        );
+        std::thread::scope(|scope| {
+            for client in clients {
+                scope.spawn(move || client.work(begun));
+            }
+            let nemesis = scope.spawn(|| nemesis.storm(scope, begun));
+            let mut rested = Ok(());
+            while rested.is_ok() && Instant::now() < end && !nemesis.is_finished() {
+                rested =
+                    self.rest(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
+            }
+            self.over.store(true, Ordering::Relaxed);
+            rested
+        })
+    }
+
+    /// Ends all faults and waits until all members hold the same.
+    fn heal(&self) -> Result<Vec<Violation>, Error> {
+        self.phase(Phase::Heal);
+        self.links.heal();
+        for process in &mut self.cluster().processes {
+            if process.paused > 0 {
+                process.resume();
+            }
+        }
+        self.settle("after the storm")
+    }
+
+    /// Kills every process and starts all members again: what is read from now on was durable, as
+    /// far as a kill can tell.
+    fn start_all_over(&self) -> Result<Vec<Violation>, Error> {
+        self.phase(Phase::StartAllOver);
+        let mut cluster = self.cluster();
+        for id in cluster.up().iter() {
+            cluster.kill(id, 0);
+        }
+        drop(cluster);
+        self.settle("after a kill of all")
+    }
+
+    /// Asks every process to end, and waits. What is left of them when `stop` becomes true is
+    /// killed, and that is no finding.
+    fn shut_down(&self) -> Vec<Violation> {
+        let mut cluster = self.cluster();
+        cluster.reap();
+        let mut findings = std::mem::take(&mut cluster.findings);
+        if !cluster.reports_itself() {
+            // Only of raftkv is it known how it ends in good order.
+            cluster.processes.iter_mut().for_each(Process::kill);
+        }
+        for process in &mut cluster.processes {
+            let is_late = process.is_up() && !process.shut_down(SHUT_DOWN, self.stop);
+            if is_late && !self.stop.load(Ordering::Relaxed) {
+                let words = process.last_words();
+                let message = format!("n{} did not end when it was asked to: {words}", process.id);
+                findings.push(self.finding(crate::SHUT_DOWN, message, Vec::new()));
+            }
+        }
+        findings
+    }
+
+    fn phase(&self, name: Phase) {
+        self.recorder.record(Event::NO_CAUSE, Kind::Phase { name });
+    }
+
+    /// What was found just now, by the newest event.
+    fn finding(&self, signature: &'static str, message: String, ops: Vec<OpId>) -> Violation {
+        let found = crate::violation(signature, message);
+        Violation { ops, core: vec![self.recorder.newest()], ..found }
+    }
+
+    fn rest(&self, time: Duration) -> Result<(), Error> {
+        std::thread::sleep(time);
+        if self.stop.load(Ordering::Relaxed) { Err(Error::Interrupted) } else { Ok(()) }
+    }
+
+    fn cluster(&self) -> MutexGuard<'_, Cluster> {
+        self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn report(recorder: &Recorder, proxies: &Proxies, findings: Vec<Violation>) -> Report {
+    let events = recorder.take();
+    let mut builder = HistoryBuilder::new();
+    events.iter().for_each(|event| squall_trace::recorded::observe(&mut builder, event));
+    let traffic = proxies.traffic();
+    let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    Report {
+        history: builder.finish(),
+        events,
+        findings,
+        connections: (count(&traffic.connections), count(&traffic.broken)),
+        bytes: count(&traffic.bytes),
+    }
+}

@@ -1,0 +1,137 @@
+//! What every client does at the end, when all is healed.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use squall_history::{OpId, Violation};
+
+use super::{Error, Run, TIMEOUT};
+use squall_trace::Phase;
+
+use crate::client::Client;
+
+impl Run<'_> {
+    /// The clients read every key, each its share.
+    pub(super) fn final_reads(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, Error> {
+        self.phase(Phase::FinalReads);
+        let keys = self.plan.scenario.workload.keys;
+        let count = clients.len();
+        let missing: Vec<OpId> = std::thread::scope(|scope| {
+            let readers = clients.iter_mut().enumerate().map(|(place, client)| {
+                let share: Vec<u64> = (place as u64..keys).step_by(count).collect();
+                scope.spawn(move || client.read_all(&share, TIMEOUT))
+            });
+            let readers: Vec<_> = readers.collect();
+            readers.into_iter().flat_map(|reader| reader.join().expect("no panic")).collect()
+        });
+        if self.stop.load(Ordering::Relaxed) {
+            return Err(Error::Interrupted);
+        }
+        if missing.is_empty() {
+            return Ok(Vec::new());
+        }
+        let message = format!(
+            "{} of {keys} keys could not be read at the end, though all was healed",
+            missing.len()
+        );
+        Ok(vec![self.finding(crate::FINAL_READ, message, missing)])
+    }
+    /// Every client completes a write, as in the simulator: a cluster that can only be read has not
+    /// recovered.
+    pub(super) fn final_writes(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, Error> {
+        self.phase(Phase::FinalWrites);
+        let missing = write_all(clients, TIMEOUT);
+        if self.stop.load(Ordering::Relaxed) {
+            return Err(Error::Interrupted);
+        }
+        if missing.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (count, clients) = (missing.len(), clients.len());
+        let message = format!(
+            "{count} of {clients} clients could not complete a write at the end, though all was \
+             healed"
+        );
+        Ok(vec![self.finding(crate::FINAL_WRITE, message, missing)])
+    }
+}
+
+/// Lets all clients write at the same time. Returns the last attempts of those that got no answer.
+fn write_all(clients: &mut [Client<'_>], within: Duration) -> Vec<OpId> {
+    std::thread::scope(|scope| {
+        let writers = clients.iter_mut().map(|client| scope.spawn(|| client.write_at_end(within)));
+        let writers: Vec<_> = writers.collect();
+        writers.into_iter().filter_map(|writer| writer.join().expect("no panic")).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::net::{TcpListener, TcpStream};
+    use std::sync::atomic::AtomicBool;
+
+    use squall_sim::Chance;
+
+    use super::*;
+    use crate::api::{Api, Dialect};
+    use crate::client::Field;
+    use crate::recorder::Recorder;
+
+    const TAKEN: &str = "204 No Content\r\n";
+    const REFUSED: &str = "503 Service Unavailable\r\nRaftkv-Outcome: failed\r\n";
+    const TOO_LARGE: &str = "413 Payload Too Large\r\nRaftkv-Outcome: failed\r\n";
+
+    /// Gives the same answer to every request, until the test ends.
+    fn serve(answer: &'static str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let server = format!("http://{}", listener.local_addr().expect("bound"));
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let _ = respond(stream, answer);
+            }
+        });
+        server
+    }
+
+    fn respond(mut stream: TcpStream, answer: &str) -> std::io::Result<()> {
+        let mut request = BufReader::new(stream.try_clone()?);
+        let (mut line, mut length) = (String::new(), 0);
+        while request.read_line(&mut line)? > 2 {
+            let header = line.to_ascii_lowercase();
+            let value = header.strip_prefix("content-length:").map(str::trim);
+            length = value.and_then(|text| text.parse().ok()).unwrap_or(length);
+            line.clear();
+        }
+        request.read_exact(&mut vec![0; length])?;
+        write!(stream, "HTTP/1.1 {answer}Connection: close\r\nContent-Length: 0\r\n\r\n")
+    }
+
+    /// How many of two clients complete no write at a server.
+    fn missing(answer: &'static str, mix: &str) -> usize {
+        let workload = format!("mix = {mix}\nsessions = false\nop-timeout = '50ms'\n");
+        let text = format!("about = 'x'\n[workload]\n{workload}");
+        let scenario =
+            squall_scenario::parse_scenario("test.toml", &text, &[]).expect("a scenario");
+        let (never, servers) = (AtomicBool::new(false), [serve(answer)]);
+        let field = Field {
+            workload: &scenario.workload,
+            recorder: &Recorder::new(),
+            servers: &servers,
+            over: &never,
+            stop: &never,
+        };
+        let api = Api::new(&Dialect::Own, None);
+        let client = |id| Client::new(&field, id, &Chance::new(1), api.clone());
+        write_all(&mut [client(1), client(2)], Duration::from_millis(200)).len()
+    }
+
+    #[test]
+    fn a_cluster_that_takes_no_write_is_found() {
+        let writes = "{ get = 1, put = 1 }";
+        assert_eq!(missing(TAKEN, writes), 0);
+        assert_eq!(missing(REFUSED, writes), 2);
+        assert_eq!(missing(TOO_LARGE, writes), 0, "no cluster would take it");
+        assert_eq!(missing(REFUSED, "{ get = 1 }"), 0, "clients that never write");
+    }
+}
