@@ -4,7 +4,7 @@
 //! pages link to are copied, so the book can be read without the repository.
 //!
 //! **Not done here:** addresses on the web are not tried. The commands in the pages are run by
-//! `crates/tools/squall/tests/program/pages.rs`.
+//! `crates/tools/squall/tests/integration/pages.rs`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,0 +1,98 @@
+//! Notes in the wrong order are a mistake of the adapter, and show nothing about its Raft.
+
+use squall_system::{EntryKind, Note, Role};
+use squall_trace::{Event, Kind};
+
+use crate::invariants::run::Run;
+
+const DEFECT: &str = "adapter/note-order";
+
+const LEADS: Note = Note::Role { role: Role::Leader, term: 2, leader: 1 };
+const FOLLOWS: Note = Note::Role { role: Role::Follower, term: 1, leader: 2 };
+
+fn append(index: u64, term: u64) -> Note {
+    Note::Append { index, term, kind: EntryKind::Command, digest: index * 10 + term }
+}
+
+fn applied(index: u64) -> Note {
+    Note::Apply { index, term: 1, digest: index }
+}
+
+fn installed(index: u64) -> Note {
+    Note::SnapshotInstalled { index, term: 1, digest: index }
+}
+
+fn taken(index: u64) -> Note {
+    Note::SnapshotTaken { index, term: 1, digest: index }
+}
+
+/// What is found if node 1 notes all of `turns`, each at an instant of its own.
+fn found(turns: &[&[Note]]) -> Vec<String> {
+    let mut run = Run::new();
+    let mut seq = 3;
+    for (at, turn) in (10..).zip(turns) {
+        for note in *turn {
+            let kind = Kind::Note { node: 1, note: *note };
+            run.judge.observe(&Event { seq, at, cause: Event::NO_CAUSE, kind });
+            seq += 1;
+        }
+        // Something else happens between two turns.
+        seq += 1;
+    }
+    run.judge.violations().iter().map(squall_history::Violation::signature).collect()
+}
+
+#[test]
+fn a_wrong_order_within_a_turn_is_the_adapters() {
+    let log: &[Note] = &[FOLLOWS, append(1, 1), append(2, 1)];
+    let committed = Note::Commit { index: 2 };
+    let cases: [(&str, &[Note], &[Note]); 9] = [
+        ("Truncate < Role", log, &[LEADS, Note::Truncate { from: 2 }]),
+        ("Truncate < Append", log, &[append(2, 2), Note::Truncate { from: 2 }]),
+        ("Append < Commit", log, &[Note::Commit { index: 3 }, append(3, 1)]),
+        ("SnapshotInstalled < Append", log, &[append(9, 1), installed(8)]),
+        ("SnapshotInstalled < Commit", log, &[Note::Commit { index: 8 }, installed(8)]),
+        (
+            "Commit < Apply",
+            &[append(1, 1), Note::Commit { index: 1 }, applied(1), append(2, 1)],
+            &[applied(2), committed],
+        ),
+        ("SnapshotInstalled < Apply", &[append(1, 1)], &[applied(9), installed(8)]),
+        (
+            "Apply < SnapshotTaken",
+            &[append(1, 1), Note::Commit { index: 1 }],
+            &[taken(1), applied(1)],
+        ),
+        (
+            "SnapshotTaken < Compact",
+            &[append(1, 1), Note::Commit { index: 1 }, applied(1)],
+            &[Note::Compact { first_index: 2 }, taken(1)],
+        ),
+    ];
+    for (name, before, reversed) in cases {
+        assert_eq!(found(&[before, reversed]), [DEFECT], "{name}");
+        let right: Vec<Note> = reversed.iter().rev().copied().collect();
+        assert_eq!(found(&[before, &right]), [""; 0], "{name}, in order");
+    }
+}
+
+/// What time lies between is no matter of order.
+#[test]
+fn what_comes_later_explains_nothing() {
+    let log: &[Note] = &[FOLLOWS, append(1, 1), append(2, 1)];
+    let cut = found(&[log, &[LEADS], &[Note::Truncate { from: 2 }]]);
+    assert_eq!(cut, ["leader-append-only/truncated"]);
+    let beyond = found(&[log, &[Note::Commit { index: 3 }], &[append(3, 1)]]);
+    assert_eq!(beyond, ["commit-monotonic/beyond-log"]);
+}
+
+#[test]
+fn what_was_recovered_comes_first() {
+    let mut run = Run::new();
+    run.recover(1, 1, 0).append(1, 1, 1).crash(1).start(1).recover(1, 1, 0).append(1, 1, 1).holds();
+    run.crash(1).start(1).append(1, 2, 1).breaks(DEFECT);
+    // The rest of what this node says does not count.
+    run.commit(1, 9).breaks(DEFECT);
+    let mut run = Run::new();
+    run.append(1, 1, 1).recover(1, 1, 0).breaks(DEFECT);
+}

@@ -1,0 +1,15 @@
+//! Integration tests of `squall-history`, linked as one binary to keep builds short.
+
+mod agreement;
+mod anomalies;
+mod brute_force;
+mod claims;
+mod definition;
+mod exhaustive;
+mod fold;
+mod foreign;
+mod hard;
+mod injected;
+mod minimal;
+mod objects;
+mod reference;

@@ -1,0 +1,8 @@
+//! Integration tests of `squall-scenario`, linked as one binary to keep builds short.
+
+mod case_problems;
+mod files;
+mod hostile;
+mod problems;
+mod round_trip;
+mod schema;

@@ -1,0 +1,345 @@
+//! Whatever faults there are.
+
+use proptest::collection::{btree_set, vec};
+use proptest::option;
+use proptest::prelude::*;
+use proptest::sample::{select, subsequence};
+use squall_scenario::{
+    Clog, Crash, CrashHow, CrashLoop, CrashPoint, Direction, Disk, DiskFaultKind, DiskFaultOptions,
+    Drift, EffectClass, EffectRange, EffectStage, Fault, FaultRange, Flap, Jump, LinkFault,
+    LinkOptions, LinkRange, Links, Load, MemberChange, MemberKind, MemberRange, Membership,
+    NewPace, Orders, Pace, Partition, Pause, Reconfigure, Restart, ScriptedFault, SetupChoices,
+    Shape, Swarm, Target, TickStall, Transfer, Trigger, VoterBounds, When,
+};
+use squall_sim::PathPrefix;
+use squall_system::options::Value;
+use squall_system::{ConfChange, MessageKind, NodeSet, Setup, Transition};
+use squall_trace::{Query, Situation};
+
+use crate::round_trip::{INT_MAX, NODES, delay, nanos, positive, ppm};
+
+fn target() -> impl Strategy<Value = Target> {
+    prop_oneof![
+        (1..=NODES).prop_map(Target::Node),
+        Just(Target::Leader),
+        Just(Target::Follower),
+        Just(Target::Any),
+        Just(Target::All),
+    ]
+}
+
+fn groups() -> impl Strategy<Value = Shape> {
+    (btree_set(1..=NODES, 2..6), 1..2_usize).prop_map(|(nodes, cut)| {
+        let nodes: Vec<u64> = nodes.into_iter().collect();
+        let (left, right) = nodes.split_at(cut);
+        let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
+        Shape::Groups(vec![set(left), set(right)])
+    })
+}
+
+fn shape() -> impl Strategy<Value = Shape> {
+    prop_oneof![
+        groups(),
+        Just(Shape::Halves),
+        Just(Shape::MajorityRing),
+        Just(Shape::Bridge),
+        Just(Shape::Pair),
+        Just(Shape::OneWay),
+        target().prop_map(Shape::Isolate),
+        target().prop_map(Shape::Mute),
+        target().prop_map(Shape::Deaf),
+        vec((1..4_u64, 4..=NODES), 1..3).prop_map(Shape::Pairs),
+        (vec(target(), 1..3), vec(target(), 1..3)).prop_map(|(a, b)| Shape::FromTo(a, b)),
+    ]
+}
+
+fn kinds() -> impl Strategy<Value = Vec<MessageKind>> {
+    vec(select(MessageKind::ALL.to_vec()), 0..3)
+}
+
+/// Links that are other than the rest of the network, by named nodes.
+pub(crate) fn placed() -> impl Strategy<Value = LinkOptions> {
+    let quality =
+        (links(), ppm()).prop_map(|(links, loss)| LinkFault { loss: Some(loss), ..links });
+    let node = || (1..=NODES).prop_map(Target::Node);
+    let shape = prop_oneof![
+        groups(),
+        (vec(node(), 1..3), vec(node(), 1..3)).prop_map(|(a, b)| Shape::FromTo(a, b)),
+    ];
+    (shape, kinds(), quality).prop_map(|(shape, kinds, quality)| LinkOptions {
+        shape,
+        kinds,
+        quality,
+    })
+}
+
+fn crash_how() -> impl Strategy<Value = CrashHow> {
+    prop_oneof![Just(CrashHow::Power), Just(CrashHow::Kill), Just(CrashHow::Stop)]
+}
+
+fn links() -> impl Strategy<Value = LinkFault> {
+    let rest = (option::of(ppm()), option::of(1..1_u64 << 40), option::of(any::<bool>()));
+    (option::of(delay()), option::of(ppm()), option::of(ppm()), option::of(ppm()), rest).prop_map(
+        |(delay, loss, duplicate, reorder, (corrupt, bandwidth, in_order))| LinkFault {
+            delay,
+            loss,
+            duplicate,
+            reorder,
+            corrupt,
+            bandwidth,
+            in_order,
+        },
+    )
+}
+
+fn range<T: Ord + Copy + std::fmt::Debug>(
+    of: impl Strategy<Value = T> + Clone,
+) -> impl Strategy<Value = (T, T)> {
+    (of.clone(), of).prop_map(|(a, b)| (a.min(b), a.max(b)))
+}
+
+fn link_ranges() -> impl Strategy<Value = LinkRange> {
+    (links(), option::of(range(0..=1_000_000_u32)), option::of(range(1..1_u64 << 40)))
+        .prop_map(|(links, loss, bandwidth)| LinkRange { loss, bandwidth, ..links.into() })
+}
+
+fn directions() -> impl Strategy<Value = Vec<Direction>> {
+    vec(prop_oneof![Just(Direction::Ahead), Just(Direction::Behind)], 1..3)
+}
+
+/// Each in the order in which setups are written.
+fn setup() -> impl Strategy<Value = SetupChoices> {
+    let ints = || option::of(vec((512..=INT_MAX).prop_map(Value::Int), 1..3));
+    let flags = || option::of(vec(any::<bool>().prop_map(Value::Flag), 1..3));
+    let members =
+        option::of((1..=1_u64 << (NODES - 1)).prop_map(|bits| vec![Value::Int(2 * bits)]));
+    let options = (ints(), ints(), flags(), flags(), members);
+    options.prop_map(|(snapshots, segments, pre_vote, quorum, members)| {
+        let lists = [
+            ("snapshot-every", snapshots),
+            ("segment-bytes", segments),
+            ("pre-vote", pre_vote),
+            ("check-quorum", quorum),
+            (Setup::MEMBERS, members),
+        ];
+        SetupChoices(lists.into_iter().filter_map(|(key, values)| Some((key, values?))).collect())
+    })
+}
+
+fn up() -> impl Strategy<Value = (u64, u64)> {
+    range(1_000_000..10_000_000_000_u64)
+}
+
+fn drawn_storm() -> impl Strategy<Value = FaultRange> {
+    let targets = || vec(target(), 1..3);
+    let how = || vec(crash_how(), 1..3);
+    prop_oneof![
+        vec(shape(), 1..4).prop_map(|shape| FaultRange::Clog { shape }),
+        (vec(shape(), 1..4), up()).prop_map(|(shape, period)| FaultRange::Flap { shape, period }),
+        targets().prop_map(|target| FaultRange::Pause { target }),
+        targets().prop_map(|target| FaultRange::TickStall { target }),
+        (targets(), how(), up()).prop_map(|(target, how, up)| FaultRange::CrashLoop {
+            target,
+            how,
+            up
+        }),
+        (targets(), how(), setup()).prop_map(|(target, how, setup)| FaultRange::Restart {
+            target,
+            how,
+            setup
+        }),
+        (targets(), range(0..=900_000_u32), directions())
+            .prop_map(|(target, rate, directions)| FaultRange::Drift { target, rate, directions }),
+        (targets(), range(0..3_600_000_000_000_u64), directions())
+            .prop_map(|(target, by, directions)| FaultRange::Jump { target, by, directions }),
+    ]
+}
+
+const PACES: [NewPace; 4] = [
+    NewPace::Same,
+    NewPace::Lull,
+    NewPace::Other(Pace::Closed { think: 0 }),
+    NewPace::Other(Pace::Open { every: 2_000 }),
+];
+
+fn scripted_storm() -> impl Strategy<Value = Fault> {
+    prop_oneof![
+        shape().prop_map(|shape| Fault::Clog(Clog { shape })),
+        (shape(), positive()).prop_map(|(shape, period)| Fault::Flap(Flap { shape, period })),
+        target().prop_map(|target| Fault::Pause(Pause { target })),
+        target().prop_map(|target| Fault::TickStall(TickStall { target })),
+        (vec(1..=3_u64, 0..3), select(PACES.to_vec()), 1..=NODES).prop_map(
+            |(clients, pace, to)| {
+                let to = (pace == NewPace::Same || to > 2).then_some(to);
+                Fault::Load(Load { orders: Orders { clients, pace, to } })
+            }
+        ),
+        (target(), crash_how(), up()).prop_map(|(target, how, up)| Fault::CrashLoop(CrashLoop {
+            target,
+            how,
+            up
+        })),
+        (target(), crash_how(), setup()).prop_map(|(target, how, setup)| Fault::Restart(Restart {
+            target,
+            how,
+            setup: setup.choose(|_| 0)
+        })),
+        (target(), range(0..=900_000_u32), directions()).prop_map(|(target, rate, directions)| {
+            Fault::Drift(Drift { target, rate, directions })
+        }),
+        (target(), range(0..3_600_000_000_000_u64), directions())
+            .prop_map(|(target, by, directions)| Fault::Jump(Jump { target, by, directions })),
+    ]
+}
+
+fn effect_class() -> impl Strategy<Value = EffectClass> {
+    use EffectClass::{Any, Name, Send, Sync, Write};
+    select(vec![Any, Write, Sync, Name, Send])
+}
+
+/// Options of strikes, of which each kind takes those that belong to it.
+fn strike() -> impl Strategy<Value = DiskFaultOptions> {
+    let numbers = (ppm(), 0..1_u64 << 40, 1..=1_000_u32, 2..=1_000_000_u32);
+    let files = option::of("[a-z*/]{1,6}".prop_map(|text| PathPrefix::new(&text)));
+    (select(DiskFaultKind::ALL.to_vec()), numbers, any::<bool>(), files).prop_map(
+        |(kind, (chance, room, count, times), unnoticed, files)| DiskFaultOptions {
+            kind,
+            chance,
+            room,
+            count,
+            unnoticed,
+            times,
+            sync: room,
+            age: room + 1,
+            from: Some(u64::from(count) % NODES + 1).filter(|_| unnoticed),
+            files,
+        },
+    )
+}
+
+fn one(kind: DiskFaultKind, like: &DiskFaultOptions) -> DiskFaultOptions {
+    use DiskFaultKind::{
+        BitRot, Full, IoError, LyingSync, Misdirect, Restore, Slow, Stall, SyncDrops, SyncKeeps,
+        Unreadable, Wipe,
+    };
+    let usual = DiskFaultOptions::of(kind);
+    let some = DiskFaultOptions { files: like.files.clone(), ..usual.clone() };
+    match kind {
+        IoError | SyncDrops | SyncKeeps | LyingSync | Misdirect => {
+            DiskFaultOptions { chance: like.chance, ..some }
+        }
+        BitRot | Unreadable => DiskFaultOptions { count: like.count, ..some },
+        Slow => DiskFaultOptions { times: like.times, sync: like.sync, ..some },
+        Restore => DiskFaultOptions { age: like.age, from: like.from, ..usual },
+        Full => DiskFaultOptions { room: like.room, ..usual },
+        Wipe => DiskFaultOptions { unnoticed: like.unnoticed, ..usual },
+        Stall => usual,
+    }
+}
+
+pub(crate) fn swarm() -> impl Strategy<Value = Swarm> {
+    let fault =
+        prop_oneof![
+            vec(shape(), 1..4).prop_map(|shape| FaultRange::Partition { shape }),
+            ((vec(target(), 1..3), vec(crash_how(), 1..3), ppm()), vec(effect_class(), 0..3))
+                .prop_map(|((target, how, chance), of)| FaultRange::Crash {
+                    target,
+                    how,
+                    point: EffectRange { chance, of },
+                }),
+            (vec(target(), 1..3), subsequence(DiskFaultKind::ALL.to_vec(), 1..5), strike())
+                .prop_map(|(target, whats, like)| FaultRange::Disk {
+                    target,
+                    fault: whats.into_iter().map(|what| one(what, &like)).collect(),
+                }),
+            (link_ranges(), vec(shape(), 0..3), kinds())
+                .prop_map(|(quality, shape, kinds)| FaultRange::Links { quality, shape, kinds }),
+            (vec(member_kind(), 1..4), ppm(), voters()).prop_map(|(kinds, joint, voters)| {
+                FaultRange::Membership { change: MemberRange { kinds, joint, voters } }
+            }),
+            drawn_storm(),
+        ];
+    let every = (positive(), positive()).prop_map(|(a, b)| (a.min(b), a.max(b)));
+    let lasts = (nanos(), nanos());
+    (ppm(), every, lasts, vec(when(), 0..3), fault).prop_map(|(on, every, (a, b), when, fault)| {
+        Swarm { on, every, lasts: (a.min(b), a.max(b)), when, fault }
+    })
+}
+
+fn when() -> impl Strategy<Value = When> {
+    let query = select(vec!["k:raft.role node:n2 candidate", "type:Append from:n1 -to:n3"]);
+    let what = prop_oneof![
+        query.prop_map(|text| Trigger::Event(Query::parse(text).expect("it is sound"))),
+        select(Situation::ALL.to_vec()).prop_map(Trigger::Situation),
+    ];
+    let numbers = (1..=u32::MAX, nanos(), 1..=1_000_u32, nanos());
+    (what, numbers).prop_map(|(what, (nth, after, times, every))| When {
+        what,
+        nth,
+        after,
+        times,
+        every,
+    })
+}
+
+fn member_kind() -> impl Strategy<Value = MemberKind> {
+    select(MemberKind::ALL.to_vec())
+}
+
+fn voters() -> impl Strategy<Value = VoterBounds> {
+    (1..=63_u64, 1..=63_u64).prop_map(|(a, b)| VoterBounds { least: a.min(b), most: a.max(b) })
+}
+
+fn change() -> impl Strategy<Value = Fault> {
+    let change = (0..3, 1..=NODES).prop_map(|(kind, id)| match kind {
+        0 => ConfChange::AddVoter(id),
+        1 => ConfChange::AddLearner(id),
+        _ => ConfChange::Remove(id),
+    });
+    prop_oneof![
+        (1..=NODES).prop_map(|to| Fault::Transfer(Transfer { to })),
+        (vec(change, 1..5), any::<bool>()).prop_map(|(changes, joint)| Fault::Reconfigure(
+            Reconfigure {
+                changes,
+                transition: if joint { Transition::Joint } else { Transition::Auto },
+            }
+        )),
+    ]
+}
+
+pub(crate) fn fault() -> impl Strategy<Value = ScriptedFault> {
+    let place =
+        prop_oneof![Just(EffectStage::Before), Just(EffectStage::Inside), Just(EffectStage::After)];
+    let point = prop_oneof![
+        Just(CrashPoint::Now),
+        (1..=u32::MAX, effect_class(), place, option::of(0..1_u64 << 52))
+            .prop_map(|(n, of, place, outcome)| CrashPoint::Effect { n, of, place, outcome }),
+    ];
+    let fault = prop_oneof![
+        shape().prop_map(|shape| Fault::Partition(Partition { shape })),
+        (target(), crash_how(), point).prop_map(|(target, how, point)| {
+            let point = if how == CrashHow::Stop { CrashPoint::Now } else { point };
+            Fault::Crash(Crash { target, how, point })
+        }),
+        (links(), option::of(shape()), kinds())
+            .prop_map(|(quality, shape, kinds)| Fault::Links(Links { quality, shape, kinds })),
+        (target(), strike())
+            .prop_map(|(target, like)| Fault::Disk(Disk { target, fault: one(like.kind, &like) })),
+        change(),
+        (member_kind(), any::<u64>(), any::<bool>(), voters()).prop_map(
+            |(kind, draw, joint, voters)| {
+                Fault::Membership(Membership { change: MemberChange { kind, draw, joint, voters } })
+            }
+        ),
+        scripted_storm(),
+    ];
+    let times = (nanos(), nanos(), option::of(when()));
+    (times, any::<bool>(), fault).prop_map(|((at, lasts, when), optional, fault)| ScriptedFault {
+        id: String::new(),
+        at,
+        when,
+        lasts,
+        optional,
+        fault,
+    })
+}

@@ -1,0 +1,5 @@
+//! Integration tests of `squall-adapters`, linked as one binary to keep builds short.
+
+mod alone;
+mod found;
+mod openraft;

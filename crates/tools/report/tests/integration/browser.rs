@@ -1,0 +1,257 @@
+//! What does a real browser make of a page? Skipped, with a printed reason, where there is none.
+//!
+//! No picture is compared with another one: fonts differ from machine to machine.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+mod driver;
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use driver::Browser;
+use serde_json::json;
+use squall_report::explored::{Explored, Jump, Moment};
+use squall_report::{Commands, Subject, write_comparison, write_page};
+use squall_system::Op;
+use squall_trace::{Event, Kind, Query, Recording, StateTable};
+
+/// A trace that is kept with the sources.
+fn golden(name: &str) -> Recording {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces/golden").join(name);
+    let file = File::open(path).expect("the trace is there");
+    squall_trace::reader(file).and_then(squall_trace::Reader::read_all).expect("it is a trace")
+}
+
+/// Writes the page of a subject for a test.
+fn write(subject: &Subject, name: &str) -> PathBuf {
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.html"));
+    let mut file = File::create(&path).expect("a file is made");
+    write_page(subject, &mut file).expect("it is written");
+    path
+}
+
+/// A run with a stale read.
+fn failing() -> Subject {
+    Subject::of_trace(golden("raftexample-stale-read.jsonl.zst"), Commands::default())
+}
+
+#[test]
+fn the_page_agrees_with_the_program() {
+    let Some(mut browser) = Browser::start("agreement") else { return };
+    for name in ["raftexample-stale-read.jsonl.zst", "chaos.jsonl.zst"] {
+        let recording = golden(name);
+        let events = recording.events.clone();
+        let page = write(&Subject::of_trace(recording, Commands::default()), "agreement");
+        browser.open(&page, "");
+        states_agree(&mut browser, &events);
+        searches_agree(&mut browser, &events);
+    }
+    assert_eq!(browser.complaints, [""; 0]);
+    assert_eq!(browser.requests.len(), 1, "{:?}", browser.requests);
+}
+
+/// The state at 50 moments is that of the program.
+fn states_agree(browser: &mut Browser, events: &[Event]) {
+    let mut table = StateTable::new();
+    let mut rest = events.iter().peekable();
+    for moment in 1..=50 {
+        let at = events[events.len() * moment / 50 - 1].at;
+        while let Some(event) = rest.next_if(|event| event.at <= at) {
+            table.observe(event);
+        }
+        let shown = browser.evaluate(&format!("squall.stateAt({at})"));
+        for (id, state) in (1..).map_while(|id| Some((id, table.node(id)?))) {
+            let shown = &shown[format!("n{id}")];
+            let expected = json!([
+                state.up,
+                state.role.name(),
+                state.term,
+                state.commit,
+                state.applied,
+                state.synced,
+                state.last(),
+            ]);
+            let keys = ["up", "role", "term", "commit", "applied", "synced", "last"];
+            let found = json!(keys.map(|key| &shown[key]));
+            assert_eq!(found, expected, "n{id} at {at}");
+        }
+    }
+}
+
+/// A search finds as many events as `squall inspect`.
+fn searches_agree(browser: &mut Browser, events: &[Event]) {
+    let queries = [
+        "",
+        "node:n1",
+        "client:c2 k:op",
+        "op:c1.2",
+        "k:raft.role -node:n2",
+        "type:append term:>=1",
+        "type:Append -type:AppendResp index:3..9",
+        "t:10ms..0.2s k:msg",
+        "seq:<100 \"vote\"",
+        "k:disk sync",
+        "fault:f1",
+        "msg:n1>n2#3",
+        "t:>300ms index:>12",
+    ];
+    for text in queries {
+        let query = Query::parse(text).expect("it is a query");
+        let expected = events.iter().filter(|event| query.matches(event)).count();
+        let found = browser.evaluate(&format!("squall.filter({})", json!(text)));
+        assert_eq!(found, expected, "{text}");
+    }
+}
+
+#[test]
+fn the_network_is_forbidden() {
+    let Some(mut browser) = Browser::start("network") else { return };
+    browser.open(&write(&failing(), "network"), "");
+    let fetched = "fetch('https://example.org/').then(() => 'fetched', () => 'refused')";
+    assert_eq!(browser.evaluate(fetched), "refused");
+    assert!(browser.complaints.iter().any(|text| text.contains("Content Security Policy")));
+}
+
+#[test]
+fn keys_lead_to_the_violation_and_along_the_events() {
+    let Some(mut browser) = Browser::start("keys") else { return };
+    let subject = failing();
+    let page = write(&subject, "keys");
+    browser.open(&page, "");
+    browser.press("f");
+    let whole = browser.evaluate("squall.viewport.to - squall.viewport.from");
+    browser.press("v");
+    let view = browser.evaluate("squall.viewport");
+    let narrow = view["to"].as_f64().zip(view["from"].as_f64()).map(|(to, from)| to - from);
+    assert!(narrow < whole.as_f64(), "{view} in {whole}");
+    browser.evaluate("squall.select(100)");
+    browser.press("}");
+    assert_eq!(browser.evaluate("squall.selected"), 101);
+    browser.press("{");
+    assert_eq!(browser.evaluate("squall.selected"), 100);
+    let hash = browser.evaluate("location.hash");
+    browser.press("v");
+    browser.open(&page, hash.as_str().expect("it is a text"));
+    assert_eq!(browser.evaluate("squall.selected"), 100);
+    browser.press("/");
+    assert_eq!(browser.evaluate("document.activeElement.id"), "query");
+}
+
+#[test]
+fn what_a_run_says_is_never_markup() {
+    let Some(mut browser) = Browser::start("hostile") else { return };
+    let values = [
+        "</script><script>window.broken = 1</script>",
+        "<img src=x onerror='window.broken = 1'>",
+        "\u{202e}\u{0}\u{7}\u{fffd}\u{2028}",
+        &"long ".repeat(2000),
+    ];
+    let mut subject = failing();
+    subject.name = values[0].to_owned();
+    for event in &mut subject.events {
+        if let Kind::Invoke { op, id } = &mut event.kind {
+            let value = values[id.number as usize % values.len()];
+            **op = Op::Put { key: value.to_owned().into(), value: value.to_owned().into() };
+        }
+    }
+    browser.open(&write(&subject, "hostile"), "");
+    browser.evaluate("squall.filter('k:op.invoke')");
+    browser.evaluate("squall.select(squall.events.find((event) => event.k === 'op.invoke').seq)");
+    assert_eq!(browser.evaluate("window.broken ?? 0"), 0);
+    assert_eq!(browser.evaluate("document.images.length"), 0);
+    assert_eq!(browser.complaints, [""; 0]);
+}
+
+#[test]
+fn every_control_has_a_name() {
+    let Some(mut browser) = Browser::start("names") else { return };
+    browser.open(&write(&failing(), "names"), "");
+    let tree = browser.call("Accessibility.getFullAXTree", json!({}));
+    let nodes = tree["nodes"].as_array().expect("there is a tree");
+    let has_role = |role: &str| nodes.iter().filter(|node| node["role"]["value"] == role).count();
+    for node in nodes {
+        let role = node["role"]["value"].as_str().unwrap_or_default();
+        let name = node["name"]["value"].as_str().unwrap_or_default();
+        let is_control = ["button", "link", "searchbox", "textbox"].contains(&role);
+        assert!(!is_control || !name.is_empty(), "{node}");
+    }
+    assert!(has_role("button") > 5 && has_role("row") > 20, "rows and buttons are missing");
+}
+
+#[test]
+fn the_curve_leads_to_its_jumps() {
+    let Some(mut browser) = Browser::start("curve") else { return };
+    let mut subject = failing();
+    let moment = |place: usize, percent: u64| Moment {
+        at: subject.events[place].at,
+        percent,
+        interval: (percent.saturating_sub(9), (percent + 9).min(100)),
+    };
+    let moments = vec![moment(10, 20), moment(120, 30), moment(160, 90), moment(200, 100)];
+    let (from, to) = (moments[1], moments[2]);
+    let seq = Some(subject.events[140].seq);
+    let jumps = vec![Jump { from, to, seq, text: "<b>n1</b> leads".to_owned() }];
+    subject.explored = Some(Explored { moments, jumps, parts: vec![("links", 40)] });
+    browser.open(&write(&subject, "curve"), "");
+    let jump = browser.evaluate("document.querySelector('#jumps button').textContent");
+    assert!(
+        jump.as_str().is_some_and(|text| text.ends_with("30% → 90%: <b>n1</b> leads")),
+        "{jump}"
+    );
+    browser.evaluate("document.querySelector('#jumps button').click()");
+    assert_eq!(browser.evaluate("squall.selected"), 140);
+    assert_eq!(browser.evaluate("document.querySelector('#parts').textContent"), "links40%");
+    assert_eq!(browser.complaints, [""; 0]);
+}
+
+#[test]
+fn two_runs_are_drawn_in_one_view() {
+    let Some(mut browser) = Browser::start("two") else { return };
+    let (a, mut b) = (failing(), failing());
+    // From here on the second run has lost an event.
+    let lost = b.events.remove(150);
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("two.html");
+    write_comparison(&a, &b, &mut File::create(&path).expect("a file is made")).expect("written");
+    browser.open(&path, "");
+    let text = browser.evaluate("document.querySelector('#compared pre').textContent");
+    let first = squall_trace::text::exact_time(lost.at);
+    assert!(text.as_str().is_some_and(|text| text.contains(&first)), "{first} in {text}");
+    let sizes =
+        "['#lanes', '#other-lanes'].map((name) => document.querySelector(name).height > 100)";
+    assert_eq!(browser.evaluate(sizes), json!([true, true]));
+    browser.press("f");
+    browser.press("}");
+    assert_eq!(browser.complaints, [""; 0]);
+}
+
+/// Measured and printed: a busy machine must not fail a test.
+#[test]
+fn long_runs_are_ready_soon() {
+    let Some(mut browser) = Browser::start("long") else { return };
+    for count in [10_000, 200_000] {
+        let mut subject = failing();
+        subject.events = long_run(&subject.events, count);
+        let page = write(&subject, "long");
+        let ready = browser.open(&page, "");
+        let bytes = page.metadata().map_or(0, |found| found.len());
+        eprintln!("{count} events: {} kB, ready after {ready} ms", bytes / 1000);
+        assert_eq!(browser.evaluate("squall.events.length"), count);
+    }
+    assert_eq!(browser.complaints, [""; 0]);
+}
+
+/// The events of a run again and again, one after another.
+fn long_run(events: &[Event], count: usize) -> Vec<Event> {
+    let end = events.last().map_or(0, |event| event.at);
+    let repeated = (0..).flat_map(|round: u64| events.iter().map(move |event| (round, event)));
+    let mut long: Vec<Event> = Vec::with_capacity(count);
+    for (round, event) in repeated.take(count) {
+        let shift = round * events.len() as u64;
+        let cause =
+            event.cause.saturating_add(if event.cause == Event::NO_CAUSE { 0 } else { shift });
+        let (seq, at) = (event.seq + shift, event.at + round * end);
+        long.push(Event { seq, at, cause, kind: event.kind.clone() });
+    }
+    long
+}

@@ -1,0 +1,142 @@
+//! A trace is a file, and may be wrong in every number. An explanation ends all the same.
+
+use proptest::prelude::*;
+use squall_history::OpId;
+use squall_report::why::{Target, why};
+use squall_system::{DiskFault, EffectKind, HaltReason, MessageKind, Note, Op, ReadPath, Role};
+use squall_trace::{CrashKind, Event, Kind};
+
+use crate::why::made::{Made, request};
+
+/// Some of everything that rules look at.
+fn everything() -> Vec<Event> {
+    let mut made = Made::cluster(3);
+    let op = OpId { client: 1, number: 1 };
+    made.note(1, Note::Vote { term: 1, candidate: 1 });
+    made.deliver((2, 1), MessageKind::VoteResponse, 1, 0);
+    made.role(1, Role::Leader, 1);
+    made.append(1, 1);
+    made.deliver((1, 2), MessageKind::Append, 1, 0);
+    made.deliver((2, 1), MessageKind::AppendResponse, 1, 1);
+    made.note(1, Note::Commit { index: 1 });
+    made.ask(op, Op::Get { key: "x".into() }, 2);
+    made.note(2, Note::Proposed { request: request(op, 1), forwarded: true });
+    made.deliver((1, 2), MessageKind::ReadIndexResponse, 1, 1);
+    let path = ReadPath::FollowerReadIndex;
+    made.note(2, Note::Read { request: request(op, 1), path, index: 0 });
+    made.answer(op, 2, path, 0);
+    for act in [EffectKind::Append, EffectKind::Rename, EffectKind::Remove] {
+        made.disk(1, act, "snap/1.snap");
+    }
+    made.failed(1, EffectKind::Sync, "wal/1.wal");
+    made.persisted(1, 1, 1);
+    made.note(1, Note::SnapshotTaken { index: 1, term: 1, digest: 7 });
+    made.note(2, Note::SnapshotInstalled { index: 1, term: 1, digest: 8 });
+    made.struck(1, DiskFault::BitRot);
+    made.crash(1, CrashKind::Power);
+    made.start(1, 1);
+    let detail = "commit 9 is beyond the last index 1".into();
+    made.add(Kind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
+    let lost = made.send((2, 3), MessageKind::Snapshot, 1, 1);
+    made.lose(lost, MessageKind::Snapshot);
+    let all: Vec<u64> = (0..made.events.len() as u64).collect();
+    for check in CHECKS {
+        let (check, kind) = check.split_once('/').expect("a signature");
+        made.violation(check, kind, &all, &[op]);
+        made.violation(check, kind, &[], &[]);
+    }
+    made.events
+}
+
+const CHECKS: [&str; 23] = [
+    "vote-kept/forgotten",
+    "log-kept/forgotten",
+    "commit-quorum/not-durable",
+    "election-safety/two-leaders-one-term",
+    "leader-completeness/missing-committed",
+    "config-safety/two-at-once",
+    "config-safety/diverged",
+    "admin-answers/not-in-force",
+    "log-matching/diverged",
+    "sut/panic#x",
+    "sut/halt#x",
+    "durability/unreadable",
+    "read-freshness/stale",
+    "read-quorum/unconfirmed",
+    "lease/deposed",
+    "linearizable/stale-read",
+    "exactly-once/appended-twice",
+    "liveness/no-leader",
+    "liveness/no-commit",
+    "liveness/no-answer",
+    "liveness/backlog",
+    "liveness/not-converged",
+    "apply-order/gap",
+];
+
+/// All that can be asked of a trace.
+fn targets(events: &[Event]) -> Vec<Target> {
+    let mut targets = vec![Target::Violation(None), Target::Entry(1, 1), Target::Fault(0)];
+    for event in events {
+        targets.push(Target::Event(event.seq));
+        let about = event.kind.about();
+        targets.extend(about.node.map(Target::Node));
+        targets.extend(about.message.map(Target::Message));
+        targets.extend(about.op.map(Target::Operation));
+        if let Kind::Violation { found } = &event.kind {
+            targets.push(Target::Violation(Some(found.signature())));
+        }
+    }
+    targets
+}
+
+/// Asks everything, and shows it.
+fn ask(events: &[Event]) {
+    for target in targets(events) {
+        if let Ok(why) = why(events, &target) {
+            assert!(why.render(10).lines().count() < 20, "{target}");
+        }
+    }
+}
+
+#[test]
+fn every_event_has_an_answer() {
+    let events = everything();
+    for target in targets(&events) {
+        let found = why(&events, &target);
+        assert!(found.is_ok() || target == Target::Fault(0), "{target}: {found:?}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn a_damaged_trace_has_answers_that_end(
+        damage in prop::collection::vec((any::<prop::sample::Index>(), 0..5_u8, any::<u64>()), 1..12),
+    ) {
+        let mut events = everything();
+        for (place, what, number) in damage {
+            if events.is_empty() {
+                break;
+            }
+            let place = place.index(events.len());
+            let other = usize::try_from(number % events.len() as u64).expect("small");
+            match what {
+                0 => events[place].cause = number,
+                1 => events[place].cause = number % 60,
+                2 => events[place].seq = number,
+                3 => events[place].at = number,
+                _ => events.swap(place, other),
+            }
+        }
+        ask(&events);
+    }
+
+    #[test]
+    fn a_trace_may_be_cut_anywhere(from in 0..60_usize, to in 0..120_usize) {
+        let events = everything();
+        let to = to.min(events.len());
+        ask(&events[from.min(to)..to]);
+    }
+}

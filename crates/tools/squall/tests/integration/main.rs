@@ -1,0 +1,33 @@
+//! `squall` as its users meet it: started as a program, in a directory of its own.
+
+// Tests of the command line start processes and look at files.
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+mod bad_input;
+mod behind_pipes;
+mod certify;
+mod check;
+#[cfg(target_os = "linux")]
+mod columns;
+mod corpus;
+mod diff;
+mod engines;
+mod gauntlet;
+mod init;
+mod interrupt;
+mod keeper;
+mod page;
+mod pages;
+mod replay;
+mod reports;
+mod run;
+mod settings;
+mod shrink;
+mod stock;
+mod stranger;
+mod sweep;
+mod sweep_ends;
+mod test_dir;
+mod torture;
+mod why;
+mod words;
