@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 becomes a draft of a release, with what `cargo xtask dist` makes.
+# Pushing a tag such as v0.1.0 creates a draft release with prebuilt binaries.
 name: release
 on:
   push:
@@ -18,16 +18,20 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
-      - run: rustup component add llvm-tools
-      - run: cargo xtask dist
+      - name: Build the archive
+        run: |
+          name="squall-$GITHUB_REF_NAME-$(uname -m)-linux"
+          cargo install --locked --no-track --path crates/systems/cli --bin squall --root "$name"
+          "$name/bin/squall" man "$name/share/man/man1"
+          cp LICENSE README.md "$name"
+          tar --sort=name --mtime=@0 --owner=0 --group=0 -czf "$name.tar.gz" "$name"
+          sha256sum "$name.tar.gz" > "$name.tar.gz.sha256"
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: dist-${{ matrix.machine }}
-          path: |
-            target/packages/squall-*
-            target/packages/squall_*
+          path: squall-*.tar.gz*
 
-  # The only job that may write, and it runs no code of the repository.
+  # This is the only job with write access, so it runs no code from the repository.
   publish:
     needs: dist
     runs-on: ubuntu-24.04

@@ -1,205 +1,123 @@
-//! `cargo xtask bench run`: what a run costs, beside the bare raft-rs loop it can never beat.
-//!
-//! CPU time of this process, medians of several rounds, everything interleaved in one process so
-//! that ratios hold when the machine's speed drifts. Loads (nodes 3 and 5): *saturated* is five
-//! closed-loop clients without a pause, half puts, half ReadIndex gets, delays of 1 to 10 ms, tick
-//! 10 ms, election 15 ticks, heartbeat 5; *light* is the same with 100 ms of think time; *faulty*
-//! is `chaos` with a storm of 4 s, and *swarm* is `swarm` with one.
+//! Benchmarks of the release binary, which is the same build that users install.
 
-use std::collections::VecDeque;
-use std::time::Duration;
+use anyhow::{Context, Result, ensure};
+use xshell::{Shell, cmd};
 
-use raft::eraftpb::{ConfState, Message};
-use raft::storage::MemStorage;
-use raft::{Config, RawNode};
-use slog::{Discard, Logger, o};
-use squall_scenario::{Mix, Pace, Scenario};
+use crate::repo;
 
-use crate::{fast, process, soak};
-
-/// CPU time that this process has used.
-fn cpu() -> Duration {
-    process::cpu(std::process::id())
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Bench {
+    /// Simulation throughput per CPU-second
+    Run {
+        /// Scenarios to measure
+        #[arg(default_values = ["steady", "chaos", "swarm"])]
+        scenarios: Vec<String>,
+    },
+    /// Instructions per event of `chaos`, counted by callgrind
+    Instructions,
+    /// CPU time of `squall check` on Jepsen register histories
+    Check,
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
-}
-
-/// One load on Squall: events, virtual seconds, operations per CPU-second.
-struct Figures {
-    dues: f64,
-    events: f64,
-    virtual_seconds: f64,
-    ops: f64,
-    seeds: f64,
-}
-
-fn measure(scenario: &Scenario, seeds: std::ops::Range<u64>) -> Figures {
-    let before = cpu();
-    let (mut dues, mut events, mut nanos, mut ops) = (0, 0, 0, 0);
-    let count = seeds.end - seeds.start;
-    for seed in seeds {
-        let plan = squall_testbed::plan(scenario, seed);
-        let report = squall_testbed::run(&plan, &mut |_| {});
-        dues += report.dues;
-        events += report.events;
-        nanos += report.at;
-        ops += report.counters.ok;
-    }
-    let seconds = (cpu() - before).as_secs_f64().max(0.01);
-    Figures {
-        dues: dues as f64 / seconds,
-        events: events as f64 / seconds,
-        virtual_seconds: nanos as f64 / 1e9 / seconds,
-        ops: ops as f64 / seconds,
-        seeds: count as f64 / seconds,
-    }
-}
-
-/// Puts per CPU-second of the bare loop: one proposal after another, messages handed over.
-fn bare_loop(nodes: u64, puts: u64) -> f64 {
-    let before = cpu();
-    let mut cluster: Vec<RawNode<MemStorage>> = (1..=nodes)
-        .map(|id| {
-            let config = Config {
-                id,
-                election_tick: 15,
-                heartbeat_tick: 5,
-                pre_vote: true,
-                check_quorum: true,
-                ..Config::default()
-            };
-            let conf = ConfState::from(((1..=nodes).collect::<Vec<_>>(), vec![]));
-            let storage = MemStorage::new_with_conf_state(conf);
-            RawNode::new(&config, storage, &Logger::root(Discard, o!())).expect("valid config")
-        })
-        .collect();
-    cluster[0].campaign().expect("a node can campaign");
-    let mut applied = 0;
-    let mut mail = VecDeque::new();
-    let mut proposed = 0;
-    while applied < puts {
-        if mail.is_empty()
-            && proposed <= applied
-            && cluster[0].raft.state == raft::StateRole::Leader
-        {
-            cluster[0].propose(vec![], vec![7; 32]).expect("the leader proposes");
-            proposed += 1;
-        }
-        for (at, node) in cluster.iter_mut().enumerate() {
-            let done = drain(node, &mut mail);
-            if at == 0 {
-                applied += done;
-            }
-        }
-        while let Some(message) = mail.pop_front() {
-            let message: Message = message;
-            let to = message.to as usize - 1;
-            let _ = cluster[to].step(message);
-        }
-    }
-    puts as f64 / (cpu() - before).as_secs_f64().max(0.01)
-}
-
-/// One round of Ready. Returns how many commands were committed.
-fn drain(node: &mut RawNode<MemStorage>, mail: &mut VecDeque<Message>) -> u64 {
-    let mut applied = 0;
-    while node.has_ready() {
-        let mut ready = node.ready();
-        mail.extend(ready.take_messages());
-        applied += ready.take_committed_entries().iter().filter(|e| !e.data.is_empty()).count();
-        node.store().wl().append(ready.entries()).expect("memory can be written");
-        if let Some(hard_state) = ready.hs() {
-            node.store().wl().set_hardstate(hard_state.clone());
-        }
-        mail.extend(ready.take_persisted_messages());
-        let mut light = node.advance(ready);
-        mail.extend(light.take_messages());
-        applied += light.take_committed_entries().iter().filter(|e| !e.data.is_empty()).count();
-        node.advance_apply();
-    }
-    applied as u64
-}
-
-fn saturated(mut scenario: Scenario, nodes: u64, think: u64) -> Scenario {
-    scenario.cluster.nodes = nodes;
-    scenario.cluster.clients = 5;
-    scenario.node.heartbeat_ticks = 5;
-    scenario.workload.pace = Pace::Closed { think };
-    scenario.workload.mix = Mix { get: 50, put: 50, delete: 0, cas: 0, append: 0 };
-    scenario.limits.storm = if think == 0 { 60_000_000_000 } else { 600_000_000_000 };
-    scenario.limits.events_max = u64::MAX;
-    scenario.limits.steps_max = u64::MAX;
-    scenario
-}
-
-/// A scenario with another number of nodes and a storm of 4 s.
-fn short(mut scenario: Scenario, nodes: u64) -> Scenario {
-    scenario.cluster.nodes = nodes;
-    scenario.limits.storm = 4_000_000_000;
-    scenario
-}
-
-/// Runs the stock scenarios as `squall` does for its profile. The bare loop runs too, or the compiler would take it
-/// for cold code, and the ratios would be too good.
-pub(crate) fn train() -> Result<(), String> {
-    for name in soak::must_pass()? {
-        measure(&soak::named(&name)?, fast::SEEDS);
-    }
-    bare_loop(3, 100_000);
-    bare_loop(5, 100_000);
-    Ok(())
-}
-
-/// Measures everything `rounds` times and prints medians.
-pub(crate) fn run(rounds: usize) -> Result<String, String> {
-    let (steady, chaos, swarm) =
-        (soak::named("steady")?, soak::named("chaos")?, soak::named("swarm")?);
-    println!("medians of {rounds} rounds, CPU time, one process, one thread");
-    println!(
-        "{:<12} {:>5} {:>10} {:>10} {:>10} {:>9} {:>8} {:>9} {:>7}",
-        "load",
-        "nodes",
-        "steps/s",
-        "events/s",
-        "virtual/s",
-        "ops/s",
-        "seeds/s",
-        "bare op/s",
-        "ratio"
-    );
-    for nodes in [3, 5] {
-        let loads = [
-            ("saturated", saturated(steady.clone(), nodes, 0), 2),
-            ("light", saturated(steady.clone(), nodes, 100_000_000), 2),
-            ("faulty", short(chaos.clone(), nodes), 100),
-            ("swarm", short(swarm.clone(), nodes), 100),
-        ];
-        for (name, scenario, seeds) in loads {
-            let mut all: [Vec<f64>; 6] = Default::default();
-            for round in 0..rounds as u64 {
-                let figures = measure(&scenario, round * seeds..(round + 1) * seeds);
-                let bare = bare_loop(nodes, 100_000);
-                for (values, value) in all.iter_mut().zip([
-                    figures.dues,
-                    figures.events,
-                    figures.virtual_seconds,
-                    figures.ops,
-                    figures.seeds,
-                    bare,
-                ]) {
-                    values.push(value);
+impl Bench {
+    pub(crate) fn run(self, sh: &Shell) -> Result<()> {
+        let squall = &repo::squall(sh)?;
+        sh.change_dir(repo::scratch(sh, "bench")?);
+        match self {
+            Bench::Run { scenarios } => {
+                for scenario in &scenarios {
+                    let hash = cmd!(sh, "{squall} __hash {scenario} --seeds 0..50");
+                    let seconds = median_cpu_seconds(|_| Ok(hash.read().map(drop)?))?;
+                    println!("{scenario:<20} {:>6.1} seeds per CPU-second", 50.0 / seconds);
                 }
             }
-            let [dues, events, virtual_seconds, ops, seeds, bare] = all.map(median);
-            println!(
-                "{name:<12} {nodes:>5} {dues:>10.0} {events:>10.0} {virtual_seconds:>10.0} \
-                 {ops:>9.0} {seeds:>8.1} {bare:>9.0} {:>7.2}",
-                bare / ops
-            );
+            Bench::Instructions => {
+                repo::require(sh, "valgrind")?;
+                let count = |seeds: &str| -> Result<u64> {
+                    let callgrind = cmd!(sh, "valgrind --tool=callgrind {squall} __hash chaos");
+                    let log = callgrind.args(["--seeds", seeds]).read_stderr()?;
+                    let count = log.lines().find_map(|line| line.split("Collected : ").nth(1));
+                    Ok(count.context("callgrind printed no count")?.trim().parse()?)
+                };
+                let mut events = 0;
+                for seed in ["1", "2", "3", "4"] {
+                    let result = repo::summary(cmd!(sh, "{squall} run chaos --seed {seed}"))?;
+                    events += result["events"].as_u64().context("no event count")?;
+                }
+                // Subtracting a one-seed run cancels the cost of starting the process.
+                println!("{} instructions per event", (count("0..5")? - count("0..1")?) / events);
+            }
+            Bench::Check => {
+                for (operations, unknown) in [(1_000, 10), (10_000, 0), (10_000, 10), (100_000, 0)]
+                {
+                    let seconds = median_cpu_seconds(|seed| {
+                        sh.write_file("history.edn", register_history(operations, unknown, seed))?;
+                        let (code, output) = repo::verdict(cmd!(sh, "{squall} check history.edn"))?;
+                        ensure!(code == 0, "a linearizable history did not pass:\n{output}");
+                        Ok(())
+                    })?;
+                    println!("{operations:>7} operations, {unknown:>2}% unknown: {seconds:.2} s");
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Calls `round` five times and returns the median CPU time of the processes that it ran.
+fn median_cpu_seconds(mut round: impl FnMut(u64) -> Result<()>) -> Result<f64> {
+    // Fields 16 and 17 of proc_pid_stat(5) are the children's user and system time in 10 ms ticks.
+    let child_ticks = || -> Result<u64> {
+        let stat = std::fs::read_to_string("/proc/self/stat").context("benchmarks need Linux")?;
+        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+        fields.skip(13).take(2).map(|field| Ok(field.parse::<u64>()?)).sum()
+    };
+    let mut samples = Vec::new();
+    for number in 1..=5 {
+        let before = child_ticks()?;
+        round(number)?;
+        samples.push(child_ticks()? - before);
+    }
+    samples.sort_unstable();
+    Ok(samples[2] as f64 / 100.0)
+}
+
+/// Generates a linearizable history of Jepsen's standard workload in EDN: ten processes read, write
+/// and compare-and-set one register with five values. `unknown` percent of the updates time out.
+fn register_history(operations: u64, unknown: u64, seed: u64) -> String {
+    let mut state = seed;
+    let mut below = |bound: u64| {
+        // Knuth's MMIX generator.
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 33) % bound
+    };
+    let (mut edn, mut register, mut invoked) = (String::new(), None, 0);
+    let mut processes: Vec<(u64, Option<String>, bool)> =
+        (0..10).map(|p| (p, None, false)).collect();
+    while invoked < operations || processes.iter().any(|(_, pending, _)| pending.is_some()) {
+        let (process, pending, timed_out) = &mut processes[below(10) as usize];
+        if let Some(completion) = pending.take() {
+            edn += &completion;
+            // As in Jepsen, a new process replaces one whose operation timed out.
+            *process += if *timed_out { 10 } else { 0 };
+        } else if invoked < operations {
+            invoked += 1;
+            let (from, to) = (below(5), below(5));
+            let (f, argument, applies) = match below(3) {
+                0 => ("read", "nil".to_owned(), true),
+                1 => ("write", to.to_string(), true),
+                _ => ("cas", format!("[{from} {to}]"), register == Some(from)),
+            };
+            let read = register.filter(|_| f == "read").map(|value| value.to_string());
+            register = if applies && f != "read" { Some(to) } else { register };
+            *timed_out = f != "read" && below(100) < unknown;
+            let outcome = if *timed_out { "info" } else { ["fail", "ok"][usize::from(applies)] };
+            let line = |kind, value| {
+                format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")
+            };
+            edn += &line("invoke", &argument);
+            *pending = Some(line(outcome, read.as_ref().unwrap_or(&argument)));
         }
     }
-    Ok("ratio: CPU per completed operation beside CPU per put of the bare loop".to_owned())
+    edn
 }

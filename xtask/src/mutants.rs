@@ -1,147 +1,198 @@
-//! `cargo xtask mutants`: bugs that no list of flaws has. Small changes to the `raft` crate and to
-//! the node, one at a time, as an author's slip or a wrong thought would leave them; which of them
-//! does a stock scenario see, and after how many seeds?
+//! Mutation testing of the built-in scenarios.
 //!
-//! The lists `mutants/*.toml` name a place of a file and the text that replaces it. A copy of the
-//! workspace and of the library is changed at all places at once, each change behind a switch, and
-//! built once; an environment variable turns one on. Neither the repository nor what it builds
-//! elsewhere is touched.
-//!
-//! `swarm` comes first, then a tenth as many seeds of every other scenario that must pass. One that
-//! nobody can see (it changes what is allowed, or only how fast) says so in its entry, and is an
-//! error if it is found after all. The others that live are gaps, and are named.
+//! Each entry in `xtask/mutants/*.toml` replaces a snippet of `raft`, `squall-node` or
+//! `squall-kit` with a subtly wrong version behind a runtime switch. All mutants are applied to a
+//! copy of the sources and compiled once; an environment variable then enables one at a time. A
+//! mutant is killed if a sweep fails. Equivalent mutants are marked with a `survives` reason.
 
-mod list;
-mod workspace;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
-use std::path::Path;
-use std::process::Command;
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use serde_json::Value;
+use xshell::{Shell, cmd};
 
-use list::Mutant;
-use squall_sweep::Summary;
+use crate::repo;
 
-use crate::{process, soak};
+/// The mutated packages and their directories. `raft` is copied from the registry into the copy of
+/// the workspace.
+const PACKAGES: [(&str, &str); 3] =
+    [("raft", "raft"), ("node", "crates/systems/node"), ("kit", "crates/sdk/kit")];
 
-/// The variable that turns a mutant on, by its number.
-const SWITCH: &str = "SQUALL_MUTANT";
+/// Appended to each mutated crate.
+const SWITCH: &str = r#"
+pub(crate) fn mutant_enabled(number: usize) -> bool {
+    static ENABLED: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();
+    *ENABLED.get_or_init(|| std::env::var("SQUALL_MUTANT").ok()?.parse().ok()) == Some(number)
+}
+"#;
 
-/// The seeds that are run are far from those that scenarios were made with.
-const BASE: u64 = 7_000_000;
-
-/// After this much real time a node that never answers is a failure.
-const WALL_LIMIT: &str = "60s";
-
-/// Which mutants are tried, and how long.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Options {
-    /// How many seeds of `swarm`; of each other scenario a tenth.
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
-    seeds: u64,
-    /// Only these mutants, or all of these packages.
-    #[arg(value_name = "MUTANT|PACKAGE")]
-    only: Vec<String>,
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Mutant {
+    id: String,
+    /// A description of the resulting bug.
+    breaks: String,
+    /// The source file, relative to the package.
+    file: PathBuf,
+    /// The snippet to replace. It must occur exactly once in the file.
+    from: String,
+    /// The replacement, in which `MUTANT` is true if this mutant is enabled.
+    to: String,
+    /// The reason why no scenario can detect the mutant.
+    survives: Option<String>,
+    #[serde(skip)]
+    package: &'static str,
+    #[serde(skip)]
+    number: usize,
 }
 
-/// The result of one.
-enum Found {
-    /// A scenario failed: its name, after how many seeds, and the signature.
-    After(String, u64, String),
-    /// None did.
-    Survived,
+/// Returns all mutants, with `file` made relative to the workspace.
+fn load(sh: &Shell) -> Result<Vec<Mutant>> {
+    let mut mutants = Vec::new();
+    for (package, dir) in PACKAGES {
+        let text = sh.read_file(repo::root().join(format!("xtask/mutants/{package}.toml")))?;
+        let tables: BTreeMap<String, Vec<Mutant>> = toml::from_str(&text).context(package)?;
+        for mutant in tables.into_values().flatten() {
+            let (file, number) = (Path::new(dir).join(&mutant.file), mutants.len());
+            mutants.push(Mutant { file, package, number, ..mutant });
+        }
+    }
+    Ok(mutants)
 }
 
-/// Runs it.
-/// Fails if the mutants do not build, or one is found of which its entry says that nobody can see
-/// it.
-pub(crate) fn mutants(options: &Options) -> Result<String, String> {
-    let all = list::read()?;
-    let asked = |mutant: &&Mutant| {
-        options.only.is_empty()
-            || options.only.contains(&mutant.id)
-            || options.only.contains(&mutant.package)
+pub(crate) fn run(sh: &Shell, filter: &[String], seeds: u64) -> Result<()> {
+    let all = load(sh)?;
+    let is_selected = |mutant: &&Mutant| {
+        filter.is_empty() || filter.iter().any(|name| *name == mutant.id || name == mutant.package)
     };
-    let asked: Vec<&Mutant> = all.iter().filter(asked).collect();
-    if asked.is_empty() {
-        return Err("mutants: there is none of this name".into());
-    }
-    let squall = workspace::build(&all)?;
-    let mut others = soak::must_pass()?;
+    let selected: Vec<&Mutant> = all.iter().filter(is_selected).collect();
+    ensure!(!selected.is_empty(), "no mutant matches {filter:?}");
+    let squall = build(sh, &all)?;
+    let mut others = repo::passing_scenarios(sh)?;
     others.retain(|name| name != "swarm");
-    let [mut found, mut known, mut gaps, mut wrong] = [0, 0, 0, 0];
-    for mutant in &asked {
-        let outcome = hunt(&squall, mutant, &others, options.seeds)?;
-        println!("{}", line(mutant, &outcome));
-        match (&outcome, &mutant.survives) {
-            (Found::After(..), None) => found += 1,
-            (Found::After(..), Some(_)) => wrong += 1,
-            (Found::Survived, Some(_)) => known += 1,
-            (Found::Survived, None) => gaps += 1,
+
+    let (mut killed, mut missed, mut mislabeled) = (0, 0, 0);
+    for mutant in &selected {
+        let mut failure = None;
+        for (scenarios, seeds) in
+            [(&["swarm".to_owned()][..], seeds), (&others, seeds.div_ceil(10))]
+        {
+            let (out, seeds) = (repo::scratch(sh, "mutant-results")?, seeds.to_string());
+            // These seeds were not used while the scenarios were tuned.
+            let sweep = cmd!(sh, "{squall} sweep {scenarios...} --seed 7000000 -n {seeds} -x");
+            let sweep = sweep.args(["--verify=none", "--wall-limit=60s", "--out"]).arg(out);
+            let summary = repo::summary(sweep.env("SQUALL_MUTANT", mutant.number.to_string()))?;
+            failure = summary["signatures"].get(0).cloned();
+            if failure.is_some() {
+                break;
+            }
+        }
+        let outcome = match (&failure, &mutant.survives) {
+            (Some(failure), _) => {
+                format!("killed by {}: {}", failure["first"]["scenario"], failure["sig"])
+            }
+            (None, Some(reason)) => format!("equivalent: {reason}"),
+            (None, None) => format!("MISSED: {}", mutant.breaks),
+        };
+        println!("{}/{:<44} {outcome}", mutant.package, mutant.id);
+        killed += usize::from(failure.is_some());
+        missed += usize::from(failure.is_none() && mutant.survives.is_none());
+        mislabeled += usize::from(failure.is_some() && mutant.survives.is_some());
+    }
+    println!("{killed} of {} mutants killed, {missed} missed", selected.len());
+    ensure!(mislabeled == 0, "{mislabeled} mutants are marked as equivalent but were killed");
+    Ok(())
+}
+
+/// Builds a `squall` binary that contains all mutants and returns its path.
+fn build(sh: &Shell, mutants: &[Mutant]) -> Result<PathBuf> {
+    let metadata: Value =
+        serde_json::from_str(&cmd!(sh, "cargo metadata --format-version 1").read()?)?;
+    let raft = metadata["packages"].as_array().into_iter().flatten().find(|p| p["name"] == "raft");
+    let raft = raft.and_then(|package| Path::new(package["manifest_path"].as_str()?).parent());
+    let raft = raft.context("`raft` is not a dependency")?;
+    let (copy, target) = (repo::scratch(sh, "mutants")?, repo::target_dir().join("mutants"));
+    cmd!(sh, "cp -Rp Cargo.toml Cargo.lock README.md crates scenarios xtask {copy}").run()?;
+    cmd!(sh, "cp -R {raft} {copy}/raft").run()?;
+
+    let _dir = sh.push_dir(&copy);
+    for (file, mutants) in by_file(mutants) {
+        sh.write_file(file, mutate(&sh.read_file(file)?, &mutants)?)?;
+    }
+    for (_, dir) in PACKAGES {
+        let lib = format!("{dir}/src/lib.rs");
+        sh.write_file(&lib, sh.read_file(&lib)? + SWITCH)?;
+    }
+    let manifest =
+        sh.read_file("Cargo.toml")?.replace("exclude = [\"crates", "exclude = [\"raft\", \"crates");
+    sh.write_file("Cargo.toml", manifest + "\n[patch.crates-io]\nraft = { path = \"raft\" }\n")?;
+    let build = cmd!(sh, "cargo build --release -p squall-cli --bin squall --target-dir {target}");
+    build.env("RUSTFLAGS", "--cap-lints=allow").run()?;
+    Ok(target.join("release/squall"))
+}
+
+fn by_file(mutants: &[Mutant]) -> BTreeMap<&Path, Vec<&Mutant>> {
+    let mut files = BTreeMap::<_, Vec<_>>::new();
+    for mutant in mutants {
+        files.entry(&*mutant.file).or_default().push(mutant);
+    }
+    files
+}
+
+/// Applies all mutants of one file to its source.
+fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
+    let mut sites = Vec::new();
+    for mutant in mutants {
+        let offsets: Vec<usize> = source.match_indices(&mutant.from).map(|(at, _)| at).collect();
+        let (id, file, count) = (&mutant.id, mutant.file.display(), offsets.len());
+        ensure!(count == 1, "{id}: the snippet occurs {count} times in {file}");
+        ensure!(mutant.to.contains("MUTANT"), "{id}: the replacement has no `MUTANT` switch");
+        sites.push((offsets[0], mutant));
+    }
+    sites.sort_by_key(|&(offset, _)| offset);
+    let (mut mutated, mut copied) = (String::new(), 0);
+    for (offset, mutant) in sites {
+        ensure!(offset >= copied, "{}: the snippet overlaps another mutant's", mutant.id);
+        mutated += &source[copied..offset];
+        mutated +=
+            &mutant.to.replace("MUTANT", &format!("crate::mutant_enabled({})", mutant.number));
+        copied = offset + mutant.from.len();
+    }
+    Ok(mutated + &source[copied..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workspace_mutants_apply_to_the_current_sources() {
+        let sh = Shell::new().unwrap();
+        let mut mutants = load(&sh).unwrap();
+        mutants.retain(|mutant| mutant.package != "raft");
+        assert!(!mutants.is_empty());
+        for (file, mutants) in by_file(&mutants) {
+            mutate(&sh.read_file(repo::root().join(file)).unwrap(), &mutants).unwrap();
         }
     }
-    let sum = format!(
-        "mutants: {found} of {} found, {known} cannot be found, {gaps} should be found and are not",
-        asked.len()
-    );
-    match wrong {
-        0 => Ok(sum),
-        _ => Err(format!("{sum}; {wrong} were found although their entry rules that out")),
+
+    #[test]
+    fn snippets_must_be_unique_and_disjoint() {
+        let mutant = |from: &str, number| Mutant {
+            from: from.into(),
+            to: "MUTANT".into(),
+            number,
+            ..Mutant::default()
+        };
+        let (a, b, c) = (mutant("x > 1", 1), mutant("y", 2), mutant("&& x", 3));
+        let mutated = mutate("y && x > 1;", &[&a, &b]).unwrap();
+        assert_eq!(mutated, "crate::mutant_enabled(2) && crate::mutant_enabled(1);");
+        let error = |source, mutants| mutate(source, mutants).unwrap_err().to_string();
+        let (only_a, only_b, both) = ([&a], [&b], [&a, &c]);
+        assert!(error("y", &only_a).contains("0 times"));
+        assert!(error("yy", &only_b).contains("2 times"));
+        assert!(error("y && x > 1", &both).contains("overlaps"));
     }
-}
-
-/// The line of one mutant.
-fn line(mutant: &Mutant, outcome: &Found) -> String {
-    let name = format!("{}/{}", mutant.package, mutant.id);
-    match (outcome, &mutant.survives) {
-        (Found::After(scenario, seeds, signature), None) => {
-            format!("{name:<48} {scenario:<18} {seeds:>5}  {signature}")
-        }
-        (Found::After(scenario, seeds, signature), Some(why)) => {
-            format!("{name:<48} {scenario:<18} {seeds:>5}  {signature}, though: {why}")
-        }
-        (Found::Survived, Some(why)) => format!("{name:<48} lives: {why}"),
-        (Found::Survived, None) => format!("{name:<48} NOT SEEN: {}", mutant.breaks),
-    }
-}
-
-fn hunt(squall: &Path, mutant: &Mutant, others: &[String], seeds: u64) -> Result<Found, String> {
-    let swarm = sweep(squall, mutant, &["swarm".to_owned()], seeds)?;
-    if matches!(swarm, Found::After(..)) {
-        return Ok(swarm);
-    }
-    sweep(squall, mutant, others, seeds.div_ceil(10))
-}
-
-fn sweep(
-    squall: &Path,
-    mutant: &Mutant,
-    scenarios: &[String],
-    seeds: u64,
-) -> Result<Found, String> {
-    // What is stored of one mutant is nothing that the next one may resume.
-    let out = process::target().join("mutants/out");
-    let _ = std::fs::remove_dir_all(&out);
-    let mut command = Command::new(squall);
-    command.arg("sweep").arg("--out").arg(&out).args(scenarios).current_dir(process::root());
-    command.args(["-n", &seeds.to_string(), "--seed", &BASE.to_string(), "-x"]);
-    command.args(["--verify", "none", "--wall-limit", WALL_LIMIT]);
-    command.args(["--format", "json", "--progress", "none"]);
-    command.env(SWITCH, mutant.number.to_string());
-    let (code, stdout, stderr) = process::output(&mut command)?;
-    first(&stdout)
-        .map_err(|error| format!("{}: sweep ended with {code}: {error}\n{stderr}", mutant.id))
-}
-
-/// The first failure of a sweep, by seeds: from its last line.
-fn first(lines: &str) -> Result<Found, String> {
-    let last = lines.lines().last().unwrap_or_default();
-    let summary: Summary = serde_json::from_str(last).map_err(|error| error.to_string())?;
-    let failures = summary.signatures.iter();
-    Ok(match failures.min_by_key(|signature| signature.first.seed) {
-        None => Found::Survived,
-        Some(signature) => Found::After(
-            signature.first.scenario.clone(),
-            signature.first.seed - BASE + 1,
-            signature.sig.clone(),
-        ),
-    })
 }

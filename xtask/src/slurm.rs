@@ -1,219 +1,264 @@
-//! The proof that a sweep survives a real cluster: a job array on a real Slurm loses a worker and a
-//! node, and the merged result is, byte for byte, that of one process.
+//! An end-to-end test of sharded sweeps on a real Slurm cluster.
 //!
-//! The batch script is the one that is shipped. A second job shows that a job which is cancelled
-//! stays so, although the script puts killed workers back into the queue.
-
-mod cluster;
-mod job;
-mod processes;
+//! A job array runs the shipped batch script while one worker is killed and one node is taken
+//! down. The merged result must be byte-identical to that of a single process. A second job checks
+//! that the script, which requeues killed workers, does not requeue a canceled task.
+//!
+//! The cluster is private: its daemons listen on loopback, keep their state in a temporary
+//! directory, and need neither root nor systemd.
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::process;
-use cluster::Cluster;
-use job::Job;
+use anyhow::{Context, Result, bail, ensure};
+use xshell::{Shell, cmd};
 
-/// Node daemons, each with one processor.
-const NODES: usize = 3;
+use crate::repo;
 
-/// Tasks of the array: twice as many as nodes, so that some wait.
+const NODES: u16 = 3;
+/// More tasks than nodes, so that some of them are queued.
 const TASKS: usize = 6;
+/// The prefix of a cluster's directory name, followed by the id of the process that owns it.
+const DIR_PREFIX: &str = "squall-slurm-";
 
-/// What is swept. One scenario passes; of the other many seeds fail, so that there is something
-/// to merge.
-const SCENARIOS: [&str; 2] = ["chaos", "raftexample"];
-const SEEDS: &str = "0..200";
-const CHUNK: &str = "5";
-
-/// A requeued task must not be let go in the second in which it was killed: Slurm would take it for
-/// the old one and end it.
-const BEFORE_RELEASE: Duration = Duration::from_secs(4);
-
-/// How the proof is run.
-#[derive(Debug, Default, clap::Args)]
-pub(crate) struct Options {
-    /// How often.
-    #[arg(long, default_value_t = 1)]
-    repeat: u32,
-    /// The program; built if not given.
-    #[arg(long)]
-    squall: Option<PathBuf>,
+pub(crate) fn run(sh: &Shell) -> Result<()> {
+    // Debian installs the daemons outside an ordinary user's PATH.
+    sh.set_var("PATH", format!("{}:/usr/sbin:/sbin", sh.var("PATH")?));
+    for program in ["slurmctld", "slurmd", "sbatch", "munged"] {
+        repo::require(sh, program)?;
+    }
+    let squall = repo::squall(sh)?;
+    let cluster = Cluster::new(sh)?;
+    cluster.start().and_then(|()| test(&cluster, &squall)).with_context(|| cluster.log_tails())
 }
 
-/// Runs the proof as often as asked.
-/// Fails if a promise is broken; if Slurm is not installed and `SQUALL_REQUIRE_SLURM` is 1.
-pub(crate) fn slurm(options: &Options) -> Result<String, String> {
-    let missing = Cluster::missing();
-    if !missing.is_empty() {
-        let message = format!("slurm: not installed: {}", missing.join(" "));
-        if std::env::var("SQUALL_REQUIRE_SLURM").is_ok_and(|value| value == "1") {
-            return Err(message);
-        }
-        return Ok(format!("SKIP {message}"));
-    }
-    let squall = match &options.squall {
-        Some(path) => path.canonicalize().map_err(|e| format!("{}: {e}", path.display()))?,
-        None => process::squall()?,
-    };
-    cluster::end_orphans();
-    let mut last = String::new();
-    for _ in 0..options.repeat.max(1) {
-        let started = Instant::now();
-        let cluster = Cluster::start(NODES)?;
-        let up = started.elapsed();
-        let summary = prove(&cluster, &squall).map_err(|error| format!("slurm: {error}"));
-        let summary = summary.map_err(|error| format!("{error}\n{}", cluster.logs()))?;
-        let directory = cluster.directory().to_owned();
-        drop(cluster);
-        if directory.exists() {
-            return Err(format!("slurm: {} is still there", directory.display()));
-        }
-        if !last.is_empty() {
-            println!("{last}");
-        }
-        last = format!(
-            "PASS slurm: {summary}; cluster up in {:.1}s, all in {:.1}s",
-            up.as_secs_f64(),
-            started.elapsed().as_secs_f64()
-        );
-    }
-    Ok(last)
-}
-
-/// One array with all that can happen to it; returns the summary.
-fn prove(cluster: &Cluster, squall: &Path) -> Result<String, String> {
-    let directory = cluster.directory();
-    let (plan, alone) = (directory.join("plan.json"), directory.join("alone"));
-    let (chunks, cancelled) = (directory.join("chunks"), directory.join("cancelled"));
-    let run = |arguments: &[&str], paths: &[&Path]| {
-        let mut command = Command::new(squall);
-        command.args(arguments).args(paths).current_dir(process::root());
-        process::output(&mut command).map(|output| (command, output))
-    };
-    let planning = [&["plan"][..], &SCENARIOS, &["--seeds", SEEDS, "--chunk", CHUNK, "--out"]];
-    expect_success(run(&planning.concat(), &[&plan])?)?;
-
-    let started = Instant::now();
-    let job = Job::submit(cluster, squall, TASKS, &plan, &chunks)?;
-    let lost = trouble(cluster, &job)?;
-    job.finish(Duration::from_secs(180))?;
-    let array = started.elapsed();
-
-    // The reference comes second, so that it does not warm anything up for the array.
-    let mut reference = Command::new(squall);
-    reference.arg("sweep").arg("--plan").arg(&plan).arg("--out").arg(&alone).arg("--worker");
-    expect_success((command_name(&reference), process::output(&mut reference)?))?;
-    let restarts = job.completed()?;
-    for task in lost {
-        if restarts[task] == 0 {
-            return Err(format!("task {task} was in trouble and was not restarted"));
-        }
-    }
-    same_files(&alone, &chunks)?;
-    let merge = |from: &Path| -> Result<(i32, String), String> {
-        let mut command = Command::new(squall);
-        command.args(["merge", "--format", "json", "--plan"]).arg(&plan).arg(from);
-        let (code, stdout, stderr) = process::output(&mut command)?;
-        if code != 0 && code != 100 {
-            return Err(format!("{command:?} ended with {code}: {stdout}{stderr}"));
-        }
-        Ok((code, stdout))
-    };
-    let (one, many) = (merge(&alone)?, merge(&chunks)?);
-    if one != many || one.1.is_empty() {
-        return Err(format!("merged otherwise:\n{}\nand not\n{}", many.1, one.1));
-    }
-    cancelled_stays_cancelled(cluster, squall, &plan, &cancelled)?;
-    Ok(format!(
-        "{TASKS} tasks on {NODES} nodes, a worker killed, a node lost, {} restarts, array in \
-         {:.1}s; {} bytes merged as by one process; a cancelled task stays so",
-        restarts.iter().sum::<u32>(),
-        array.as_secs_f64(),
-        many.1.len(),
-    ))
-}
-
-/// Kills the worker of one task and takes the node of another one away. Returns the tasks.
-fn trouble(cluster: &Cluster, job: &Job<'_>) -> Result<[usize; 2], String> {
-    let (killed, lost) = (1, 2);
+fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
+    let sh = cluster.sh;
+    // Many seeds of `raftexample` fail, so there are findings to merge.
+    cmd!(sh, "{squall} sweep plan chaos raftexample --seeds 0..200 --chunk 5 --out plan.json")
+        .run()?;
+    let job = Job::submit(cluster, squall, TASKS, "sharded")?;
+    let (killed, evicted) = (1, 2);
     let worker = job.worker(killed)?;
-    let node = job.node(lost)?;
-    processes::signal(worker, "KILL");
-    let node_name = format!("NodeName={node}");
-    cluster.ask("scontrol", &["update", &node_name, "State=DOWN", "Reason=test"])?;
-    let at = Instant::now();
-    for task in [killed, lost] {
-        job.requeued(task)?;
+    let task = job.task(evicted);
+    let node = wait_for("the task to start", || {
+        cmd!(sh, "squeue -h -j {task} -t R -o %N").read().ok().filter(|node| !node.is_empty())
+    })?;
+    signal(sh, worker, "KILL");
+    cmd!(sh, "scontrol update NodeName={node} State=DOWN Reason=test").run()?;
+    for task in [killed, evicted] {
+        wait_for("a requeue", || job.status(task).ok().filter(|(_, restarts)| *restarts > 0))?;
     }
-    sleep(BEFORE_RELEASE.saturating_sub(at.elapsed()));
-    // The node may be back by itself, for its daemon lives.
-    let _ = cluster.ask("scontrol", &["update", &node_name, "State=RESUME"]);
-    for task in [killed, lost] {
-        job.release(task)?;
+    // Slurm mistakes a task that restarts within the same second for the killed one.
+    sleep(Duration::from_secs(4));
+    // This fails if the node has already rejoined by itself.
+    let _ = cmd!(sh, "scontrol update NodeName={node} State=RESUME").output();
+    for task in [killed, evicted].map(|task| job.task(task)) {
+        // By default a requeued task waits for two minutes.
+        cmd!(sh, "scontrol update JobId={task} StartTime=now").run()?;
     }
-    Ok([killed, lost])
-}
+    job.wait()?;
+    for task in 0..TASKS {
+        let (state, _) = job.status(task)?;
+        ensure!(state == "COMPLETED", "task {task} is {state}");
+    }
 
-/// A task that is cancelled does not come back.
-fn cancelled_stays_cancelled(
-    cluster: &Cluster,
-    squall: &Path,
-    plan: &Path,
-    chunks: &Path,
-) -> Result<(), String> {
-    let job = Job::submit(cluster, squall, 1, plan, chunks)?;
+    cmd!(sh, "{squall} sweep --plan plan.json --out single --worker").output()?;
+    let expected = chunks(sh, "single")?;
+    ensure!(!expected.is_empty() && chunks(sh, "sharded")? == expected, "the chunk files differ");
+    let merge =
+        |dir| repo::verdict(cmd!(sh, "{squall} sweep merge --format json --plan plan.json {dir}"));
+    ensure!(merge("sharded")? == merge("single")?, "the merged results differ");
+
+    let job = Job::submit(cluster, squall, 1, "canceled")?;
     job.worker(0)?;
-    job.cancel()?;
-    job.finish(Duration::from_secs(30))?;
-    let (state, restarts) = job.state(0)?;
-    if (state.as_str(), restarts) != ("CANCELLED", 0) {
-        return Err(format!("the cancelled task is {state} after {restarts} restarts"));
-    }
+    sh.cmd("scancel").arg(&job.id).run()?;
+    job.wait()?;
+    let status = job.status(0)?;
+    ensure!(status == ("CANCELLED".to_owned(), 0), "the canceled task is {status:?}");
     Ok(())
 }
 
-fn command_name(command: &Command) -> Command {
-    let mut named = Command::new(command.get_program());
-    named.args(command.get_args());
-    named
+/// Returns the contents of the chunk files in `dir`, ordered by name.
+fn chunks(sh: &Shell, dir: &str) -> Result<Vec<Vec<u8>>> {
+    let mut files = sh.read_dir(dir)?;
+    files.retain(|path| file_name(path).starts_with("chunk-"));
+    files.iter().map(|path| Ok(fs::read(path)?)).collect()
 }
 
-fn expect_success((command, output): (Command, (i32, String, String))) -> Result<(), String> {
-    match output {
-        (0, _, _) => Ok(()),
-        (code, stdout, stderr) => Err(format!("{command:?} ended with {code}: {stdout}{stderr}")),
+/// A local Slurm cluster, which is shut down on drop.
+struct Cluster<'a> {
+    sh: &'a Shell,
+    dir: PathBuf,
+}
+
+impl<'a> Cluster<'a> {
+    /// Creates the cluster's directory and points `sh` at it, so that no command can reach another
+    /// cluster. Also cleans up after interrupted earlier runs.
+    fn new(sh: &'a Shell) -> Result<Self> {
+        for dir in sh.read_dir(std::env::temp_dir())? {
+            let owner = file_name(&dir).strip_prefix(DIR_PREFIX).map(|pid| format!("/proc/{pid}"));
+            if owner.is_some_and(|process| !sh.path_exists(process)) {
+                destroy(sh, &dir);
+            }
+        }
+        let inherited = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+        for name in inherited {
+            let prefixes = ["SLURM", "SBATCH", "SQUEUE", "SCANCEL", "SINFO"];
+            ensure!(!prefixes.iter().any(|p| name.starts_with(p)), "unset {name} to run this test");
+        }
+        let dir = std::env::temp_dir().join(format!("{DIR_PREFIX}{}", std::process::id()));
+        for subdir in ["state", "spool", "log", "run"] {
+            sh.create_dir(dir.join(subdir))?;
+        }
+        sh.change_dir(&dir);
+        sh.set_var("SLURM_CONF", dir.join("slurm.conf"));
+        Ok(Cluster { sh, dir })
+    }
+
+    /// Starts the daemons and waits until all nodes are idle.
+    fn start(&self) -> Result<()> {
+        let Cluster { sh, dir } = self;
+        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+        let mut ports = (20_000..30_000).step_by(10).skip(std::process::id() as usize % 900);
+        let port =
+            ports.find(|&port| (port..=port + NODES).all(is_free)).context("no free ports")?;
+        let config = format!(
+            include_str!("slurm.conf"),
+            dir = dir.display(),
+            host = cmd!(sh, "hostname -s").read()?,
+            user = cmd!(sh, "id -un").read()?,
+            nodes = NODES,
+            port = port,
+            node_ports = format_args!("{}-{}", port + 1, port + NODES),
+        );
+        sh.write_file("slurm.conf", config)?;
+        cmd!(sh, "sh -c 'umask 077 && head -c 128 /dev/urandom > munge.key'").run()?;
+        cmd!(
+            sh,
+            "munged --force --key-file={dir}/munge.key --socket={dir}/run/munge.sock
+             --pid-file={dir}/run/munged.pid --log-file={dir}/log/munged.log
+             --seed-file={dir}/run/munge.seed"
+        )
+        .run()?;
+        cmd!(sh, "slurmctld -c").run()?;
+        let stepd = repo::require(sh, "slurmstepd")?;
+        for node in (1..=NODES).map(|node| format!("n{node}")) {
+            sh.create_dir(format!("spool/{node}"))?;
+            cmd!(sh, "slurmd -N {node} -d {stepd}").run()?;
+        }
+        let idle = cmd!(sh, "sinfo -h -t idle -o %D");
+        wait_for("the nodes to be idle", || idle.read().ok().filter(|n| *n == NODES.to_string()))?;
+        Ok(())
+    }
+
+    fn log_tails(&self) -> String {
+        let logs = self.sh.read_dir("log").unwrap_or_default();
+        cmd!(self.sh, "tail -n 8 {logs...}").read().unwrap_or_default()
     }
 }
 
-/// The records of two directories are the same files with the same bytes.
-fn same_files(one: &Path, other: &Path) -> Result<(), String> {
-    let read = |directory: &Path| {
-        let records = crate::tidy::children(directory).into_iter().filter(|path| {
-            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            name.starts_with("chunk-")
-        });
-        records
-            .map(|path| {
-                let bytes =
-                    fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-                Ok((path.file_name().unwrap_or_default().to_owned(), bytes))
-            })
-            .collect::<Result<Vec<_>, String>>()
-    };
-    let (one, other) = (read(one)?, read(other)?);
-    if one.is_empty() {
-        return Err("no records were written".to_owned());
+impl Drop for Cluster<'_> {
+    fn drop(&mut self) {
+        destroy(self.sh, &self.dir);
     }
-    if one.len() != other.len() {
-        return Err(format!("{} records, and {} by one process", other.len(), one.len()));
+}
+
+/// Kills every process of the cluster in `dir`, including job steps, and removes the directory.
+fn destroy(sh: &Shell, dir: &Path) {
+    let marker = [format!("SLURM_CONF={}", dir.join("slurm.conf").display())];
+    let _ = wait_for("the daemons to exit", || {
+        let remaining = processes_with_env(&marker);
+        remaining.iter().for_each(|&pid| signal(sh, pid, "KILL"));
+        remaining.is_empty().then_some(())
+    });
+    let _ = fs::remove_dir_all(dir);
+}
+
+/// A job array that runs the shipped batch script.
+struct Job<'a> {
+    sh: &'a Shell,
+    id: String,
+}
+
+impl<'a> Job<'a> {
+    fn submit(cluster: &Cluster<'a>, squall: &Path, tasks: usize, out: &str) -> Result<Self> {
+        let Cluster { sh, dir } = cluster;
+        let script = repo::root().join("crates/tools/squall/engines/slurm.sbatch");
+        let last = (tasks - 1).to_string();
+        let sbatch =
+            cmd!(sh, "sbatch --parsable --array=0-{last} --output={dir}/log/job-%A-%a.log");
+        let sbatch = sbatch.args([script, dir.join("plan.json"), dir.join(out)]);
+        Ok(Job { sh, id: sbatch.env("SQUALL", squall).read()? })
     }
-    match one.iter().zip(&other).find(|(a, b)| a != b) {
-        Some((a, _)) => Err(format!("{} has other bytes", a.0.display())),
-        None => Ok(()),
+
+    fn task(&self, index: usize) -> String {
+        format!("{}_{index}", self.id)
     }
+
+    /// Waits for a task's `squall` process and returns its pid. The process must be seen twice, to
+    /// skip short-lived invocations.
+    fn worker(&self, task: usize) -> Result<u32> {
+        let env =
+            [format!("SLURM_ARRAY_JOB_ID={}", self.id), format!("SLURM_ARRAY_TASK_ID={task}")];
+        let is_squall = |pid: &u32| {
+            fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe.ends_with("squall"))
+        };
+        let find = || processes_with_env(&env).into_iter().find(is_squall);
+        wait_for("a worker", || {
+            let pid = find()?;
+            sleep(Duration::from_millis(100));
+            find().filter(|&again| again == pid)
+        })
+    }
+
+    /// Waits until no task is left in the queue.
+    fn wait(&self) -> Result<()> {
+        let queue = self.sh.cmd("squeue").args(["-h", "-j", &self.id]);
+        wait_for("the job to finish", || queue.read().ok()?.is_empty().then_some(()))
+    }
+
+    /// Returns a task's state and restart count.
+    fn status(&self, task: usize) -> Result<(String, u32)> {
+        let task = self.task(task);
+        let text = cmd!(self.sh, "scontrol -o show job {task}").read()?;
+        let field = |key: &'static str| {
+            text.split_whitespace().find_map(|word| word.strip_prefix(key)).context(key)
+        };
+        Ok((field("JobState=")?.to_owned(), field("Restarts=")?.parse()?))
+    }
+}
+
+fn wait_for<T>(condition: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T> {
+    let deadline = Instant::now() + Duration::from_secs(180);
+    while Instant::now() < deadline {
+        if let Some(value) = poll() {
+            return Ok(value);
+        }
+        sleep(Duration::from_millis(50));
+    }
+    bail!("timed out waiting for {condition}")
+}
+
+/// Returns the processes whose environment has all of the given `NAME=VALUE` entries.
+fn processes_with_env(entries: &[String]) -> Vec<u32> {
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| {
+        let env = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        entries.iter().all(|entry| env.split(|&byte| byte == 0).any(|e| e == entry.as_bytes()))
+    })
+    .collect()
+}
+
+/// Sends a signal, ignoring a process that has already exited.
+fn signal(sh: &Shell, pid: u32, name: &str) {
+    let _ = sh.cmd("sh").arg("-c").arg(format!("kill -{name} {pid}")).output();
+}
+
+fn file_name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }

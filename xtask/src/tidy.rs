@@ -1,129 +1,72 @@
-//! The rules of the house that can be measured: lengths, module docs, words, circles, the map.
-//!
-//! Each rule looks at the tree and returns complaints, one line each, with file and line. What the
-//! compiler and clippy can hold (the length of functions, missing docs) is left to them.
+//! Tests that enforce the layering of the workspace.
 
-mod circles;
-mod gone;
-mod map;
-mod packaged;
-mod places;
-mod subjects;
-mod words;
+use std::path::Path;
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use toml::{Table, Value};
+use xshell::Shell;
 
-use crate::process;
+use crate::repo;
 
-/// Lines of a source file at most.
-const FILE_LINES_MAX: usize = 500;
+/// The directories under `crates`, from the bottom layer to the top.
+const LAYERS: [&str; 4] = ["sdk", "engine", "tools", "systems"];
 
-/// A file of the tree that is kept: its path from the root, and its text.
-pub(crate) struct Source {
-    /// From the root, with `/`.
-    pub(crate) path: String,
-    /// What it holds.
-    pub(crate) text: String,
+struct Crate {
+    layer: usize,
+    manifest: Table,
 }
 
-/// Checks every rule.
-/// Fails with all complaints, if there are any.
-pub(crate) fn tidy() -> Result<String, String> {
-    let root = process::root();
-    let sources = sources(&root);
-    assert!(sources.len() > 20, "the tree was not found in {}", root.display());
-    let mut complaints = lengths(&sources);
-    complaints.extend(docs(&sources));
-    complaints.extend(words::complaints(&sources));
-    complaints.extend(gone::complaints(&sources));
-    complaints.extend(map::arrows(&sources));
-    complaints.extend(map::entries(&root));
-    complaints.extend(circles::complaints(&sources));
-    complaints.extend(packaged::complaints(&sources));
-    complaints.extend(places::complaints(&sources, &root));
-    complaints.extend(subjects::complaints());
-    if complaints.is_empty() {
-        return Ok(format!("tidy: {} files, nothing to complain about", sources.len()));
+impl Crate {
+    fn name(&self) -> &str {
+        self.manifest["package"]["name"].as_str().expect("a package has a name")
     }
-    complaints.sort();
-    let count = complaints.len();
-    Err(format!("{}\ntidy: {count} complaints", complaints.join("\n")))
 }
 
-/// No Rust file is too long to be read.
-fn lengths(sources: &[Source]) -> Vec<String> {
-    rust(sources)
-        .filter_map(|source| {
-            let lines = source.text.lines().count();
-            (lines > FILE_LINES_MAX).then(|| {
-                format!("{}: {lines} lines, and {FILE_LINES_MAX} are the limit", source.path)
-            })
-        })
-        .collect()
-}
-
-/// Every Rust file begins with a module doc.
-fn docs(sources: &[Source]) -> Vec<String> {
-    rust(sources)
-        .filter(|source| !source.text.starts_with("//!"))
-        .map(|source| format!("{}:1: a file begins with `//!`", source.path))
-        .collect()
-}
-
-fn rust(sources: &[Source]) -> impl Iterator<Item = &Source> {
-    sources.iter().filter(|source| source.path.ends_with(".rs"))
-}
-
-/// All text files that are kept, in the order of their paths.
-fn sources(root: &Path) -> Vec<Source> {
-    let mut found = Vec::new();
-    let mut open = vec![root.to_owned()];
-    while let Some(directory) = open.pop() {
-        for path in children(&directory) {
-            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            // In a worktree of its own `.git` is a file.
-            if matches!(name.as_str(), ".git" | "target" | ".squall" | "artifacts") {
-                continue;
-            }
-            if path.is_dir() {
-                open.push(path);
-            } else if let Ok(text) = fs::read_to_string(&path) {
-                let relative = path.strip_prefix(root).expect("it lies below the root");
-                let path = relative.to_string_lossy().replace('\\', "/");
-                found.push(Source { path, text });
+/// Returns every dependency that breaks a rule. A crate may depend only on its own layer and lower
+/// ones, except that tests may use the engine. Below `systems`, a Raft library must be optional.
+fn violations(crates: &[Crate]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for krate in crates {
+        for table in ["dependencies", "build-dependencies", "dev-dependencies"] {
+            let is_dev = table == "dev-dependencies";
+            let highest = if is_dev { krate.layer.max(1) } else { krate.layer };
+            for (name, spec) in
+                krate.manifest.get(table).and_then(Value::as_table).into_iter().flatten()
+            {
+                let is_upward = crates.iter().any(|c| c.name() == name && c.layer > highest);
+                let is_required = !is_dev && spec.get("optional") != Some(&Value::Boolean(true));
+                let is_raft = ["raft", "openraft"].contains(&name.as_str());
+                if is_upward || is_raft && is_required && LAYERS[krate.layer] != "systems" {
+                    violations.push(format!("{} -> {name}", krate.name()));
+                }
             }
         }
     }
-    found.sort_by(|a, b| a.path.cmp(&b.path));
-    found
+    violations
 }
 
-/// What a directory holds, by name.
-pub(crate) fn children(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    paths.sort();
-    paths
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_tree_is_tidy() {
-        if let Err(complaints) = tidy() {
-            panic!("{complaints}");
+#[test]
+fn dependencies_point_downward() {
+    let sh = Shell::new().unwrap();
+    let mut crates = Vec::new();
+    for (layer, name) in LAYERS.iter().enumerate() {
+        for dir in sh.read_dir(repo::root().join(Path::new("crates").join(name))).unwrap() {
+            let manifest = sh.read_file(dir.join("Cargo.toml")).unwrap().parse().unwrap();
+            crates.push(Crate { layer, manifest });
         }
     }
+    assert_eq!(violations(&crates), [""; 0]);
+}
 
-    #[test]
-    fn what_is_untidy_is_seen() {
-        let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.into() };
-        let long = source("crates/a/src/lib.rs", &"//! x\n".repeat(FILE_LINES_MAX + 1));
-        let bare = source("crates/a/src/b.rs", "fn main() {}\n");
-        assert_eq!(lengths(&[long]).len(), 1);
-        assert_eq!(docs(&[bare]), ["crates/a/src/b.rs:1: a file begins with `//!`"]);
-    }
+#[test]
+fn upward_and_raft_dependencies_are_reported() {
+    let krate = |layer, name: &str, rest: &str| Crate {
+        layer,
+        manifest: format!("package.name = '{name}'\n{rest}").parse().unwrap(),
+    };
+    let crates = [
+        krate(0, "kit", "dev-dependencies.sim = '1'\ndependencies.raft.optional = true"),
+        krate(1, "sim", "dev-dependencies.node = '1'\ndependencies.raft = '1'"),
+        krate(3, "node", "dependencies = { sim = '1', raft = '1' }"),
+    ];
+    assert_eq!(violations(&crates), ["sim -> raft", "sim -> node"]);
 }

@@ -1,0 +1,31 @@
+name: nightly
+on:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - name: Install Slurm, etcd's sources and the cross-compilers
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends \
+            slurmctld slurmd slurm-client munge python3-venv golang-etcd-server-dev \
+            gcc-i686-linux-gnu libc6-dev-i386-cross \
+            gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
+          rustup target add i686-unknown-linux-gnu aarch64-unknown-linux-gnu
+      - name: Install the linters and mdBook
+        run: |
+          cargo install --locked cargo-deny@0.19.0 mdbook@0.5.2
+          go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+          echo "$(go env GOPATH)/bin" >> "$GITHUB_PATH"
+      - run: cargo xtask nightly --require-all

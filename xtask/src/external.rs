@@ -1,0 +1,129 @@
+//! Suites that depend on external tools.
+
+use std::path::Path;
+
+use anyhow::{Result, bail, ensure};
+use xshell::{Cmd, Shell, cmd};
+
+use crate::repo::{self, Unavailable, VIOLATION};
+
+pub(crate) fn docs(sh: &Shell) -> Result<()> {
+    let doc = cmd!(sh, "cargo doc --workspace --no-deps --lib");
+    doc.env("RUSTDOCFLAGS", "-D warnings").run()?;
+    repo::require(sh, "mdbook")?;
+    Ok(cmd!(sh, "mdbook build crates/book").run()?)
+}
+
+pub(crate) fn licenses(sh: &Shell) -> Result<()> {
+    repo::require(sh, "cargo-deny")?;
+    Ok(cmd!(sh, "cargo deny check").run()?)
+}
+
+/// Validates the shipped templates against the schemas of the systems that consume them. Each
+/// validator must also reject a corrupted copy, which proves that it checks something.
+pub(crate) fn templates(sh: &Shell) -> Result<()> {
+    const GITHUB: &str = "check-jsonschema --builtin-schema vendor.github-workflows";
+    const GITLAB: &str = "check-jsonschema --builtin-schema vendor.gitlab-ci";
+    const BUILDKITE: &str = "check-jsonschema --builtin-schema vendor.buildkite";
+    const KUBERNETES: &str = "kubernetes-validate -k 1.33 --strict";
+    repo::require(sh, "python3")?;
+    let venv = repo::scratch(sh, "validators")?;
+    cmd!(sh, "python3 -m venv {venv}").run()?;
+    cmd!(sh, "{venv}/bin/pip install -q kubernetes-validate==1.37.0 check-jsonschema==0.39.0")
+        .run()?;
+    for (file, validator, valid, invalid) in [
+        ("src/cli/init/system/workflow.yml", GITHUB, "permissions", "permission"),
+        ("src/cli/init/workflow.yml", GITHUB, "runs-on", "runs-at"),
+        ("engines/github.yml", GITHUB, "fail-fast", "fail-fst"),
+        ("engines/gitlab.yml", GITLAB, "parallel: 8", "parallel: many"),
+        ("engines/buildkite.yml", BUILDKITE, "parallelism: 8", "parallelism: many"),
+        ("engines/kubernetes.yaml", KUBERNETES, "backoffLimitPerIndex", "backoffLimitPerIndx"),
+    ] {
+        let args: Vec<&str> = validator.split(' ').collect();
+        let validate = |path| sh.cmd(venv.join("bin").join(args[0])).args(&args[1..]).arg(path);
+        let original = Path::new("crates/tools/squall").join(file);
+        let corrupted = venv.join("corrupted.yml");
+        sh.write_file(&corrupted, sh.read_file(&original)?.replace(valid, invalid))?;
+        validate(&original).run()?;
+        ensure!(validate(&corrupted).output().is_err(), "`{invalid}` in {file} was accepted");
+    }
+    repo::require(sh, "actionlint")?;
+    Ok(cmd!(sh, "actionlint").run()?)
+}
+
+/// Lints one-function crates with the repository's clippy configuration.
+pub(crate) fn lints(sh: &Shell) -> Result<()> {
+    let dir = repo::scratch(sh, "lints")?;
+    sh.copy_file(".clippy.toml", &dir)?;
+    sh.change_dir(dir);
+    sh.write_file("Cargo.toml", "[package]\nname = 'scratch'\nedition = '2024'\n[workspace]\n")?;
+    for (statement, diagnostic) in [
+        ("let _ = 7;", None),
+        ("let _ = std::time::Instant::now();", Some("std::time::Instant::now")),
+        ("let _: std::collections::HashMap<u8, u8>;", Some("std::collections::HashMap")),
+        ("std::thread::sleep(std::time::Duration::ZERO);", Some("std::thread::sleep")),
+        ("let _ = std::env::var(\"HOME\");", Some("std::env::var")),
+        ("let _ = |x: f64| x * 2.0;", Some("floating-point arithmetic")),
+    ] {
+        sh.write_file("src/lib.rs", format!("pub fn f() {{ {statement} }}"))?;
+        let clippy = cmd!(sh, "cargo clippy -q -- -D warnings -D clippy::float_arithmetic");
+        let stderr = clippy.ignore_status().read_stderr()?;
+        let as_expected = diagnostic.map_or(stderr.is_empty(), |text| stderr.contains(text));
+        ensure!(as_expected, "unexpected diagnostics for `{statement}`:\n{stderr}");
+    }
+    Ok(())
+}
+
+/// Tests etcd's Raft library through the subprocess protocol, and its example server as real
+/// processes. Both are built from Debian's source package.
+pub(crate) fn etcd(sh: &Shell) -> Result<()> {
+    const GOPATH: &str = "/usr/share/gocode";
+    repo::require(sh, "go")?;
+    let library = format!("{GOPATH}/src/go.etcd.io/etcd/raft");
+    ensure!(sh.path_exists(library), Unavailable("golang-etcd-server-dev".to_owned()));
+    let (squall, root, target) = (repo::squall(sh)?, repo::root(), repo::target_dir());
+    sh.set_var("GO111MODULE", "off");
+    sh.set_var("GOPATH", GOPATH);
+    sh.set_var("GOFLAGS", "-ldflags=-w");
+    sh.change_dir("crates/tools/subprocess/go");
+    cmd!(sh, "go test -vet=off .").run()?;
+    cmd!(sh, "go build -o {target}/etcdraft .").run()?;
+    cmd!(sh, "go build -o {target}/raftexample go.etcd.io/etcd/contrib/raftexample").run()?;
+
+    // The saved case refers to the adapter by a path relative to this directory.
+    sh.change_dir(&target);
+    cmd!(sh, "{squall} corpus verify --dir {root}/traces/known-bugs/etcd").run()?;
+    let sweep = |sut: &str| -> Result<Cmd<'_>> {
+        let out = repo::scratch(sh, "etcd")?;
+        Ok(cmd!(sh, "{squall} sweep --seeds 0..2 --sut {sut} --no-require --out {out}"))
+    };
+    sweep("exec:./etcdraft")?.args(["membership", "chaos", "crashes"]).run()?;
+    let (code, output) = repo::verdict(sweep("exec:./etcdraft -no-sync")?.arg("crashes"))?;
+    ensure!(code == VIOLATION, "a log that is never synced went undetected:\n{output}");
+
+    let lost_writes = root.join("crates/systems/adapters/libraries/raftexample/lost-writes.toml");
+    torture_raftexample(sh, &squall, Path::new("processes"))?;
+    torture_raftexample(sh, &squall, &lost_writes)
+}
+
+/// Checks that raftexample yields a non-linearizable history, and that the history still fails
+/// after a round trip through Porcupine's format. Real time is involved, so a few seeds are tried.
+fn torture_raftexample(sh: &Shell, squall: &Path, scenario: &Path) -> Result<()> {
+    for seed in ["1", "2", "3", "4"] {
+        let dir = repo::scratch(sh, "raftexample")?.join("run");
+        let torture = cmd!(sh, "{squall} torture {scenario} --seed {seed} --keep {dir} --time 3s");
+        let torture = torture.args(["--interface=raftexample", "--program=./raftexample"]);
+        let (code, output) = repo::verdict(torture)?;
+        if code != VIOLATION || !output.contains("linearizable/") {
+            continue;
+        }
+        cmd!(sh, "{squall} export {dir}/history.jsonl --to porcupine --out {dir}/out.json")
+            .run()?;
+        for file in ["history.jsonl", "out.json"] {
+            let (code, output) = repo::verdict(cmd!(sh, "{squall} check {dir}/{file}"))?;
+            ensure!(code == VIOLATION, "{file} should not be linearizable:\n{output}");
+        }
+        return Ok(());
+    }
+    bail!("no seed of {} exposed raftexample's known bugs", scenario.display())
+}

@@ -1,0 +1,85 @@
+//! Paths, builds and process helpers shared by the tasks.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+use xshell::{Cmd, Shell, cmd};
+
+/// The exit code of `squall` when it finds a violation.
+pub(crate) const VIOLATION: i32 = 100;
+
+/// The error for a missing prerequisite. The nightly suite skips the task instead of failing.
+#[derive(Debug)]
+pub(crate) struct Unavailable(pub(crate) String);
+
+impl fmt::Display for Unavailable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} is not installed", self.0)
+    }
+}
+
+impl std::error::Error for Unavailable {}
+
+/// Returns the path of `program` on the shell's `PATH`, or an [`Unavailable`] error.
+pub(crate) fn require(sh: &Shell, program: &str) -> Result<PathBuf> {
+    let path = sh.var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path).map(|dir| dir.join(program)).find(|p| p.is_file());
+    Ok(found.ok_or_else(|| Unavailable(format!("`{program}`")))?)
+}
+
+pub(crate) fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is inside the repository")
+}
+
+pub(crate) fn target_dir() -> PathBuf {
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
+/// Returns an empty directory for a task's output, so that a sweep doesn't resume old results.
+pub(crate) fn scratch(sh: &Shell, name: &str) -> Result<PathBuf> {
+    let dir = target_dir().join("xtask").join(name);
+    sh.remove_path(&dir)?;
+    Ok(sh.create_dir(dir)?)
+}
+
+/// Builds `squall` exactly as `cargo install` does, and returns its path.
+pub(crate) fn squall(sh: &Shell) -> Result<PathBuf> {
+    cmd!(sh, "cargo build --release --package squall-cli --bin squall").run()?;
+    Ok(target_dir().join("release/squall"))
+}
+
+/// Runs a `squall` command that may reach any verdict, and returns its exit code and stdout.
+pub(crate) fn verdict(command: Cmd<'_>) -> Result<(i32, String)> {
+    let line = command.to_string();
+    let output = command.ignore_status().output()?;
+    match output.status.code() {
+        Some(code @ (0 | 5 | 6 | VIOLATION)) => Ok((code, String::from_utf8(output.stdout)?)),
+        _ => bail!("`{line}`: {}\n{}", output.status, String::from_utf8_lossy(&output.stderr)),
+    }
+}
+
+/// Runs a `squall` command with JSON output and returns the last object, which is the summary.
+pub(crate) fn summary(command: Cmd<'_>) -> Result<Value> {
+    let (_, stdout) = verdict(command.arg("--format=json"))?;
+    let last = stdout.lines().last().context("the command printed no result")?;
+    Ok(serde_json::from_str(last)?)
+}
+
+/// Returns the name of every built-in scenario, and whether it is expected to pass.
+pub(crate) fn scenarios(sh: &Shell) -> Result<Vec<(String, bool)>> {
+    let mut scenarios = Vec::new();
+    for path in sh.read_dir(root().join("scenarios"))? {
+        let file_name = path.file_name().unwrap_or_default().to_string_lossy();
+        let Some(name) = file_name.strip_suffix(".toml") else { continue };
+        let scenario: toml::Table = sh.read_file(&path)?.parse()?;
+        let verdict = scenario.get("expect").and_then(|expect| expect.get("verdict")?.as_str());
+        scenarios.push((name.to_owned(), verdict != Some("fail")));
+    }
+    Ok(scenarios)
+}
+
+pub(crate) fn passing_scenarios(sh: &Shell) -> Result<Vec<String>> {
+    Ok(scenarios(sh)?.into_iter().filter_map(|(name, passes)| passes.then_some(name)).collect())
+}

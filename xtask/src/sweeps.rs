@@ -1,0 +1,167 @@
+//! Suites that run many seeds of the built-in scenarios.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use xshell::{Shell, cmd};
+
+use crate::repo::{self, Unavailable};
+
+/// The third-party libraries, each with all of its workarounds enabled.
+pub(crate) const ADAPTERS: [&str; 8] = [
+    "raft-0.7",
+    "openraft-0.9-all",
+    "omnipaxos-0.2",
+    "noraft-0.4",
+    "noraft-0.7",
+    "raft-io-1.0",
+    "little-raft-0.2",
+    "raft-consensus-0.4",
+];
+
+pub(crate) fn soak(sh: &Shell, seeds: u64) -> Result<()> {
+    let (squall, scenarios) = (repo::squall(sh)?, repo::passing_scenarios(sh)?);
+    let (out, seeds) = (repo::scratch(sh, "soak")?, format!("0..{seeds}"));
+    let sweep = cmd!(sh, "{squall} sweep {scenarios...} --seeds {seeds} --out {out}");
+    Ok(sweep.args(["--max-fail=0", "--no-require"]).run()?)
+}
+
+pub(crate) fn crash_test(sh: &Shell, seeds: u64) -> Result<()> {
+    let squall = repo::squall(sh)?;
+    for seed in (0..seeds).map(|seed| seed.to_string()) {
+        let test = cmd!(sh, "{squall} crash-test crash-points --quiet --seed {seed}");
+        test.args(["--operations=24", "--outcomes=8", "--pairs=500"]).run()?;
+    }
+    Ok(())
+}
+
+pub(crate) fn detection(sh: &Shell, record: bool) -> Result<()> {
+    let squall = repo::squall(sh)?;
+    let mode = if record { "--json" } else { "--against" };
+    let baseline = "crates/systems/bugs/detection.json";
+    Ok(cmd!(sh, "{squall} bench-detection --both --bases 20 {mode} {baseline}").run()?)
+}
+
+/// Compares runs in one long-lived release process with a fresh process and a debug build.
+pub(crate) fn determinism(sh: &Shell, seeds: u64) -> Result<()> {
+    ensure!(seeds > 0, "--seeds must be at least 1");
+    let release = repo::squall(sh)?;
+    cmd!(sh, "cargo build --package squall-cli --bin squall").run()?;
+    let debug = repo::target_dir().join("debug/squall");
+    for (scenario, _) in repo::scenarios(sh)? {
+        let expected = hashes(sh, &[&release], &scenario, 0, seeds)?;
+        let fresh = hashes(sh, &[&release], &scenario, seeds - 1, seeds)?;
+        ensure!(expected.ends_with(&fresh), "{scenario}: a fresh process gives {fresh}");
+        // The debug build is about 20 times slower.
+        let slow = hashes(sh, &[&debug], &scenario, 0, seeds.div_ceil(20))?;
+        ensure!(expected.starts_with(&slow), "{scenario}: the debug build gives\n{slow}");
+        println!("{scenario}: identical");
+    }
+    Ok(())
+}
+
+/// Compares hashes with a 32-bit build and with a build for another instruction set.
+pub(crate) fn cross(sh: &Shell, seeds: u64) -> Result<()> {
+    for (arch, emulator) in [("i686", None), ("aarch64", Some("qemu-aarch64-static"))] {
+        let target = format!("{arch}-unknown-linux-gnu");
+        let linker = repo::require(sh, &format!("{arch}-linux-gnu-gcc"))?;
+        let emulator = emulator.map(|name| repo::require(sh, name)).transpose()?;
+        let std = cmd!(sh, "rustc --print target-libdir --target {target}").read()?;
+        ensure!(sh.path_exists(std), Unavailable(format!("the Rust target {target}")));
+
+        let prefix = format!("CARGO_TARGET_{}", target.replace('-', "_").to_uppercase());
+        cmd!(sh, "cargo build --release --package squall-cli --bin squall --target {target}")
+            .env(format!("{prefix}_LINKER"), linker)
+            .env(format!("{prefix}_RUSTFLAGS"), "-Ctarget-feature=+crt-static")
+            .run()?;
+        let binary = repo::target_dir().join(&target).join("release/squall");
+        let command: Vec<&Path> = emulator.as_deref().into_iter().chain([&*binary]).collect();
+        let native = repo::squall(sh)?;
+        for (scenario, _) in repo::scenarios(sh)? {
+            let expected = hashes(sh, &[&native], &scenario, 0, seeds)?;
+            let actual = hashes(sh, &command, &scenario, 0, seeds)?;
+            ensure!(actual == expected, "{scenario} on {arch}:\n{actual}\nexpected:\n{expected}");
+        }
+        println!("{arch}: identical");
+    }
+    Ok(())
+}
+
+/// Returns a `SEED HASH` line for each seed in `start..end`. `squall` may start with an emulator.
+fn hashes(sh: &Shell, squall: &[&Path], scenario: &str, start: u64, end: u64) -> Result<String> {
+    let (program, args, seeds) = (squall[0], &squall[1..], format!("{start}..{end}"));
+    Ok(cmd!(sh, "{program} {args...} __hash {scenario} --seeds {seeds}").read()?)
+}
+
+/// Sweeps third-party libraries. A failure signature that the library's page in the book doesn't
+/// mention is a new finding and fails the task.
+pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()> {
+    // little_raft leaks a thread per node, so long sweeps are split across processes.
+    const SEEDS_PER_SWEEP: u64 = 56;
+    cmd!(sh, "cargo build --release --package squall-adapters").run()?;
+    let binary = repo::target_dir().join("release/squall-adapters");
+    let scenarios = &repo::passing_scenarios(sh)?;
+    let mut new = Vec::new();
+    for sut in systems {
+        let mut failures = BTreeMap::<String, u64>::new();
+        for start in (0..seeds).step_by(SEEDS_PER_SWEEP as usize) {
+            let range = format!("{start}..{}", seeds.min(start + SEEDS_PER_SWEEP));
+            let out = repo::scratch(sh, &format!("adapters/{}/{range}", library(sut)))?;
+            let mut sweep = cmd!(sh, "{binary} sweep {scenarios...} --sut {sut} --seeds {range}");
+            sweep = sweep.args(["--no-require", "--max-fail=0", "--out"]).arg(out);
+            if library(sut) == "raft-consensus" {
+                // Almost every run fails, and some resend entries for millions of events.
+                sweep = sweep.arg("--set=limits.stop-on-violation=true");
+                sweep = sweep.arg("--set=limits.events-max=120000");
+            }
+            for group in repo::summary(sweep)?["signatures"].as_array().into_iter().flatten() {
+                let signature = group["sig"].as_str().unwrap_or_default().to_owned();
+                *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
+            }
+        }
+        println!("{sut}: {} runs, failures: {failures:?}", seeds * scenarios.len() as u64);
+        let page = sh.read_file(format!("crates/book/src/libraries/{}.md", library(sut)))?;
+        let unknown = failures.keys().filter(|sig| !page.contains(&format!("`{sig}`")));
+        new.extend(unknown.map(|signature| format!("{sut}: {signature}")));
+    }
+    ensure!(new.is_empty(), "undocumented failures:\n{}", new.join("\n"));
+    Ok(())
+}
+
+/// Strips the version and variant from a system's name.
+fn library(sut: &str) -> &str {
+    match sut.split_once(|c: char| c.is_ascii_digit()) {
+        _ if sut.starts_with("exec:") => "etcd",
+        Some((name, _)) => name.trim_end_matches('-'),
+        None => sut,
+    }
+}
+
+pub(crate) fn record_golden(sh: &Shell) -> Result<()> {
+    let squall = repo::squall(sh)?;
+    for (file, scenario, seed, duration, expected) in [
+        ("chaos", "chaos", "7", "500ms", None),
+        ("raftexample-stale-read", "raftexample", "3", "400ms", Some("linearizable/stale-read")),
+    ] {
+        let run =
+            cmd!(sh, "{squall} run {scenario} --seed {seed} --set limits.duration={duration}");
+        let result = repo::summary(run.arg(format!("--trace=traces/golden/{file}.jsonl.zst")))?;
+        ensure!(result["sig"].as_str() == expected, "{file}: the verdict has changed: {result}");
+        println!("{file}: {}", result["hash"]);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_adapter_has_a_page_in_the_book() {
+        for sut in ADAPTERS.into_iter().chain(["exec:target/etcdraft"]) {
+            let page = format!("crates/book/src/libraries/{}.md", library(sut));
+            assert!(repo::root().join(&page).is_file(), "{page} is missing");
+        }
+    }
+}
