@@ -1,0 +1,1 @@
+../../../raftkv/examples/counters/counters.rs

@@ -1,1 +1,0 @@
-../../../../systems/raftkv/examples/counters/counters.rs
