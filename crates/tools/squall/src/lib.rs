@@ -1,99 +1,226 @@
-//! `squall`: arguments in, a verdict out. What passes or fails is decided in other crates; here are
-//! files, processes, words and exit codes.
+//! Deterministic simulation testing for Raft implementations.
 //!
-//! The command line is a library so that it serves every system under test. An adapter implements
-//! [`squall_system::System`] and is described by a [`Program`]. Then a binary of one line gives it to [`main`]
-//! and has all commands, and a test of one line gives it to [`test`] (`examples/keeper` and
-//! `tests/keeper.rs` are such).
+//! Squall runs a whole cluster in one thread, with a simulated clock, network and disks. It
+//! injects crashes, partitions and disk errors while simulated clients issue operations, and
+//! checks that the results are linearizable and that Raft's invariants hold. Every random choice
+//! is derived from a seed, so a failure reproduces exactly.
 //!
-//! Stdout carries the result, stderr everything else. Human output may change at any time; flags,
-//! exit codes, JSON and file formats may not.
+//! A test has three parts:
+//!
+//! * a [`Sut`], the *system under test*: your implementation of [`System`](system::System);
+//! * a [`Scenario`], which describes the cluster, the workload and the faults that may occur;
+//! * a seed, which selects one concrete run of the scenario.
+//!
+//! # Writing a test
+//!
+//! [`test()`] runs a number of seeds and panics at the first failure. The examples on this page use
+//! the small system in [`demo`]; [a later section](#testing-your-own-system) shows how to plug in
+//! your own.
+//!
+//! ```
+//! // Run seeds 0 and 1 of the built-in scenario `steady`.
+//! squall::test(squall::demo::sut(), "steady", 2);
+//! ```
+//!
+//! The panic message names the violated check, shows the events that led to the violation, and
+//! gives the paths of a saved trace and an HTML report. Its last line reruns only the failing seed:
+//!
+//! ```text
+//! SQUALL_SEED=17 cargo test survives_chaos
+//! ```
+//!
+//! Set `SQUALL_SEEDS=1000` to run more seeds without editing the test, for example in a nightly
+//! job. Simulations run much faster with optimizations, so consider `cargo test --release`.
+//!
+//! # Asserting on a run
+//!
+//! [`Simulation`] is the builder behind [`test()`]. Its [`run`](Simulation::run) method returns a
+//! [`SimulationReport`] with the verdict, the client history, coverage and every event:
+//!
+//! ```
+//! use squall::Simulation;
+//! use squall::trace::Kind;
+//!
+//! let simulation = Simulation::new(squall::demo::sut(), "steady")
+//!     .set("cluster.clients", 2)
+//!     .set("limits.storm", "500ms");
+//! let report = simulation.run(7)?;
+//!
+//! assert!(report.passed());
+//! let operations = &report.history().unwrap().operations;
+//! let invocations = report.events().iter().filter(|e| matches!(e.kind, Kind::Invoke { .. }));
+//! assert_eq!(invocations.count(), operations.len());
+//!
+//! // The same seed always produces the same events.
+//! assert_eq!(simulation.run(7)?.hash(), report.hash());
+//! # Ok::<(), squall::Error>(())
+//! ```
+//!
+//! A failing run is an ordinary result. [`Error`] is reserved for invalid input, such as a
+//! misspelled scenario key.
+//!
+//! # Choosing a scenario
+//!
+//! A scenario can be a [built-in one](scenario::built_in_names), a TOML file, inline TOML, or a
+//! value built in Rust:
+//!
+//! ```
+//! use squall::scenario::{MILLI, ScenarioSource};
+//! use squall::{Scenario, Simulation};
+//!
+//! let inline = ScenarioSource::toml("slow-network", r#"
+//!     about = "Messages take up to 50 ms."
+//!     net.delay = { dist = "uniform", min = "1ms", max = "50ms" }
+//!     limits.storm = "500ms"
+//! "#);
+//! assert!(Simulation::new(squall::demo::sut(), inline).run(0)?.passed());
+//!
+//! let mut scenario = Scenario::default();
+//! scenario.cluster.nodes = 3;
+//! scenario.workload.keys = 1;
+//! scenario.limits.storm = 500 * MILLI;
+//! assert!(Simulation::new(squall::demo::sut(), scenario).run(0)?.passed());
+//! # Ok::<(), squall::Error>(())
+//! ```
+//!
+//! # Checking that a test can fail
+//!
+//! A passing test is only convincing if it would have failed on a broken system. A [`Sut`] can
+//! declare [`InjectedBug`]s, deliberate defects that are off by default. Turn one on and search for
+//! a seed that detects it:
+//!
+//! ```
+//! use squall::Simulation;
+//!
+//! let failure = Simulation::new(squall::demo::sut(), "steady")
+//!     .set("limits.storm", "500ms")
+//!     .inject_bug("lost-writes")
+//!     .run_seeds(0..10)?
+//!     .find(|report| !report.passed())
+//!     .expect("lost writes are detected");
+//! assert_eq!(failure.violations()[0].check, "linearizable");
+//! # Ok::<(), squall::Error>(())
+//! ```
+//!
+//! # Testing your own system
+//!
+//! Implement [`System`](system::System) for one node. A node is a state machine: it receives
+//! messages, timers and client requests as inputs, and responds with effects, such as sending a
+//! message or syncing a file. It must not use the real clock, threads, I/O or its own randomness.
+//!
+//! ```
+//! use std::collections::BTreeMap;
+//!
+//! use squall::system::*;
+//! use squall::{Simulation, Sut};
+//!
+//! /// An unreplicated in-memory store.
+//! struct Store(BTreeMap<Key, Value>);
+//!
+//! impl System for Store {
+//!     type Config = ();
+//!     type Message = ();
+//!
+//!     // The contract lists the faults that the system tolerates. Squall skips all others.
+//!     fn contract(_: &()) -> Contract {
+//!         Contract::LEAST
+//!     }
+//!
+//!     fn boot(_: &(), _: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
+//!         effects.note(Note::Role { role: Role::Leader, term: 1, leader: 1 });
+//!         Ok(Store(BTreeMap::new()))
+//!     }
+//!
+//!     fn handle(&mut self, _now: Nanos, input: Input<()>, effects: &Effects<()>) {
+//!         let Input::Request { id, request: Request::Op { op, .. } } = input else { return };
+//!         let (value, output) = op.apply(self.0.get(op.key()));
+//!         if let Some(value) = value {
+//!             self.0.insert(op.key().clone(), value);
+//!         }
+//!         let response = Response::Output(output);
+//!         effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Local });
+//!     }
+//!
+//!     fn view(&self) -> View {
+//!         let voters = NodeSet::first(1);
+//!         View { role: Role::Leader, term: 1, leader: 1, voters, ..View::default() }
+//!     }
+//!
+//!     fn summary(_: &()) -> Summary {
+//!         Summary::new(MessageKind::Other, 0)
+//!     }
+//! }
+//!
+//! let sut = Sut::new::<Store>("store", "1.0", |_scenario| ());
+//! let simulation = Simulation::new(sut, "steady").set("limits.storm", "500ms");
+//!
+//! // One copy of the store is correct. Three independent copies are not.
+//! assert!(simulation.clone().set("cluster.nodes", 1).run(0)?.passed());
+//! assert!(!simulation.set("cluster.nodes", 3).run(0)?.passed());
+//! # Ok::<(), squall::Error>(())
+//! ```
+//!
+//! The `squall-kit` crate has building blocks for the code around a Raft library: a durable log, a
+//! key-value state machine and client sessions. `squall init --system NAME` generates a crate that
+//! uses them.
+//!
+//! # Feature flags
+//!
+//! * `cli`: the `cli` module and `squall::main`, which give your system the full command line, with
+//!   parallel sweeps, replay, shrinking and trace inspection.
+//! * `tls`: TLS for the clients of the `torture` command. Implies `cli`.
 
-// The command line lives outside the simulation: it opens files, starts a process to compare with,
-// and measures wall time for people. None of it reaches an event.
+// This crate runs outside the simulation, so it may use files, the environment and the real clock.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, clippy::float_arithmetic)]
 
-mod args;
-mod cargo_test;
-mod case;
-mod catalogue;
-mod certify;
+mod bug;
 mod check;
-mod completions;
-mod corpus;
-mod diff;
-mod dispatch;
-mod dry_run;
-mod exit;
-mod explain;
-mod explore;
-mod find;
-mod fresh;
-mod gauntlet;
-mod hash;
-mod init;
-mod inspect;
-mod interrupt;
-mod keys;
-mod output;
-mod page;
-mod program;
-mod progress;
-mod record;
-mod replay;
-mod run;
-mod runs;
+#[cfg(feature = "cli")]
+pub mod cli;
+pub mod demo;
+mod error;
+mod explanation;
+mod lookup;
+mod recording;
+mod report;
+pub mod scenario;
 mod seed;
-mod settings;
-mod shrink;
+mod simulation;
 mod stock;
-mod sweep;
-mod timeline;
-mod torture;
-mod words;
+mod sut;
 
-use std::process::ExitCode;
-
-pub use cargo_test::test;
-pub use program::Program;
-/// What an adapter can be built from: a store, a durable log, files, tasks.
-pub use squall_kit as kit;
+pub use bug::InjectedBug;
+pub use check::test;
+#[cfg(feature = "cli")]
+pub use cli::main;
+pub use error::Error;
+pub use report::SimulationReport;
+pub use simulation::Simulation;
+pub use squall_history::Violation;
 pub use squall_scenario::Scenario;
-/// What a system under test implements, and all that it needs for it.
-pub use squall_system as system;
+pub use squall_trace::Verdict;
+pub use sut::Sut;
 
-#[cfg(feature = "mimalloc")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// The version of `squall` and the revision of its source, such as `0.1.0+2f0c5e1a9d77`; see
-/// `build/revision.rs`.
-const VERSION: &str = env!("SQUALL_VERSION");
-
-/// All that a build depends on: with the compiler, the machine and the git hash of
-/// `Cargo.lock`.
-const BUILD: &str = concat!(
-    env!("SQUALL_VERSION"),
-    "\nrustc ",
-    env!("SQUALL_RUSTC"),
-    ", ",
-    env!("SQUALL_TARGET"),
-    ", Cargo.lock ",
-    env!("SQUALL_LOCK"),
-);
-
-/// The whole of `squall` for one system under test, or for an array of them, of which `--sut NAME`
-/// chooses one: reads the arguments of the process, and returns its exit code. Without `--sut` the
-/// first one is tested.
-///
-/// # Panics
-///
-/// If it is called twice in a process, without a system, or with two of the same name.
-#[must_use]
-pub fn main(systems: impl Into<Vec<Program>>) -> ExitCode {
-    program::set(systems.into());
-    match settings::parse() {
-        Ok(args) => dispatch::dispatch(args),
-        Err(code) => code,
-    }
+/// The interface that a system under test implements. Start at [`System`](system::System).
+pub mod system {
+    pub use squall_system::model::CallKind;
+    pub use squall_system::{
+        Admin, Boot, Call, Calls, Capabilities, ConfChange, Contract, Digest, DiskError,
+        DiskFailure, DiskHandle, Effect, Effects, EntryKind, EntryMark, FileNames, FilePath, Files,
+        Halt, HaltReason, Input, Key, LinkContract, MessageKind, Model, Nanos, NodeId, NodeSet,
+        NodeSettings, Note, Op, OpKind, OptionSpec, Output, PortableSettings, Random, ReadMode,
+        ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role, SessionSeq,
+        SettingsSupport, Setup, Start, Summary, Support, System, SystemOptions, Table, TableBound,
+        Timer, Transition, Value, View, system_options,
+    };
 }
+
+/// The data recorded during a run: events, the client history and statistics.
+pub mod trace {
+    pub use squall_history::{History, OpId, Operation, Outcome};
+    pub use squall_testbed::Counters;
+    pub use squall_trace::{CrashKind, DropReason, Event, Kind, Phase, Situation};
+}
+
+/// The version and source revision of this crate, such as `0.1.0+2f0c5e1a9d77`.
+const VERSION: &str = env!("SQUALL_VERSION");

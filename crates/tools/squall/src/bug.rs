@@ -1,0 +1,87 @@
+//! Deliberate bugs that a system declares in order to test its tests.
+
+use squall_scenario::RecoveryBounds;
+
+/// A deliberate bug that a scenario can turn on in a system under test.
+///
+/// `I` tells the system how to inject the bug. It can be any type, such as an enum variant or a
+/// function that edits the node's configuration. Register bugs with
+/// [`Sut::with_injected_bugs`](crate::Sut::with_injected_bugs).
+#[derive(Clone, Copy, Debug)]
+pub struct InjectedBug<I = ()> {
+    /// The name used in scenarios and on the command line, such as `no-fsync`.
+    pub id: &'static str,
+    /// A one-sentence description of the bug.
+    pub about: &'static str,
+    /// The real system or issue that had this bug.
+    pub origin: &'static str,
+    /// The conditions under which the bug causes a failure.
+    pub trigger: &'static str,
+    /// The checks (`durability`) or full signatures (`liveness/no-progress`) that should detect the
+    /// bug. One match is enough.
+    pub expected: &'static [&'static str],
+    /// The scenario that is most likely to expose the bug.
+    pub scenario: &'static str,
+    /// The number of seeds within which `swarm` or [`scenario`](Self::scenario) must detect the bug.
+    pub max_seeds: u64,
+    /// The value that the system uses to inject the bug.
+    pub injection: I,
+}
+
+impl<I> InjectedBug<I> {
+    /// Creates a bug that the linearizability check should detect within 100 seeds of `swarm`. Use
+    /// struct update syntax to set the other fields.
+    pub const fn new(id: &'static str, about: &'static str, injection: I) -> Self {
+        InjectedBug {
+            id,
+            about,
+            origin: "unspecified",
+            trigger: "unspecified",
+            expected: &["linearizable"],
+            scenario: "swarm",
+            max_seeds: 100,
+            injection,
+        }
+    }
+
+    /// Returns true if the bug only slows down recovery. No single run fails because of such a bug;
+    /// it is detected by the recovery time percentiles of a sweep.
+    #[must_use]
+    pub fn only_slows_recovery(&self) -> bool {
+        self.expected == [RecoveryBounds::BROKEN]
+    }
+
+    /// Returns true if a failure signature matches one of the [`expected`](Self::expected) entries.
+    #[must_use]
+    pub fn expects(&self, signature: &str) -> bool {
+        self.expected.iter().any(|expected| {
+            let rest = signature.strip_prefix(expected);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '#']))
+        })
+    }
+
+    /// Splits the bug into its metadata and its injection.
+    pub(crate) fn into_parts(self) -> (InjectedBug, I) {
+        let Self { id, about, origin, trigger, expected, scenario, max_seeds, injection } = self;
+        let metadata =
+            InjectedBug { id, about, origin, trigger, expected, scenario, max_seeds, injection: () };
+        (metadata, injection)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expected_entry_matches_whole_signature_segments() {
+        let expected = &["durability", "liveness/no-leader", "sut/halt"];
+        let bug = InjectedBug { expected, ..InjectedBug::new("bug", "a bug", ()) };
+        for signature in ["durability/acknowledged-lost", "liveness/no-leader", "sut/halt#corrupt"] {
+            assert!(bug.expects(signature), "{signature}");
+        }
+        for signature in ["liveness/no-progress", "durability-of-another-kind/x", "sut/halted"] {
+            assert!(!bug.expects(signature), "{signature}");
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use squall_report::Commands;
+use squall_scenario::{Expect, is_signature};
+use squall_trace::text::event_line;
+
+use crate::recording::{self, BUFFERED_EVENTS_MAX, REPORT_FILE, TRACE_FILE};
+use crate::scenario::ScenarioSource;
+use crate::{Simulation, SimulationReport, Sut, Violation, seed};
+
+const SEED_VARIABLE: &str = "SQUALL_SEED";
+pub(crate) const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
+pub(crate) const SCENARIO_VARIABLE: &str = "SQUALL_SCENARIO";
+
+/// Runs seeds `0..seeds` of a scenario, and panics at the first failure.
+///
+/// This is shorthand for `Simulation::new(sut, scenario).check(0..seeds)`. See
+/// [`Simulation::check`] for the environment variables that it reads.
+///
+/// # Panics
+///
+/// Panics if a seed does not end as the scenario expects, or if the scenario is invalid.
+#[track_caller]
+pub fn test(sut: Sut, scenario: impl Into<ScenarioSource>, seeds: u64) {
+    Simulation::new(sut, scenario).check(0..seeds);
+}
+
+impl Simulation {
+    /// Runs a range of seeds, and panics at the first one that does not end as the scenario expects.
+    ///
+    /// The panic message explains the violation and ends with a command that reproduces it. The
+    /// trace and an HTML report are saved in the [artifact directory](Self::artifact_dir).
+    ///
+    /// Environment variables override the test:
+    ///
+    /// | Variable | Effect |
+    /// |---|---|
+    /// | `SQUALL_SEED=17` | runs only seed 17 |
+    /// | `SQUALL_SEEDS=1000` | runs 1,000 seeds, starting at `SQUALL_SEED` or `seeds.start` |
+    /// | `SQUALL_SCENARIO=swarm` | runs a different scenario |
+    ///
+    /// # Panics
+    ///
+    /// Panics if a seed is inconclusive or fails in a way that the scenario's `[expect]` table does
+    /// not allow, or if no seed produces a failure that the table requires. Also panics if `seeds`
+    /// is empty, or if the scenario or an environment variable is invalid.
+    #[track_caller]
+    pub fn check(&self, seeds: Range<u64>) {
+        let selection = Selection::new(seeds, |name| std::env::var(name).ok());
+        if let Err(message) = selection.and_then(|selection| self.check_selection(&selection)) {
+            panic!("{message}");
+        }
+    }
+
+    fn check_selection(&self, selection: &Selection) -> Result<(), String> {
+        let mut simulation = self.clone();
+        if let Some(name) = &selection.scenario {
+            simulation.source = name.as_str().into();
+        }
+        let scenario = simulation.scenario().map_err(|error| error.to_string())?;
+        let mut missing = match &scenario.expect {
+            Expect::Pass => Vec::new(),
+            Expect::Fail { signatures, .. } => signatures.clone(),
+        };
+        for seed in (0..selection.count).map_while(|n| selection.first.checked_add(n)) {
+            let report = simulation.run_scenario(&scenario, seed);
+            let found: Vec<String> = report.violations().iter().map(Violation::signature).collect();
+            if !report.passed() && !found.iter().any(|found| scenario.expect.allows(found)) {
+                return Err(self.failure_message(&report, &selection.command(seed)));
+            }
+            missing.retain(|pattern| !found.iter().any(|found| is_signature(pattern, found)));
+        }
+        missing.first().map_or(Ok(()), |signature| {
+            Err(format!(
+                "scenario `{}` expects a failure with {signature}, but none of the {} seeds had one",
+                scenario.name, selection.count
+            ))
+        })
+    }
+
+    fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
+        let mut message = format!("{report}\n\n");
+        if !report.replay(|_| {}) {
+            message += &describe_nondeterminism(report);
+        } else if let Some(explanation) = report.explain() {
+            for line in explanation.lines() {
+                let _ = writeln!(message, "  {line}");
+            }
+            let directory = self.artifact_dir.join(recording::run_id(report.hash()));
+            match self.save(report, &directory, reproduce) {
+                Ok(paths) => message += &format!("\n{paths}"),
+                Err(error) => {
+                    let directory = directory.display();
+                    message += &format!("\n  cannot save the trace in {directory}: {error}\n");
+                }
+            }
+        }
+        message + "  reproduce  " + reproduce
+    }
+
+    /// Saves the trace and the HTML report, and returns the message lines that refer to them.
+    fn save(
+        &self,
+        report: &SimulationReport,
+        directory: &Path,
+        reproduce: &str,
+    ) -> io::Result<String> {
+        // Cargo runs tests in the package directory, which may not be the user's working directory.
+        let directory = std::path::absolute(directory)?;
+        fs::create_dir_all(&directory)?;
+        let path = directory.join(format!("{TRACE_FILE}.zst"));
+        let mut encoder = squall_trace::compressed(File::create(&path)?)?;
+        report.write_trace(&mut encoder)?;
+        encoder.finish()?;
+
+        let trace = shell_quote(&path.to_string_lossy());
+        // Any Squall binary can inspect a trace, but shrinking needs one that contains the system.
+        let inspect = format!("{} inspect {trace}", self.sut.command().unwrap_or("squall"));
+        let mut lines = format!("  trace      {trace}\n");
+        if report.event_count() <= BUFFERED_EVENTS_MAX {
+            let path = directory.join(REPORT_FILE);
+            let commands = Commands { reproduce: reproduce.to_owned(), inspect: inspect.clone() };
+            report.write_html_with_commands(commands, File::create(&path)?)?;
+            lines += &format!("  report     {}\n", shell_quote(&path.to_string_lossy()));
+        }
+        lines += &format!("  inspect    {inspect} --why\n");
+        if let Some(command) = self.sut.command() {
+            lines += &format!("  shrink     {command} shrink {trace}\n");
+        }
+        Ok(lines)
+    }
+}
+
+/// Runs a seed twice more, and shows the first event at which the two runs differ.
+fn describe_nondeterminism(report: &SimulationReport) -> String {
+    let [first, second] = [(); 2].map(|()| {
+        let mut events = Vec::new();
+        report.replay(|event| events.push(event.clone()));
+        events
+    });
+    let mut text = "  The system is nondeterministic: a second run of this seed had different \
+                    events.\n  Check for real clocks, unseeded randomness and hash map iteration.\n"
+        .to_owned();
+    if let Some((first, second)) = first.iter().zip(&second).find(|(a, b)| a != b) {
+        let (first, second) = (event_line(first), event_line(second));
+        text += &format!("\n  one run    {first}\n  another    {second}\n");
+    }
+    text
+}
+
+/// Quotes an argument for a POSIX shell, unless it is safe as it is.
+fn shell_quote(argument: &str) -> String {
+    if argument.chars().all(|c| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c)) {
+        return argument.to_owned();
+    }
+    format!("'{}'", argument.replace('\'', r"'\''"))
+}
+
+/// The seeds and scenario of a test, after applying the environment variables.
+#[derive(Debug, PartialEq, Eq)]
+struct Selection {
+    /// A scenario that replaces the test's own.
+    scenario: Option<String>,
+    first: u64,
+    count: u64,
+}
+
+impl Selection {
+    fn new(seeds: Range<u64>, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        if seeds.is_empty() {
+            return Err(format!("the seed range {seeds:?} is empty; a test needs at least one seed"));
+        }
+        let scenario = variable(SCENARIO_VARIABLE).filter(|name| !name.is_empty());
+        let (mut first, mut count) = (seeds.start, seeds.end - seeds.start);
+        if let Some(text) = variable(SEED_VARIABLE) {
+            let seed = seed::parse(&text).map_err(|error| format!("{SEED_VARIABLE}: {error}"))?;
+            (first, count) = (seed.value, 1);
+        }
+        if let Some(text) = variable(SEEDS_VARIABLE) {
+            count = text.parse().ok().filter(|count| *count > 0).ok_or_else(|| {
+                format!("{SEEDS_VARIABLE}: expected a positive number of seeds, found `{text}`")
+            })?;
+        }
+        Ok(Selection { scenario, first, count })
+    }
+
+    /// Returns the shell command that reruns one seed of the current test.
+    fn command(&self, seed: u64) -> String {
+        let mut command = format!("{SEED_VARIABLE}={seed} cargo test");
+        if let Some(scenario) = &self.scenario {
+            command = format!("{SCENARIO_VARIABLE}={} {command}", shell_quote(scenario));
+        }
+        // The test harness names each thread after its test, unless it runs single-threaded.
+        match std::thread::current().name() {
+            None | Some("main") => command,
+            Some(test) => format!("{command} {test}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn select(variables: &[(&str, &str)]) -> Result<Selection, String> {
+        Selection::new(5..25, |name| {
+            variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
+        })
+    }
+
+    #[test]
+    fn environment_overrides_seeds_and_scenario() {
+        let seeds = |first, count| Ok(Selection { scenario: None, first, count });
+        assert_eq!(select(&[]), seeds(5, 20));
+        assert_eq!(select(&[(SEED_VARIABLE, "0x11")]), seeds(17, 1));
+        assert_eq!(select(&[(SEEDS_VARIABLE, "3")]), seeds(5, 3));
+        assert_eq!(select(&[(SEED_VARIABLE, "17"), (SEEDS_VARIABLE, "3")]), seeds(17, 3));
+        let command = select(&[(SCENARIO_VARIABLE, "my file")]).unwrap().command(7);
+        assert!(command.starts_with("SQUALL_SCENARIO='my file' SQUALL_SEED=7 cargo test"));
+    }
+
+    #[test]
+    fn invalid_variable_is_named_in_the_error() {
+        for (name, value) in [(SEED_VARIABLE, "soon"), (SEEDS_VARIABLE, "0"), (SEEDS_VARIABLE, "x")] {
+            let message = select(&[(name, value)]).unwrap_err();
+            assert!(message.starts_with(&format!("{name}: ")), "{message}");
+            assert!(message.contains(&format!("`{value}`")), "{message}");
+        }
+    }
+}

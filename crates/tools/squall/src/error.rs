@@ -1,0 +1,71 @@
+//! The library's error type.
+
+use std::io;
+use std::path::PathBuf;
+
+use squall_scenario::Problems;
+
+/// An error that prevents a simulation from starting.
+///
+/// A bug found in the system under test is not an error. It is reported as a
+/// [`Verdict::Fail`](crate::Verdict::Fail).
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No scenario file or built-in scenario has the requested name.
+    #[error("no scenario file `{name}`{hint}")]
+    #[non_exhaustive]
+    ScenarioNotFound {
+        /// The requested name.
+        name: String,
+        /// A suggestion, formatted as a suffix of the error message.
+        hint: String,
+    },
+    /// The scenario path refers to a directory.
+    #[error("{name} is a directory, and a scenario is a file: name one of those in it")]
+    #[non_exhaustive]
+    ScenarioIsDirectory {
+        /// The requested path.
+        name: String,
+    },
+    /// A scenario file could not be read.
+    #[error("cannot read {}: {error}", path.display())]
+    #[non_exhaustive]
+    Read {
+        /// The path of the file.
+        path: PathBuf,
+        /// The underlying I/O error.
+        error: io::Error,
+    },
+    /// The scenario is malformed, or an override is invalid or unsupported by the system.
+    #[error("{diagnostics}")]
+    #[non_exhaustive]
+    InvalidScenario {
+        /// Every problem found, rendered like compiler errors.
+        diagnostics: String,
+    },
+    /// The scenario injects a bug that the system does not declare.
+    #[error("no flaw `{id}`; {help}")]
+    #[non_exhaustive]
+    UnknownBug {
+        /// The requested bug.
+        id: String,
+        /// A suggestion for fixing the error.
+        help: String,
+    },
+    /// The scenario uses a model that is neither built in nor declared by the system.
+    #[error("unknown model `{name}`; expected one of {}", known.join(", "))]
+    #[non_exhaustive]
+    UnknownModel {
+        /// The requested model.
+        name: String,
+        /// The names of the available models.
+        known: Vec<&'static str>,
+    },
+}
+
+impl Error {
+    pub(crate) fn invalid_scenario(problems: Problems) -> Self {
+        Error::InvalidScenario { diagnostics: problems.render(false).trim_end().to_owned() }
+    }
+}

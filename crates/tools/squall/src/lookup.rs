@@ -1,0 +1,104 @@
+//! Finds the scenario file or built-in scenario that a name refers to.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use squall_scenario::SCENARIO_BYTES_MAX;
+
+use crate::{Error, stock};
+
+/// The directories that are searched for a scenario given by its file stem.
+const DIRECTORIES: [&str; 2] = ["scenarios", "scenarios/known"];
+
+/// The unparsed contents of a scenario or case file.
+pub(crate) struct ScenarioFile {
+    /// The name to show in diagnostics.
+    pub(crate) file: String,
+    pub(crate) bytes: Vec<u8>,
+    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only `squall run` shows it"))]
+    pub(crate) is_stock: bool,
+}
+
+impl ScenarioFile {
+    pub(crate) fn open(path: &Path) -> Result<Self, Error> {
+        Ok(ScenarioFile { file: path.display().to_string(), bytes: read(path)?, is_stock: false })
+    }
+
+    /// Resolves `name` as a path, then as the stem of a file in [`DIRECTORIES`], then as a built-in
+    /// scenario.
+    pub(crate) fn find(name: &str) -> Result<Self, Error> {
+        if let Some(path) = path_of(name) {
+            return ScenarioFile::open(&path);
+        }
+        if let Some(text) = stock::named(name) {
+            return Ok(ScenarioFile { file: stock::file(name), bytes: text.into(), is_stock: true });
+        }
+        if Path::new(name).is_dir() {
+            return Err(Error::ScenarioIsDirectory { name: name.to_owned() });
+        }
+        let mut stems: Vec<String> = local().iter().map(|path| stem(path)).collect();
+        stems.extend(stock::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
+        let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
+        let hint = match squall_trace::nearest(name, &stems) {
+            Some(near) => format!("; did you mean `{near}`?"),
+            None => "; `squall list scenarios` shows what there is".to_owned(),
+        };
+        Err(Error::ScenarioNotFound { name: name.to_owned(), hint })
+    }
+}
+
+/// Returns the file name and contents of the scenario that a case is based on.
+pub(crate) fn base_of_case(name: &str) -> Result<(String, Vec<u8>), String> {
+    let ScenarioFile { file, bytes, .. } = ScenarioFile::find(name).map_err(|e| e.to_string())?;
+    if squall_scenario::is_case(&file, &bytes) {
+        return Err(format!("{file} is a case itself"));
+    }
+    Ok((file, bytes))
+}
+
+/// Reads a scenario file. An oversized file is truncated to one byte over the limit, which the
+/// parser then rejects.
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    read_prefix(path, SCENARIO_BYTES_MAX as u64 + 1)
+}
+
+/// Reads at most `limit` bytes from the start of a file.
+pub(crate) fn read_prefix(path: &Path, limit: u64) -> Result<Vec<u8>, Error> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(limit).read_to_end(&mut bytes))
+        .map_err(|error| Error::Read { path: path.to_owned(), error })?;
+    Ok(bytes)
+}
+
+/// Returns the file that `name` refers to, either as a path or as a stem in [`DIRECTORIES`].
+pub(crate) fn path_of(name: &str) -> Option<PathBuf> {
+    let path = Path::new(name);
+    if path.is_file() {
+        return Some(path.to_owned());
+    }
+    local().into_iter().find(|path| stem(path) == name)
+}
+
+/// Lists the scenario files in [`DIRECTORIES`].
+pub(crate) fn local() -> Vec<PathBuf> {
+    DIRECTORIES.iter().flat_map(|directory| files(Path::new(directory))).collect()
+}
+
+/// Lists the scenario files in a directory, sorted by name.
+pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut files: Vec<PathBuf> = entries
+        .map(|entry| entry.path())
+        .filter(|path| path.is_file())
+        .filter(|path| path.extension().is_some_and(|ext| ext == "toml" || ext == "json"))
+        .filter(|path| !path.to_string_lossy().ends_with(".schema.json"))
+        .collect();
+    files.sort();
+    files
+}
+
+pub(crate) fn stem(path: &Path) -> String {
+    path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+}

@@ -1,0 +1,82 @@
+//! Writes the trace of a run.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use squall_scenario::Plan;
+use squall_testbed::Report;
+use squall_trace::{Build, Event, Footer, Header, Verdict, Writer};
+
+use crate::Sut;
+
+/// The default directory for saved runs, relative to the working directory.
+pub(crate) const RUNS_DIRECTORY: &str = ".squall/runs";
+
+/// The file name of a saved run's trace, without the `.zst` suffix of a compressed one.
+pub(crate) const TRACE_FILE: &str = "trace.jsonl";
+
+/// The file name of a saved run's HTML report.
+pub(crate) const REPORT_FILE: &str = "report.html";
+
+/// The largest run, in events, that is held in memory in order to explain a failure or to write an
+/// HTML report that the user did not ask for.
+pub(crate) const BUFFERED_EVENTS_MAX: u64 = 500_000;
+
+/// Returns the name of a saved run's directory: the first six digits of its hash.
+pub(crate) fn run_id(hash: u64) -> String {
+    squall_trace::hash_text(hash)[..6].to_owned()
+}
+
+/// Describes this build of Squall and the system under test.
+pub(crate) fn build(sut: &Sut) -> Build {
+    Build {
+        squall: crate::VERSION.to_owned(),
+        system: sut.name().to_owned(),
+        system_version: sut.version().to_owned(),
+        profile: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
+        target: env!("SQUALL_TARGET").to_owned(),
+        rustc: env!("SQUALL_RUSTC").to_owned(),
+        lock: env!("SQUALL_LOCK").to_owned(),
+    }
+}
+
+/// Returns the trace header for a plan.
+pub(crate) fn header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> Header {
+    // A reader of the trace may not have this system, so record the effective cluster size.
+    sut.with_minimum_voters(plan).header(overrides, build(sut))
+}
+
+/// Calls `run` with an observer that writes each event to `out`, then writes the footer.
+///
+/// After a write error the run continues to its end, and the error is returned.
+pub(crate) fn write_trace<W: Write>(
+    header: &Header,
+    out: W,
+    run: impl FnOnce(&mut dyn FnMut(&Event)) -> Report,
+) -> io::Result<(Report, W)> {
+    let mut writer = Writer::new(out, header)?;
+    let mut counts = BTreeMap::new();
+    let mut written = Ok(());
+    let report = run(&mut |event| {
+        squall_trace::count(&mut counts, event);
+        if written.is_ok() {
+            written = writer.event(event);
+        }
+    });
+    written?;
+    let reason = match &report.verdict {
+        Verdict::Pass => String::new(),
+        Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
+        Verdict::Unknown(reason) => reason.clone(),
+    };
+    let footer = Footer {
+        events: report.events,
+        hash: report.hash,
+        verdict: report.verdict.name().to_owned(),
+        reason,
+        signature: report.verdict.signature(),
+        counts,
+    };
+    let out = writer.finish(&footer)?;
+    Ok((report, out))
+}

@@ -1,0 +1,211 @@
+//! The result of one simulated run.
+
+use std::fmt;
+use std::io::{self, Write};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use squall_report::{Commands, Subject};
+use squall_scenario::Plan;
+use squall_testbed::Report;
+
+use crate::trace::{Counters, Event, History, Situation};
+use crate::{Scenario, Sut, Verdict, Violation, explanation, recording};
+
+/// The result of running one seed of a [`Simulation`](crate::Simulation).
+///
+/// The `Display` output summarizes the verdict, and is suitable as an assertion message.
+///
+/// A run can produce millions of events, so they are not stored. The methods that need them run the
+/// seed again, which gives the same events as long as the system is deterministic.
+pub struct SimulationReport {
+    sut: Sut,
+    plan: Plan,
+    overrides: Vec<(String, String)>,
+    report: Report,
+    events: OnceLock<Vec<Event>>,
+}
+
+impl SimulationReport {
+    pub(crate) fn run(sut: Sut, plan: Plan, overrides: Vec<(String, String)>) -> Self {
+        let report = sut.run(&plan, &mut |_| {});
+        SimulationReport { sut, plan, overrides, report, events: OnceLock::new() }
+    }
+
+    /// Returns the seed of the run.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        self.plan.seed
+    }
+
+    /// Returns the scenario, with the overrides and this seed's randomized options applied.
+    #[must_use]
+    pub fn scenario(&self) -> &Scenario {
+        &self.plan.scenario
+    }
+
+    /// Returns whether the run passed, failed or was inconclusive.
+    #[must_use]
+    pub fn verdict(&self) -> &Verdict {
+        &self.report.verdict
+    }
+
+    /// Returns true if the verdict is [`Verdict::Pass`]. An inconclusive run has not passed.
+    #[must_use]
+    pub fn passed(&self) -> bool {
+        self.report.verdict == Verdict::Pass
+    }
+
+    /// Returns the violations that the checks found. The slice is empty unless the run failed.
+    #[must_use]
+    pub fn violations(&self) -> &[Violation] {
+        match &self.report.verdict {
+            Verdict::Fail(violations) => violations,
+            Verdict::Pass | Verdict::Unknown(_) => &[],
+        }
+    }
+
+    /// Returns the operations that the clients issued, with their results.
+    ///
+    /// Returns `None` if the run passed and lasted more than a simulated minute. Such runs discard
+    /// operations once they have been checked.
+    #[must_use]
+    pub fn history(&self) -> Option<&History> {
+        self.report.history.as_ref()
+    }
+
+    /// Returns the coverage points that the run reached, each with its number of hits.
+    pub fn coverage(&self) -> impl Iterator<Item = (Situation, u32)> {
+        self.report.situations.iter().map(|reached| (reached.situation, reached.hits))
+    }
+
+    /// Returns true if the run reached a coverage point.
+    #[must_use]
+    pub fn reached(&self, point: Situation) -> bool {
+        self.coverage().any(|(reached, _)| reached == point)
+    }
+
+    /// Returns the names of the checks that had nothing to examine. A pass says nothing about the
+    /// properties that they cover.
+    pub fn unexercised_checks(&self) -> impl Iterator<Item = &'static str> {
+        self.report.exercised.iter().filter(|(_, exercised)| !exercised).map(|(check, _)| *check)
+    }
+
+    /// Returns the settings and fault kinds that were skipped because the system does not support
+    /// them, each with the reason.
+    pub fn skipped(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.report.left_out.keys().map(|skipped| (&*skipped.what, skipped.why))
+    }
+
+    /// Returns counts of operations, elections, faults and other occurrences.
+    #[must_use]
+    pub fn counters(&self) -> &Counters {
+        &self.report.counters
+    }
+
+    /// Returns the simulated time at the end of the run.
+    #[must_use]
+    pub fn simulated_time(&self) -> Duration {
+        Duration::from_nanos(self.report.at)
+    }
+
+    /// Returns a hash of all events. Identical runs have the same hash.
+    #[must_use]
+    pub fn hash(&self) -> u64 {
+        self.report.hash
+    }
+
+    /// Returns the number of events, without running the seed again.
+    #[must_use]
+    pub fn event_count(&self) -> u64 {
+        self.report.events
+    }
+
+    /// Returns every event of the run, in order. The first call runs the seed again.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the system is nondeterministic, so that the second run differs from the first.
+    #[must_use]
+    pub fn events(&self) -> &[Event] {
+        self.events.get_or_init(|| {
+            let mut events = Vec::new();
+            let is_same = self.replay(|event| events.push(event.clone()));
+            assert!(is_same, "{} is nondeterministic with seed {}", self.sut.name(), self.seed());
+            events
+        })
+    }
+
+    /// Runs the seed again and passes each event to `observer`. Returns false if the events differ
+    /// from those of the original run, which means that the system is nondeterministic.
+    pub fn replay(&self, mut observer: impl FnMut(&Event)) -> bool {
+        self.sut.run(&self.plan, &mut observer).hash == self.report.hash
+    }
+
+    /// Runs the seed again, and describes the cause of the first violation and the events that led
+    /// to it. Returns `None` unless the run failed.
+    #[must_use]
+    pub fn explain(&self) -> Option<String> {
+        self.violations().first()?;
+        let (_, lines) = explanation::run_and_explain(|observer| self.sut.run(&self.plan, observer));
+        Some(lines.join("\n"))
+    }
+
+    /// Runs the seed again and writes its trace as JSON lines, for `squall inspect` and
+    /// `squall replay`.
+    ///
+    /// # Errors
+    ///
+    /// Returns any error from writing to `out`.
+    pub fn write_trace(&self, out: impl Write) -> io::Result<()> {
+        let header = recording::header(&self.sut, &self.plan, &self.overrides);
+        recording::write_trace(&header, out, |observer| self.sut.run(&self.plan, observer))?;
+        Ok(())
+    }
+
+    /// Runs the seed again and writes a self-contained HTML report.
+    ///
+    /// # Errors
+    ///
+    /// Returns any error from writing to `out`.
+    pub fn write_html(&self, out: impl Write) -> io::Result<()> {
+        self.write_html_with_commands(Commands::default(), out)
+    }
+
+    pub(crate) fn write_html_with_commands(
+        &self,
+        commands: Commands,
+        mut out: impl Write,
+    ) -> io::Result<()> {
+        let mut trace = Vec::new();
+        self.write_trace(&mut trace)?;
+        let recording = squall_trace::reader(&*trace)
+            .and_then(|reader| reader.read_all())
+            .map_err(|problem| io::Error::other(problem.to_string()))?;
+        squall_report::write_page(&Subject::of_trace(recording, commands), &mut out)
+    }
+}
+
+impl fmt::Display for SimulationReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "scenario `{}`, seed {}: ", self.plan.scenario.name, self.seed())?;
+        match &self.report.verdict {
+            Verdict::Pass => write!(f, "passed"),
+            Verdict::Unknown(reason) => write!(f, "inconclusive: {reason}"),
+            Verdict::Fail(violations) => {
+                write!(f, "failed with {}: {}", violations[0].signature(), violations[0].message)
+            }
+        }
+    }
+}
+
+impl fmt::Debug for SimulationReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SimulationReport")
+            .field("sut", &self.sut)
+            .field("scenario", &self.plan.scenario.name)
+            .field("seed", &self.plan.seed)
+            .field("verdict", &self.report.verdict)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,131 @@
+//! Loading scenarios, and the types needed to build one in Rust.
+//!
+//! A [`Scenario`] is plain data with public fields. Durations are in nanoseconds (see [`MILLI`] and
+//! [`SECOND`]), and probabilities are in parts per million. Faults are usually easier to write in
+//! TOML: load a scenario with [`ScenarioSource::load`], then adjust it in Rust.
+
+use std::path::{Path, PathBuf};
+
+pub use squall_scenario::{
+    Budget, ClusterOptions, Delay, DiskOptions, Expect, Heal, KeyDistribution, Limits, Mix,
+    ModelRef, NetworkOptions, Pace, ScriptedOp, Workload,
+};
+pub use squall_system::options::{MICRO, MILLI, SECOND};
+
+use crate::lookup::{self, ScenarioFile};
+use crate::{Error, Scenario, Sut, stock};
+
+/// Returns the names of the built-in scenarios, such as `steady`, `chaos` and `swarm`.
+pub fn built_in_names() -> impl Iterator<Item = &'static str> {
+    stock::ALL.iter().map(|(name, _)| *name)
+}
+
+/// The origin of a [`Simulation`](crate::Simulation)'s scenario.
+///
+/// | Created from | Meaning |
+/// |---|---|
+/// | `&str` | a path, the stem of a file in `./scenarios`, or a built-in scenario, in that order |
+/// | [`&Path`](Path), [`PathBuf`] | a scenario or case file |
+/// | [`ScenarioSource::toml`] | inline TOML |
+/// | [`Scenario`] | a scenario built in Rust, which is validated in the same way as a file |
+///
+/// Cargo runs tests in the package's root directory, so relative paths start there.
+#[derive(Clone, Debug)]
+pub struct ScenarioSource(Source);
+
+#[derive(Clone, Debug)]
+enum Source {
+    Name(String),
+    Path(PathBuf),
+    Text { name: String, text: String },
+}
+
+impl ScenarioSource {
+    /// Creates a source from TOML text. `name` identifies the scenario in messages and traces.
+    #[must_use]
+    pub fn toml(name: &str, text: &str) -> Self {
+        ScenarioSource(Source::Text { name: format!("{name}.toml"), text: text.to_owned() })
+    }
+
+    /// Reads the scenario and validates it for a system.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use squall::scenario::ScenarioSource;
+    ///
+    /// let mut scenario = ScenarioSource::from("chaos").load(&squall::demo::sut())?;
+    /// scenario.cluster.clients = 2;
+    /// # Ok::<(), squall::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the scenario cannot be found, read or parsed, or if it refers to an
+    /// option, model or injected bug that the system does not have.
+    pub fn load(&self, sut: &Sut) -> Result<Scenario, Error> {
+        self.load_with_overrides(sut, &[])
+    }
+
+    pub(crate) fn load_with_overrides(
+        &self,
+        sut: &Sut,
+        overrides: &[(String, String)],
+    ) -> Result<Scenario, Error> {
+        let ScenarioFile { file, bytes, .. } = match &self.0 {
+            Source::Name(name) => ScenarioFile::find(name)?,
+            Source::Path(path) => ScenarioFile::open(path)?,
+            Source::Text { name, text } => {
+                ScenarioFile { file: name.clone(), bytes: text.clone().into(), is_stock: false }
+            }
+        };
+        let parsed = if squall_scenario::is_case(&file, &bytes) {
+            squall_scenario::parse_case_bytes(&file, &bytes, overrides, &mut lookup::base_of_case)
+                .map(|case| case.scenario)
+        } else {
+            squall_scenario::parse_scenario_bytes(&file, &bytes, overrides)
+        };
+        let mut scenario = parsed.map_err(Error::invalid_scenario)?;
+        sut.validate(&scenario)?;
+        let contract = sut.contract(&scenario);
+        squall_scenario::check_settings(&file, &bytes, overrides, &scenario, &contract)
+            .map_err(Error::invalid_scenario)?;
+        if !sut.meets_built_in_expectations() && stock::holds(&bytes) {
+            stock::demand_less(&mut scenario);
+        }
+        Ok(scenario)
+    }
+}
+
+impl From<&str> for ScenarioSource {
+    fn from(name: &str) -> Self {
+        ScenarioSource(Source::Name(name.to_owned()))
+    }
+}
+
+impl From<&Path> for ScenarioSource {
+    fn from(path: &Path) -> Self {
+        path.to_owned().into()
+    }
+}
+
+impl From<PathBuf> for ScenarioSource {
+    fn from(path: PathBuf) -> Self {
+        ScenarioSource(Source::Path(path))
+    }
+}
+
+impl From<Scenario> for ScenarioSource {
+    // Serializing and reparsing applies the parser's range checks, and guarantees that the scenario
+    // stored in a trace is the one that ran.
+    fn from(mut scenario: Scenario) -> Self {
+        if scenario.name.is_empty() {
+            "unnamed".clone_into(&mut scenario.name);
+        }
+        if scenario.about.is_empty() {
+            "A scenario built in Rust.".clone_into(&mut scenario.about);
+        }
+        let text = format!("{:#}", scenario.to_document());
+        ScenarioSource(Source::Text { name: format!("{}.json", scenario.name), text })
+    }
+}

@@ -1,0 +1,97 @@
+//! The builder that configures and runs simulations.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+
+use crate::recording::RUNS_DIRECTORY;
+use crate::scenario::ScenarioSource;
+use crate::{Error, Scenario, SimulationReport, Sut};
+
+/// A system under test and a scenario, ready to run with any number of seeds.
+///
+/// Use [`run`](Self::run) or [`run_seeds`](Self::run_seeds) to examine the results yourself, or
+/// [`check`](Self::check) to panic on the first failure.
+///
+/// # Examples
+///
+/// ```
+/// use squall::Simulation;
+///
+/// let simulation = Simulation::new(squall::demo::sut(), "steady").set("limits.storm", "200ms");
+/// for report in simulation.run_seeds(0..3)? {
+///     assert!(report.passed(), "{report}");
+///     assert!(report.counters().ok > 0, "no operation succeeded");
+/// }
+/// # Ok::<(), squall::Error>(())
+/// ```
+#[derive(Clone, Debug)]
+#[must_use = "a simulation does nothing until it is run"]
+pub struct Simulation {
+    pub(crate) sut: Sut,
+    pub(crate) source: ScenarioSource,
+    overrides: Vec<(String, String)>,
+    pub(crate) artifact_dir: PathBuf,
+}
+
+impl Simulation {
+    /// Creates a simulation. `scenario` can be a name, a path or a [`Scenario`]; see
+    /// [`ScenarioSource`]. The scenario is not read until the simulation runs.
+    pub fn new(sut: Sut, scenario: impl Into<ScenarioSource>) -> Self {
+        let artifact_dir = RUNS_DIRECTORY.into();
+        Simulation { sut, source: scenario.into(), overrides: Vec::new(), artifact_dir }
+    }
+
+    /// Overrides one scenario key, like `--set key=value` on the command line.
+    ///
+    /// Overriding a node setting that the system does not support makes the run fail with
+    /// [`Error::InvalidScenario`].
+    pub fn set(mut self, key: &str, value: impl Display) -> Self {
+        self.overrides.push((key.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Turns on one of the system's [injected bugs](Sut::with_injected_bugs).
+    pub fn inject_bug(self, id: &str) -> Self {
+        self.set("flaw", id)
+    }
+
+    /// Sets the directory in which [`check`](Self::check) saves the trace and HTML report of a
+    /// failure. The default is `.squall/runs`.
+    pub fn artifact_dir(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.artifact_dir = directory.into();
+        self
+    }
+
+    /// Runs one seed.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the scenario cannot be [loaded](ScenarioSource::load) or an override is
+    /// invalid.
+    pub fn run(&self, seed: u64) -> Result<SimulationReport, Error> {
+        Ok(self.run_scenario(&self.scenario()?, seed))
+    }
+
+    /// Returns an iterator that runs one seed each time it is advanced.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the scenario cannot be [loaded](ScenarioSource::load) or an override is
+    /// invalid.
+    pub fn run_seeds<I: IntoIterator<Item = u64>>(
+        &self,
+        seeds: I,
+    ) -> Result<impl Iterator<Item = SimulationReport> + use<I>, Error> {
+        let (simulation, scenario) = (self.clone(), self.scenario()?);
+        Ok(seeds.into_iter().map(move |seed| simulation.run_scenario(&scenario, seed)))
+    }
+
+    pub(crate) fn scenario(&self) -> Result<Scenario, Error> {
+        self.source.load_with_overrides(&self.sut, &self.overrides)
+    }
+
+    pub(crate) fn run_scenario(&self, scenario: &Scenario, seed: u64) -> SimulationReport {
+        let plan = squall_testbed::plan(scenario, seed);
+        SimulationReport::run(self.sut.clone(), plan, self.overrides.clone())
+    }
+}

@@ -1,0 +1,285 @@
+//! The type-erased description of a system under test.
+
+use std::borrow::Cow;
+use std::fmt::{self, Debug};
+use std::sync::Arc;
+
+use squall_scenario::{ModelRef, Plan, Scenario};
+use squall_system::{Calls, Contract, Model, System, model};
+use squall_testbed::{LeftOut, Report};
+use squall_trace::Event;
+
+use crate::{Error, InjectedBug};
+
+type FromScenario<T> = Arc<dyn Fn(&Scenario) -> T + Send + Sync>;
+type Runner = Arc<dyn Fn(&Plan, &mut dyn FnMut(&Event)) -> Report + Send + Sync>;
+
+/// A system under test: a [`System`] implementation with its name, configuration, custom models
+/// and injected bugs.
+///
+/// A `Sut` is cheap to clone and has no global state, so tests of different systems can run in
+/// parallel. See the [crate documentation](crate#testing-your-own-system) for an example.
+#[derive(Clone)]
+pub struct Sut {
+    name: String,
+    version: String,
+    command: Option<String>,
+    meets_built_in_expectations: bool,
+    models: Vec<&'static dyn Model>,
+    bugs: Vec<(InjectedBug, Runner)>,
+    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only sweeps use it"))]
+    config_text: FromScenario<String>,
+    contract: FromScenario<Contract>,
+    runner: Runner,
+}
+
+impl Sut {
+    /// Describes the system `S`. Traces record `name` and `version`.
+    ///
+    /// `config` builds the node configuration for a scenario, usually from
+    /// [`Scenario::node_settings`]. A sweep only reuses earlier results if the `Debug` output of
+    /// the configuration is unchanged. That output must therefore include every option and be the
+    /// same in every process: no addresses, and no hash map iteration order.
+    pub fn new<S: System>(
+        name: &str,
+        version: &str,
+        config: impl Fn(&Scenario) -> S::Config + Send + Sync + 'static,
+    ) -> Self
+    where
+        S::Config: Debug,
+    {
+        let config = Arc::new(config);
+        let (for_text, for_contract) = (Arc::clone(&config), Arc::clone(&config));
+        Sut {
+            name: name.to_owned(),
+            version: version.to_owned(),
+            command: None,
+            meets_built_in_expectations: false,
+            models: Vec::new(),
+            bugs: Vec::new(),
+            config_text: Arc::new(move |scenario| format!("{:?}", for_text(scenario))),
+            contract: Arc::new(move |scenario| S::contract(&for_contract(scenario))),
+            runner: Arc::new(move |plan, observer| {
+                squall_testbed::run_system::<S>(plan, &config(&plan.scenario), observer)
+            }),
+        }
+    }
+
+    /// Sets the command that starts this system's Squall binary, such as `cargo run --release --`.
+    /// Failure messages use it to suggest `inspect` and `shrink` commands.
+    #[must_use]
+    pub fn with_command(mut self, command: &str) -> Self {
+        self.command = Some(command.to_owned());
+        self
+    }
+
+    /// Adds custom models, which scenarios select with `workload.model`.
+    ///
+    /// The [`Op`](crate::system::Op) in a client request refers to its model. That reference is
+    /// lost when a node serializes the operation, for example into its log; restore it with
+    /// [`Op::bind_model`](crate::system::Op::bind_model).
+    ///
+    /// # Panics
+    ///
+    /// Panics if a model has the same name as a built-in model or one added earlier.
+    #[must_use]
+    #[track_caller]
+    pub fn with_models(mut self, models: &[&'static dyn Model]) -> Self {
+        for &model in models {
+            let name = model.name();
+            assert!(self.models().all(|known| known.name() != name), "duplicate model `{name}`");
+            self.models.push(model);
+        }
+        self
+    }
+
+    /// Adds bugs that scenarios can inject.
+    ///
+    /// A run with one of these bugs uses the system `S`, which may be the normal system or a wrapper
+    /// around it. `config` builds its configuration from the bug's
+    /// [`injection`](InjectedBug::injection). It may also modify the scenario, for example to turn
+    /// off network checksums.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use squall::demo::{Config, Node};
+    /// use squall::{InjectedBug, Sut};
+    ///
+    /// let faulty = Config { loses_writes: true };
+    /// let bug = InjectedBug::new("lost-writes", "writes are acknowledged but not stored", faulty);
+    /// let sut = Sut::new::<Node>("demo", "1.0", |_| Config::default())
+    ///     .with_injected_bugs::<Node, _>([bug], |config, _scenario| *config);
+    /// assert_eq!(sut.injected_bugs().count(), 1);
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// Panics if two bugs have the same id.
+    #[must_use]
+    #[track_caller]
+    pub fn with_injected_bugs<S: System, I: Send + Sync + 'static>(
+        mut self,
+        bugs: impl IntoIterator<Item = InjectedBug<I>>,
+        config: impl Fn(&I, &mut Scenario) -> S::Config + Send + Sync + 'static,
+    ) -> Self {
+        let config = Arc::new(config);
+        for (bug, injection) in bugs.into_iter().map(InjectedBug::into_parts) {
+            let id = bug.id;
+            assert!(self.injected_bugs().all(|known| known.id != id), "duplicate bug `{id}`");
+            let config = Arc::clone(&config);
+            let runner: Runner = Arc::new(move |plan, observer| {
+                let mut plan = plan.clone();
+                let config = config(&injection, &mut plan.scenario);
+                squall_testbed::run_system::<S>(&plan, &config, observer)
+            });
+            self.bugs.push((bug, runner));
+        }
+        self
+    }
+
+    /// Holds this system to all expectations of the built-in scenarios.
+    ///
+    /// Some built-in scenarios require coverage points, limit recovery times, or expect a specific
+    /// failure. Those expectations were calibrated on Squall's reference node, so by default they
+    /// are dropped and only correctness is checked.
+    #[must_use]
+    pub fn with_built_in_expectations(mut self) -> Self {
+        self.meets_built_in_expectations = true;
+        self
+    }
+
+    /// Returns the system's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the system's version.
+    #[must_use]
+    pub fn version(&self) -> &str {
+        &self.version
+    }
+
+    /// Returns the models available to this system: the built-in ones, then its own.
+    pub fn models(&self) -> impl Iterator<Item = &'static dyn Model> {
+        model::all().chain(self.models.iter().copied())
+    }
+
+    /// Returns the bugs that can be injected into this system.
+    pub fn injected_bugs(&self) -> impl Iterator<Item = &InjectedBug> {
+        self.bugs.iter().map(|(bug, _)| bug)
+    }
+
+    /// Looks up an injected bug by its id.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::UnknownBug`] if the system declares no such bug.
+    pub fn injected_bug(&self, id: &str) -> Result<&InjectedBug, Error> {
+        self.injected_bugs().find(|bug| bug.id == id).ok_or_else(|| {
+            let ids: Vec<&str> = self.injected_bugs().map(|bug| bug.id).collect();
+            let help = match squall_trace::nearest(id, &ids) {
+                Some(near) => format!("there is one named `{near}`"),
+                None if ids.is_empty() => format!("{} declares no injected bugs", self.name),
+                None => "`squall list flaws` shows what there is".to_owned(),
+            };
+            Error::UnknownBug { id: id.to_owned(), help }
+        })
+    }
+
+    pub(crate) fn command(&self) -> Option<&str> {
+        self.command.as_deref()
+    }
+
+    pub(crate) fn meets_built_in_expectations(&self) -> bool {
+        self.meets_built_in_expectations
+    }
+
+    /// Returns the `Debug` output of the node configuration for a scenario.
+    #[cfg(feature = "cli")]
+    pub(crate) fn config_text(&self, scenario: &Scenario) -> String {
+        (self.config_text)(scenario)
+    }
+
+    pub(crate) fn contract(&self, scenario: &Scenario) -> Contract {
+        (self.contract)(scenario)
+    }
+
+    /// Checks that this system has the injected bug and the model that a scenario refers to.
+    pub(crate) fn validate(&self, scenario: &Scenario) -> Result<(), Error> {
+        if let Some(id) = &scenario.flaw {
+            self.injected_bug(id)?;
+        }
+        match scenario.workload.model.as_ref().map(ModelRef::name) {
+            Some(name) if self.models().all(|model| model.name() != name) => {
+                let known = ["kv"].into_iter().chain(self.models().map(Model::name)).collect();
+                Err(Error::UnknownModel { name: name.to_owned(), known })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Raises the number of voters to the system's minimum, as the simulator does. The returned
+    /// plan produces the same run.
+    pub(crate) fn with_minimum_voters<'a>(&self, plan: &'a Plan) -> Cow<'a, Plan> {
+        let voters_min = self.contract(&plan.scenario).voters_min;
+        let mut plan = Cow::Borrowed(plan);
+        if plan.scenario.cluster.nodes < voters_min {
+            plan.to_mut().scenario.cluster.nodes = voters_min;
+        }
+        plan
+    }
+
+    /// Resolves the plan's references to custom models, which a parsed scenario only knows by name.
+    ///
+    /// If the system supports nothing but one custom model, that model replaces the workload's. The
+    /// simulator does the same for built-in models.
+    pub(crate) fn bind_models<'a>(&self, plan: &'a Plan) -> Cow<'a, Plan> {
+        if self.models.is_empty() {
+            return Cow::Borrowed(plan);
+        }
+        let mut plan = plan.clone();
+        let calls = self.contract(&plan.scenario).capabilities.calls;
+        let workload = &mut plan.scenario.workload;
+        for &model in &self.models {
+            let is_selected = workload.model.as_ref().is_some_and(|m| m.name() == model.name());
+            if calls == Calls::Only(model.name()) || is_selected && calls == Calls::All {
+                workload.model = Some(model.into());
+            }
+            workload.script.iter_mut().for_each(|scripted| scripted.op.bind_model(model));
+        }
+        Cow::Owned(plan)
+    }
+
+    /// Runs a plan whose scenario has passed [`Sut::validate`], and passes each event to `observer`.
+    pub(crate) fn run(&self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
+        let runner = plan.scenario.flaw.as_ref().map_or(&self.runner, |id| {
+            let found = self.bugs.iter().find(|(bug, _)| bug.id == id);
+            &found.expect("the scenario was validated").1
+        });
+        let bound = self.bind_models(plan);
+        let mut report = runner(&bound, observer);
+        if bound.scenario.workload.model != plan.scenario.workload.model {
+            let why = "the system supports only its own model";
+            report.left_out.insert(LeftOut { what: "workload.model".into(), why }, 1);
+        }
+        report
+    }
+}
+
+impl Debug for Sut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sut")
+            .field("name", &self.name)
+            .field("version", &self.version)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Lets `squall::main` accept a single system as well as a list.
+impl From<Sut> for Vec<Sut> {
+    fn from(sut: Sut) -> Self {
+        vec![sut]
+    }
+}

@@ -1,0 +1,153 @@
+//! Tests of the public library API.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use squall::demo::{self, Config, Node};
+use squall::scenario::{MILLI, ScenarioSource};
+use squall::system::{CallKind, Model, Random};
+use squall::trace::Outcome;
+use squall::{Error, Scenario, Simulation, Sut};
+
+const SHORT: &str = "about = 'A short run.'\nlimits.storm = '300ms'\n";
+
+fn short(sut: Sut) -> Simulation {
+    Simulation::new(sut, ScenarioSource::toml("short", SHORT))
+}
+
+fn panic_message(simulation: &Simulation) -> String {
+    let payload = catch_unwind(AssertUnwindSafe(|| simulation.check(0..3))).unwrap_err();
+    *payload.downcast().expect("the panic has a formatted message")
+}
+
+/// A model whose only call adds a fixed amount to a number and returns the sum.
+struct Adder(u64);
+
+impl Model for Adder {
+    fn name(&self) -> &'static str {
+        "adder"
+    }
+
+    fn about(&self) -> &'static str {
+        "a number that grows in fixed steps"
+    }
+
+    fn calls(&self) -> &'static [CallKind] {
+        const { &[CallKind::asks("add")] }
+    }
+
+    fn step(&self, state: &str, _: &str, _: &str) -> (String, String) {
+        let sum = (state.parse().unwrap_or(0) + self.0).to_string();
+        (sum.clone(), sum)
+    }
+
+    fn draw(&self, _: &mut dyn Random, _: u64, _: u64) -> String {
+        "add".to_owned()
+    }
+}
+
+#[test]
+fn systems_with_different_models_of_the_same_name_run_in_parallel() {
+    let barrier = Barrier::new(2);
+    let run = |name: &str, model: &'static Adder| {
+        let sut = Sut::new::<Node>(name, "1", |_| Config::default()).with_models(&[model]);
+        let simulation = short(sut).set("workload.model", "adder").set("workload.keys", 1);
+        barrier.wait();
+        for report in simulation.run_seeds(0..3).unwrap() {
+            assert!(report.passed(), "{report}");
+            let operations = &report.history().unwrap().operations;
+            let call = operations[0].op.call().expect("the operation is bound to its model");
+            assert_eq!(call.model.step("", "add", "").1, model.0.to_string());
+            assert!(operations.iter().all(|op| matches!(op.outcome, Outcome::Ok { .. })));
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| run("twos", &Adder(2)));
+        scope.spawn(|| run("threes", &Adder(3)));
+    });
+    let error = short(demo::sut()).set("workload.model", "adder").run(0).unwrap_err();
+    assert!(matches!(error, Error::UnknownModel { .. }), "{error}");
+}
+
+#[test]
+fn custom_model_detects_a_bug() {
+    let simulation = short(demo::sut().with_models(&[&Adder(1)])).set("workload.model", "adder");
+    let report = simulation.inject_bug("lost-writes").run(0).unwrap();
+    assert_eq!(report.violations()[0].check, "linearizable");
+}
+
+#[test]
+fn invalid_input_returns_a_typed_error() {
+    let error = |simulation: Simulation| simulation.run(0).unwrap_err();
+    let not_found = error(Simulation::new(demo::sut(), "stedy"));
+    assert!(matches!(not_found, Error::ScenarioNotFound { .. }));
+    assert!(not_found.to_string().contains("`steady`"), "{not_found}");
+    let unreadable = error(Simulation::new(demo::sut(), Path::new("missing.toml")));
+    assert!(matches!(unreadable, Error::Read { .. }));
+    assert!(matches!(error(short(demo::sut()).inject_bug("x")), Error::UnknownBug { .. }));
+    // The second key is valid, but the demo system does not support it.
+    for key in ["cluster.noodles", "node.snapshot-every"] {
+        let invalid = error(short(demo::sut()).set(key, 3));
+        assert!(matches!(invalid, Error::InvalidScenario { .. }), "{invalid}");
+    }
+}
+
+#[test]
+fn scenario_built_in_rust_is_validated_and_matches_toml() {
+    let mut scenario = Scenario::default();
+    scenario.limits.storm = 300 * MILLI;
+    let report = Simulation::new(demo::sut(), scenario.clone()).run(1).unwrap();
+    assert_eq!(report.hash(), short(demo::sut()).run(1).unwrap().hash());
+    scenario.cluster.nodes = 0;
+    let error = Simulation::new(demo::sut(), scenario).run(1).unwrap_err();
+    assert!(matches!(error, Error::InvalidScenario { .. }), "{error}");
+}
+
+#[test]
+fn report_exposes_events_and_what_was_not_tested() {
+    let report = short(demo::sut()).set("net.loss", 0.1).run(0).unwrap();
+    assert_eq!(report.events().len() as u64, report.event_count());
+    assert!(report.skipped().any(|(setting, _)| setting == "net.loss"));
+    assert!(report.unexercised_checks().any(|check| check == "vote-kept"));
+    assert_eq!(report.explain(), None);
+}
+
+#[test]
+fn failure_message_has_saved_files_and_a_reproduction_command() {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("failure-message");
+    let sut = demo::sut().with_command("cargo run --");
+    let message = panic_message(&short(sut).inject_bug("lost-writes").artifact_dir(&directory));
+    let prefix = "scenario `short`, seed 0: failed with linearizable/";
+    assert!(message.starts_with(prefix), "{message}");
+    for label in ["  trace      ", "  report     "] {
+        let path = message.lines().find_map(|line| line.strip_prefix(label)).expect(&message);
+        assert!(Path::new(path.trim_matches('\'')).is_file(), "{message}");
+    }
+    assert!(message.contains("  shrink     cargo run -- shrink "), "{message}");
+    assert!(message.contains("  reproduce  SQUALL_SEED=0 cargo test"), "{message}");
+    std::fs::remove_dir_all(directory).unwrap();
+}
+
+#[test]
+fn nondeterministic_failure_is_reported_as_such() {
+    static FAULTY: AtomicBool = AtomicBool::new(true);
+    let sut = Sut::new::<Node>("flaky", "1", |_| Config::default()).with_injected_bugs::<Node, _>(
+        [squall::InjectedBug::new("flaky", "loses writes in every other run", ())],
+        |(), _| Config { loses_writes: FAULTY.fetch_not(Ordering::Relaxed) },
+    );
+    let message = panic_message(&short(sut).inject_bug("flaky"));
+    assert!(message.contains("nondeterministic") && message.contains("one run"), "{message}");
+}
+
+#[test]
+fn check_requires_the_failure_that_a_scenario_expects() {
+    let text = format!("{SHORT}[expect]\nverdict = 'fail'\nsignatures = ['linearizable/*']\n");
+    let simulation = Simulation::new(demo::sut(), ScenarioSource::toml("faulty", &text));
+    simulation.clone().inject_bug("lost-writes").check(0..2);
+    let message = panic_message(&simulation);
+    assert!(message.contains("expects a failure with linearizable/*"), "{message}");
+}
