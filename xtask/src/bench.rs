@@ -42,7 +42,7 @@ fn measure(scenario: &Scenario, seeds: std::ops::Range<u64>) -> Figures {
     let count = seeds.end - seeds.start;
     for seed in seeds {
         let plan = squall_testbed::plan(scenario, seed);
-        let report = squall_testbed::run(&plan, &mut |_| {});
+        let report = squall_bugs::run(&plan, &mut |_| {});
         dues += report.dues;
         events += report.events;
         nanos += report.at;

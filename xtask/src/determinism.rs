@@ -46,7 +46,7 @@ pub(crate) fn compare(seeds: u64) -> Result<String, String> {
 /// `seed hash` for each seed from 0, run here.
 pub(crate) fn here(scenario: &Scenario, seeds: u64) -> Vec<String> {
     let hash = |seed| {
-        let report = squall_testbed::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
+        let report = squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
         format!("{seed} {:016x}", report.hash)
     };
     (0..seeds).map(hash).collect()

@@ -11,7 +11,7 @@ const SEEDS: &str = "SQUALL_BENCH_SEEDS";
 pub(crate) fn load() -> Result<u64, String> {
     let seeds = std::env::var(SEEDS).ok().and_then(|text| text.parse().ok()).unwrap_or(1_u64);
     let scenario = crate::soak::named("chaos")?;
-    let run = |seed| squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).dues;
+    let run = |seed| squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).dues;
     Ok((0..seeds).map(run).sum())
 }
 

@@ -74,7 +74,7 @@ pub(crate) fn expected(path: &Path) -> Result<(), String> {
     let scenario = load(path)?;
     let name = &scenario.name;
     let run =
-        |seed| squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).verdict;
+        |seed| squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).verdict;
     let Expect::Fail { signatures, within } = &scenario.expect else {
         return match run(0) {
             Verdict::Pass => Ok(()),

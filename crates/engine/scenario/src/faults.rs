@@ -50,10 +50,10 @@ pub use when::{Trigger, When};
 
 const NETWORK: &str = "crates/engine/sim/tests/network.rs";
 const CUTS: &str = "crates/engine/sim/src/partition.rs";
-const TIMES: &str = "crates/engine/testbed/tests/integration/storm/times.rs";
-const CLIENTS: &str = "crates/engine/testbed/tests/integration/storm/clients.rs";
-const NODES: &str = "crates/engine/testbed/tests/integration/storm/nodes.rs";
-const STOPS: &str = "crates/engine/testbed/tests/integration/storm/stops.rs";
+const TIMES: &str = "crates/systems/tests/tests/integration/storm/times.rs";
+const CLIENTS: &str = "crates/systems/tests/tests/integration/storm/clients.rs";
+const NODES: &str = "crates/systems/tests/tests/integration/storm/nodes.rs";
+const STOPS: &str = "crates/systems/tests/tests/integration/storm/stops.rs";
 const MEMBERS: &str = "crates/engine/testbed/src/nemesis/members.rs";
 
 faults! { $
@@ -106,7 +106,7 @@ faults! { $
 
     /// the disk of a node fails or loses data, within [budget]
     Disk = "disk", Timing::Lasting, shown by [
-        "crates/engine/testbed/tests/integration/disks.rs": "every_fault_of_a_disk_strikes",
+        "crates/systems/tests/tests/integration/disks.rs": "every_fault_of_a_disk_strikes",
     ], {
         /// Whose disk.
         target: Vec<Target> => Target,

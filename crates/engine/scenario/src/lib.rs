@@ -24,6 +24,7 @@ pub use case::{CASE_VERSION, Case, CaseExpect, Recorded};
 pub use expect::{Expect, RecoveryBounds, is_signature};
 pub use faults::*;
 pub use parse::case::{is_case, parse_case, parse_case_bytes};
+pub use parse::settings::check_settings;
 pub use parse::{SCENARIO_BYTES_MAX, parse_fault, parse_scenario, parse_scenario_bytes};
 pub use plan::*;
 pub use problem::{Problem, Problems};

@@ -17,6 +17,7 @@ mod json;
 pub(crate) mod reader;
 pub(crate) mod sections;
 mod set;
+pub(crate) mod settings;
 pub(crate) mod source;
 pub(crate) mod values;
 

@@ -99,6 +99,10 @@ pub const CODES: &[(&str, &str)] = &[
         "This scripted fault cannot happen.\nIt begins after the storm, strikes a node that another fault keeps down, or [budget] does not allow it. A run in which a scripted fault does nothing shows less than its scenario promises. With `optional = true` beside the fault it may do nothing.",
     ),
     (
+        "S033",
+        "The system under test does not support this setting.\nAn unsupported setting in a scenario file is reported and skipped, because one file can run on many systems. With `--set` it is an error, because the run would not test what you asked for.",
+    ),
+    (
         "S040",
         "A case names a scenario that cannot be used.\n`scenario` is a file, or the stem of one in ./scenarios or ./scenarios/known, or of one that is built in. Without it, the case must be a whole scenario itself.",
     ),

@@ -5,12 +5,11 @@ mod draw;
 
 use std::collections::BTreeMap;
 
-pub use squall_node::Config as NodeOptions;
 pub use squall_sim::{DiskOptions, NetworkOptions, Quality as LinkFault};
 use squall_system::options;
 pub use squall_system::options::{Delay, Ppm};
 use squall_system::options::{INT_MAX, Kind, MILLI, SECOND};
-use squall_system::{Nanos, NodeSet};
+use squall_system::{Nanos, NodeSet, NodeSettings, OptionValues, PortableSettings};
 use squall_trace::Situation;
 
 use crate::expect::{Expect, RecoveryBounds};
@@ -36,8 +35,10 @@ pub struct Scenario {
     pub sut: Option<String>,
     /// The nodes and clients that take part.
     pub cluster: ClusterOptions,
-    /// How each node is set up.
-    pub node: NodeOptions,
+    /// The portable settings in the `[node]` table.
+    pub node: PortableSettings,
+    /// The other keys of the `[node]` table, which only some systems declare.
+    pub system_options: OptionValues,
     /// What the clients do.
     pub workload: Workload,
     /// The network when no fault is on.
@@ -172,6 +173,17 @@ squall_system::named! {
 }
 
 impl Scenario {
+    /// Returns the settings from which a system under test builds its configuration.
+    #[must_use]
+    pub fn node_settings(&self) -> NodeSettings {
+        let mut settings = NodeSettings::default();
+        settings.portable = self.node;
+        settings.read_mode = self.workload.read;
+        settings.profile = (self.profile != Profile::default()).then(|| self.profile.name());
+        settings.options = self.system_options.clone();
+        settings
+    }
+
     /// What an entry of `[[swarm]]` is called among the knobs: its kind, with a number if it is
     /// not the first of its kind.
     ///

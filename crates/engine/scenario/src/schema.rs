@@ -7,15 +7,18 @@ pub(crate) mod build;
 mod case;
 mod definitions;
 
-use build::{described, list, one_of, table, text};
+use build::{described, list, one_of, one_or_more, table, text};
 use serde_json::{Value, json};
+use squall_system::options::Value as Plain;
+use squall_system::{OptionSpec, PortableSettings};
 use squall_trace::Situation;
 
 use crate::expect::expect_schema;
 use crate::faults::{LinkOptions, fault_schema, swarm_schema};
 use crate::parse::draw::DRAWN;
-use crate::parse::form::Section as _;
-use crate::scenario::{Budget, ClusterOptions, DiskOptions, Limits, NodeOptions};
+use crate::parse::form::{Form, Section as _};
+use crate::parse::settings::write_option;
+use crate::scenario::{Budget, ClusterOptions, DiskOptions, Limits};
 use crate::workload::{Workload, op_schema};
 pub use case::case_schema;
 use definitions::definitions;
@@ -29,9 +32,11 @@ const SUT: &str = "The system under test: a name of `squall list systems`. Defau
 const DRAW: &str = "Options of which each seed draws a value: a key such as \"node.snapshot-every\" \
                     with a list of values. With several keys, their n-th values go together.";
 
-/// The schema of a whole scenario.
+/// Returns the JSON Schema of scenario files for a system with the given system-specific `options`.
+///
+/// Without options, the schema accepts any additional key in `[node]`.
 #[must_use]
-pub fn scenario_schema() -> Value {
+pub fn scenario_schema(options: &[OptionSpec]) -> Value {
     let mut top = table(
         &["about"],
         [
@@ -50,7 +55,7 @@ pub fn scenario_schema() -> Value {
             ),
             ("sut", described(text(), SUT)),
             ("cluster", ClusterOptions::schema()),
-            ("node", NodeOptions::schema()),
+            ("node", PortableSettings::schema()),
             ("workload", Workload::schema()),
             ("op", list(op_schema(), "The operations of the clients. With them, none is drawn.")),
             ("net", LinkOptions::network_schema()),
@@ -68,7 +73,28 @@ pub fn scenario_schema() -> Value {
     top["$schema"] = "http://json-schema.org/draft-07/schema#".into();
     top["title"] = "Squall scenario".into();
     top["definitions"] = definitions();
+    add_options(&mut top, options);
     top
+}
+
+/// Adds system-specific options to `[node]` and to the `setup` of restarts.
+fn add_options(top: &mut Value, options: &[OptionSpec]) {
+    let node = &mut top["properties"]["node"];
+    node["additionalProperties"] = options.is_empty().into();
+    for option in options {
+        let mut schema = described(Form::<Plain>::schema(&option.kind), option.about);
+        schema["default"] = write_option(option.default).into();
+        node["properties"][option.key] = schema;
+    }
+    for list in ["fault", "swarm"] {
+        let path = format!("/properties/{list}/items/properties/restart/properties/setup");
+        let setup = top.pointer_mut(&path).expect("the schema of a restart has a setup");
+        setup["additionalProperties"] = options.is_empty().into();
+        for option in options.iter().filter(|option| option.per_node) {
+            let values = one_or_more(Form::<Plain>::schema(&option.kind));
+            setup["properties"][option.key] = described(values, option.about);
+        }
+    }
 }
 
 fn draw() -> Value {
@@ -77,7 +103,7 @@ fn draw() -> Value {
         "type": "object",
         "minProperties": 1,
         "patternProperties": {
-            format!("^({sections})\\.[a-z.-]+$"): { "type": "array", "minItems": 1 },
+            format!("^({sections})\\.[a-z0-9.-]+$"): { "type": "array", "minItems": 1 },
         },
         "additionalProperties": false,
     });
@@ -109,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_schema_has_the_keys_of_the_parser() {
-        let schema = scenario_schema();
+        let schema = scenario_schema(&[]);
         let pairs: [(&str, &[&str], &[&str]); 2] = [
             ("", TOP_KEYS, &[]),
             ("/properties/op/items", &OpKind::NAMES, &["client", "at", "to"]),

@@ -6,8 +6,8 @@ use squall_system::{DiskFault, EffectKind, Note, ReadPath, Role};
 use squall_trace::{CrashKind, DropReason, Event, Kind};
 
 const NETWORK: &str = "crates/engine/sim/tests/network.rs";
-const TIMES: &str = "crates/engine/testbed/tests/integration/storm/times.rs";
-const DISKS: &str = "crates/engine/testbed/tests/integration/disks.rs";
+const TIMES: &str = "crates/systems/tests/tests/integration/storm/times.rs";
+const DISKS: &str = "crates/systems/tests/tests/integration/disks.rs";
 const DISK: &str = "crates/engine/sim/tests/disk_scripts.rs";
 
 macro_rules! counters {

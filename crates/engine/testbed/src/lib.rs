@@ -4,7 +4,7 @@
 //! scenario + seed --plan()--> plan --run()--> events --> observer, hash, judge, history, counters
 //! ```
 //!
-//! A run is one loop ([`run()`]): take what is due next, hand it to a node, a client or the
+//! A run is one loop ([`run_system`]): take what is due next, hand it to a node, a client or the
 //! nemesis, perform the node's effects, record. One function records ([`record`]); everything
 //! that judges, hashes, counts or writes sees what it records and nothing else.
 //!
@@ -20,7 +20,6 @@ mod demand;
 pub mod explore;
 mod finding;
 mod nemesis;
-mod options;
 mod panics;
 mod plan;
 mod progress;
@@ -44,9 +43,8 @@ pub use nemesis::members::{Roster, steps as membership_steps};
 pub use nemesis::missed::MissedFault;
 pub use nemesis::shape::resolve as resolve_shape;
 pub use nemesis::target::resolve as resolve_target;
-pub use options::node_config;
 pub use plan::{PlannedOp, operations, plan};
-pub use run::{run, run_system};
+pub use run::run_system;
 pub use scope::{LeftOut, Scope};
 pub use signatures::{checks, signatures};
 pub use twice::{Divergence, twice};

@@ -19,21 +19,10 @@ use squall_trace::Event;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::nemesis::{Injector, Nemesis, backup};
-use crate::options::node_config;
 use crate::record::Prefix;
 use crate::scope::Scope;
 use crate::stage::Phase;
 use crate::world::{Due, Report, World, parts};
-
-/// Runs a plan with the node of this project. Every event is shown to `observer` as it happens.
-///
-/// # Panics
-///
-/// If the scenario plants a flaw: the crate `flaw` runs those.
-pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
-    assert_eq!(plan.scenario.flaw, None, "the testbed itself plants no flaw");
-    run_system::<squall_node::RaftNode>(plan, &node_config(&plan.scenario), observer)
-}
 
 /// Runs a plan with any system.
 ///

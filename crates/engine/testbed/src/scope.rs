@@ -13,17 +13,19 @@ mod settings;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use squall_scenario::Plan;
-use squall_system::{Contract, RestartContract};
+use squall_scenario::{Fault, Plan, Restart};
+use squall_system::{Contract, Nanos, RestartContract, Setup};
 use squall_trace::FaultId;
 
 use faults::Remains;
+
+const UNSUPPORTED_SETTING: &str = "the system does not support these settings";
 
 /// Something that the contract of the system rules out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeftOut {
     /// What: a key of the scenario, or a kind of fault.
-    pub what: &'static str,
+    pub what: Cow<'static, str>,
     /// Why, as the end of "left out, because".
     pub why: &'static str,
 }
@@ -53,9 +55,12 @@ impl<'a> Scope<'a> {
             (setting.leave_out)(&mut scope.plan.to_mut().scenario, &contract);
             scope.leave_out(setting.what, setting.why);
         }
+        for key in contract.settings.unsupported(&scope.plan.scenario.node_settings()) {
+            scope.leave_out(key, UNSUPPORTED_SETTING);
+        }
         for (place, planned) in plan.faults.iter().enumerate() {
             match faults::remains(&planned.fault, &contract) {
-                Remains::All => {}
+                Remains::All => scope.drop_unsupported_changes(place),
                 Remains::Part(fault, why) => {
                     scope.plan.to_mut().faults[place].fault = fault;
                     scope.leave_out(planned.fault.kind(), why);
@@ -70,8 +75,39 @@ impl<'a> Scope<'a> {
         scope
     }
 
-    fn leave_out(&mut self, what: &'static str, why: &'static str) {
-        *self.left_out.entry(LeftOut { what, why }).or_default() += 1;
+    fn leave_out(&mut self, what: impl Into<Cow<'static, str>>, why: &'static str) {
+        *self.left_out.entry(LeftOut { what: what.into(), why }).or_default() += 1;
+    }
+
+    /// If the fault at `index` is a restart, removes the settings that the system cannot change.
+    fn drop_unsupported_changes(&mut self, index: usize) {
+        let Fault::Restart(restart) = &self.plan.faults[index].fault else { return };
+        let (supported, dropped): (Vec<_>, Vec<_>) =
+            restart.setup.0.iter().cloned().partition(|(key, value)| {
+                self.contract.setup.contains(&key.as_ref())
+                    || self.contract.settings.can_change(key, *value)
+            });
+        if !dropped.is_empty() {
+            let restart = Restart { setup: Setup(supported), ..restart.clone() };
+            self.plan.to_mut().faults[index].fault = Fault::Restart(restart);
+        }
+        for (key, _) in dropped {
+            self.leave_out(format!("restart.setup.{key}"), UNSUPPORTED_SETTING);
+        }
+    }
+
+    /// Returns the election timeout from which liveness bounds are derived: the effective value if the
+    /// system declares one, and the scenario's value otherwise.
+    pub(crate) fn election_timeout(&self) -> Nanos {
+        let requested = self.plan.scenario.node.election_timeout();
+        self.contract.settings.election_timeout.effective(requested).unwrap_or(requested)
+    }
+
+    /// Returns an estimate of how many compacted entries may still be on a node's disk.
+    pub(crate) fn compacted_entries_max(&self) -> u64 {
+        let requested = self.plan.scenario.node.snapshot_every;
+        let every = self.contract.settings.snapshot_every.effective(requested).unwrap_or(requested);
+        self.contract.segment_entries_max.saturating_add(every)
     }
 
     /// Why a fault of the plan does not happen; `None` if it may.

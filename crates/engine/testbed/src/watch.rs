@@ -82,7 +82,7 @@ fn setup_of(fault: &ScriptedFault) -> Option<&Setup> {
 
 impl Watch {
     /// For a run of this plan. `undisturbed`: whether a quorum prevails while links are cut.
-    pub(crate) fn new(plan: &Plan, voters: NodeSet, undisturbed: bool) -> Self {
+    pub(crate) fn new(plan: &Plan, voters: NodeSet, undisturbed: bool, election_timeout: Nanos) -> Self {
         let (node, cluster) = (&plan.scenario.node, &plan.scenario.cluster);
         let nodes = cluster.nodes + cluster.learners + cluster.spares;
         let bound = plan.scenario.limits.available_within;
@@ -90,11 +90,11 @@ impl Watch {
         let keeps = |option| !setups().any(|setup| setup.get(option) == Some(Value::Flag(false)));
         let demands = bound > 0 && keeps("pre-vote") && keeps("check-quorum");
         let patience = |setup: &Setup| match setup.get("election-ticks") {
-            Some(Value::Int(ticks)) => ticks,
+            Some(Value::Int(ticks)) => node.tick.saturating_mul(ticks),
             _ => 0,
         };
-        let ticks = setups().map(patience).fold(node.election_ticks.into(), u64::max);
-        let elections = ELECTIONS * node.tick * ticks;
+        let longest_timeout = setups().map(patience).fold(election_timeout, u64::max);
+        let elections = longest_timeout.saturating_mul(ELECTIONS);
         Watch {
             bound: demands.then_some(bound.max(elections)),
             up_since: [NEVER; 64],

@@ -6,6 +6,8 @@
 //! An adapter names only what differs from [`Contract::LEAST`]: `Contract { capabilities:
 //! Capabilities { cas: true, ..Capabilities::NONE }, ..Contract::LEAST }`.
 
+use crate::SettingsSupport;
+
 /// The whole contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contract {
@@ -22,6 +24,11 @@ pub struct Contract {
     /// What a restart can change beside the options of `[node]`: [`crate::Setup::MEMBERS`],
     /// [`crate::Setup::RELEASE`].
     pub setup: &'static [&'static str],
+    /// The node settings that the system honors, and its system-specific options.
+    pub settings: SettingsSupport,
+    /// An upper estimate of the number of entries in one log segment. Compacted entries stay on disk
+    /// until their segment is deleted, so in long runs the checker retains this many more.
+    pub segment_entries_max: u64,
 }
 
 /// What a correct transport may do to messages between nodes that run. What is sent to a node that
@@ -112,6 +119,8 @@ impl Contract {
         voters_min: 1,
         files: FileNames::USUAL,
         setup: &[],
+        settings: SettingsSupport::UNKNOWN,
+        segment_entries_max: 2048,
     };
 }
 

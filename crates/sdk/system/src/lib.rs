@@ -31,6 +31,7 @@ pub mod note;
 pub mod op;
 pub mod options;
 pub mod request;
+pub mod settings;
 pub mod setup;
 pub mod summary;
 pub mod table;
@@ -50,6 +51,10 @@ pub use note::{EntryKind, Note, ReadPath, Role};
 pub use op::{Answer, Change, Key, Op, OpKind, Output, Value};
 pub use request::{
     Admin, ConfChange, ReadMode, Refusal, Reply, Request, Response, SessionSeq, Transition,
+};
+pub use settings::{
+    NodeSettings, OptionSpec, OptionValues, PortableSettings, SettingsSupport, Support,
+    SystemOptions,
 };
 pub use setup::Setup;
 pub use summary::{MessageKind, Summary};

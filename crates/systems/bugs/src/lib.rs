@@ -155,14 +155,17 @@ pub fn named(id: &str) -> Result<&'static Flaw, String> {
 /// If there is no such flaw; see [`of`].
 pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
     match of(&plan.scenario).unwrap_or_else(|error| panic!("{error}")) {
-        None => squall_testbed::run(plan, observer),
+        None => {
+            let config = squall_node::Config::from_settings(&plan.scenario.node_settings());
+            squall_testbed::run_system::<RaftNode>(plan, &config, observer)
+        }
         Some(flaw) => run_with(flaw.plant, plan, observer),
     }
 }
 
 /// Runs a plan with a mistake that is in no list.
 pub fn run_with(plant: Plant, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
-    let config = PlantedConfig { node: squall_testbed::node_config(&plan.scenario), plant };
+    let config = PlantedConfig { node: squall_node::Config::from_settings(&plan.scenario.node_settings()), plant };
     let mut plan = Cow::Borrowed(plan);
     if let Plant::Scenario(change) = plant {
         change(&mut plan.to_mut().scenario);

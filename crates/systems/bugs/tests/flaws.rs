@@ -81,7 +81,7 @@ fn a_filter_that_changes_nothing_leaves_the_run_as_it_is() {
         let scenario = scenario(name);
         for seed in 0..5 {
             let plan = squall_testbed::plan(&scenario, seed);
-            let bare = squall_testbed::run(&plan, &mut |_| {});
+            let bare = squall_bugs::run(&plan, &mut |_| {});
             let wrapped = squall_bugs::run_with(Plant::Scenario(|_| {}), &plan, &mut |_| {});
             assert_eq!((bare.hash, bare.events), (wrapped.hash, wrapped.events), "{name} {seed}");
         }
@@ -115,7 +115,7 @@ fn an_answer_before_the_sync_is_found_without_a_single_crash() {
 fn frames_that_are_too_short_for_a_snapshot_take_its_pieces() {
     let mut storm = scenario("snapshot-storm");
     storm.flaw = Some("snapshot-above-frame".to_owned());
-    storm.node.snapshot_piece_bytes = 1_000;
+    storm.system_options.set("snapshot-piece-bytes", squall_system::options::Value::Int(1_000));
     let mut sent = 0;
     for seed in 0..40 {
         let report = squall_bugs::run(&squall_testbed::plan(&storm, seed), &mut |event| {

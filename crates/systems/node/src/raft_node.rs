@@ -104,6 +104,8 @@ impl System for RaftNode {
             voters_min: 1,
             files: FileNames::USUAL,
             setup: &[Setup::MEMBERS],
+            settings: Config::SUPPORT,
+            segment_entries_max: config.segment_entries_max(),
             capabilities: Capabilities {
                 delete: true,
                 cas: true,

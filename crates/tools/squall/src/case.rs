@@ -82,6 +82,7 @@ pub(crate) fn parse(
         message: problems.render(color.on_stderr()).trim_end().to_owned(),
     })?;
     program::check(&case.scenario)?;
+    find::check_settings(file, bytes, overrides, &case.scenario, color)?;
     Ok(case)
 }
 

@@ -155,8 +155,8 @@ fn scenarios(color: Color) -> String {
 /// Prints a JSON schema.
 pub(crate) fn schema(what: SchemaOf) -> Result<u8, CommandError> {
     let schema = match what {
-        SchemaOf::Scenario => squall_scenario::scenario_schema(),
-        SchemaOf::Case => squall_scenario::case_schema(),
+        SchemaOf::Scenario => squall_scenario::scenario_schema(crate::program::declared_options()),
+        SchemaOf::Case => squall_scenario::case_schema(crate::program::declared_options()),
         SchemaOf::Trace => squall_trace::trace_schema(),
         SchemaOf::Summary => squall_sweep::summary_schema(),
     };

@@ -96,8 +96,24 @@ pub(crate) fn parse(
             }
         })?;
     program::check(&scenario)?;
+    check_settings(file, bytes, overrides, &scenario, color)?;
     known_checks(file, bytes, &scenario)?;
     Ok(scenario)
+}
+
+/// Validates the node settings of a scenario or case against the declarations of its system.
+pub(crate) fn check_settings(
+    file: &str,
+    bytes: &[u8],
+    overrides: &[(String, String)],
+    scenario: &Scenario,
+    color: Color,
+) -> Result<(), CommandError> {
+    let contract = program::contract(scenario);
+    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract).map_err(|problems| {
+        let message = problems.render(color.on_stderr()).trim_end().to_owned();
+        CommandError { code: exit::BAD_INPUT, message }
+    })
 }
 
 /// Every signature in `[expect]` can be reported, and every key of `[excuse]` names a check: a

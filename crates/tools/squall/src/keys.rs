@@ -25,7 +25,7 @@ pub(crate) struct Key {
 
 /// Every key, each after the table that it is in.
 pub(crate) fn all() -> Vec<Key> {
-    let schema = squall_scenario::scenario_schema();
+    let schema = squall_scenario::scenario_schema(crate::program::declared_options());
     let mut keys = Vec::new();
     gather(&schema, &schema, "", &mut keys);
     keys

@@ -75,7 +75,7 @@ impl Program {
     /// The node of this project with a state machine of your own. `[node]` of a scenario sets its options.
     #[must_use]
     pub fn replicating<M: StateMachine + Default>(name: &str, version: &str) -> Self {
-        Program::new::<Replicated<M>>(name, version, squall_testbed::node_config)
+        Program::new::<Replicated<M>>(name, version, node_config)
     }
 
     /// Names the command that starts a binary with this system, such as `cargo run --release --`:
@@ -109,11 +109,20 @@ impl Program {
             // All of them are in the scenario.
             options: Box::new(|_| String::new()),
             contract: Box::new(|scenario| {
-                RaftNode::contract(&squall_testbed::node_config(scenario))
+                RaftNode::contract(&node_config(scenario))
             }),
             run: Box::new(squall_bugs::run),
         }
     }
+}
+
+fn node_config(scenario: &Scenario) -> squall_node::Config {
+    squall_node::Config::from_settings(&scenario.node_settings())
+}
+
+/// Returns the system-specific options of the default system.
+pub(crate) fn declared_options() -> &'static [squall_system::OptionSpec] {
+    contract(&Scenario::default()).settings.options
 }
 
 /// One system, where several may be.

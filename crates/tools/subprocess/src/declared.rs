@@ -66,6 +66,7 @@ fn read(answer: &Value) -> Result<Declared, String> {
             format!("offers `{offered}`: expected some of call, {}", NAMES.join(", "))
         })? = true;
     }
+    contract.settings = crate::settings::read(answer)?;
     Ok(Declared { name: text("name")?, version: text("version")?, contract })
 }
 

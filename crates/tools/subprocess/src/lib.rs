@@ -16,6 +16,7 @@ mod child;
 mod declared;
 mod effects;
 mod inputs;
+mod settings;
 
 use std::panic::resume_unwind;
 use std::path::PathBuf;
@@ -23,7 +24,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, Nanos, NodeId, NodeSet, Start, Summary, System, View,
+    Boot, Contract, Effects, Halt, Input, Nanos, NodeId, NodeSet, NodeSettings, Setup, Start, Summary, System, View,
 };
 
 use child::Child;
@@ -38,12 +39,8 @@ pub struct Config {
     pub arguments: Vec<String>,
     /// What it demands and offers.
     pub contract: Contract,
-    /// Nanoseconds between two ticks, as the scenario has them.
-    pub tick: Nanos,
-    /// Ticks without a leader until an election, at least.
-    pub election_ticks: u32,
-    /// Ticks between heartbeats.
-    pub heartbeat_ticks: u32,
+    /// The scenario's node settings, which each process receives when it boots.
+    pub settings: NodeSettings,
 }
 
 /// A message between processes: the host only moves it.
@@ -70,13 +67,24 @@ impl System for Process {
         config.contract
     }
 
+    fn configured(config: &Config, setup: &Setup) -> Config {
+        let mut config = config.clone();
+        setup.apply(&mut config.settings.portable);
+        for option in config.contract.settings.options {
+            if let Some(value) = setup.get(option.key) {
+                config.settings.options.set(option.key, value);
+            }
+        }
+        config
+    }
+
     fn boot(config: &Config, boot: Boot, effects: &Effects<Message>) -> Result<Self, Halt> {
         let mut random = boot.random;
         let (voters, learners, is_joining) = match boot.start {
             Start::Found { voters, learners } => (voters, learners, false),
             Start::Join => (NodeSet::EMPTY, NodeSet::EMPTY, true),
         };
-        let line = json!({ "boot": {
+        let mut line = json!({ "boot": {
             "id": boot.id,
             "incarnation": boot.incarnation,
             "now": boot.now,
@@ -86,11 +94,9 @@ impl System for Process {
             "has_lived": boot.has_lived,
             // As a text, because not every language has integers of this size.
             "seed": random.next_u64().to_string(),
-            "tick": config.tick,
-            "election_ticks": config.election_ticks,
-            "heartbeat_ticks": config.heartbeat_ticks,
             "files": inputs::files(effects)?,
         }});
+        settings::write(&config.settings, &config.contract.settings, &mut line["boot"]);
         let child = Child::start(config, boot.id);
         let view = View { voters, learners, first_index: 1, ..View::default() };
         let mut process = Process { id: boot.id, child, inputs: Vec::new(), view };

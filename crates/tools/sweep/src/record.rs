@@ -183,7 +183,7 @@ impl ChunkRecord {
             footer.checks.insert(check.to_owned(), u64::from(fed));
         }
         for (what, why) in run.left_out {
-            footer.left_out.entry(why.to_owned()).or_default().insert(what.to_owned(), 1);
+            footer.left_out.entry(why.to_owned()).or_default().insert(what.to_string(), 1);
         }
         for reached in run.situations {
             let faults = reached.faults.into_iter().map(|fault| (fault, 1)).collect();

@@ -35,7 +35,7 @@ pub fn differences(plan: &Plan) -> Vec<String> {
     note(faults().any(at_effect), "a kill comes at its time, not at an effect");
     let has_switch = |fault: &Fault| match fault {
         Fault::Restart(Restart { setup, .. }) => {
-            setup.0.iter().any(|(key, _)| !RESTART_KEYS.contains(key))
+            setup.0.iter().any(|(key, _)| !RESTART_KEYS.contains(&key.as_ref()))
         }
         _ => false,
     };

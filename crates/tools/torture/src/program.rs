@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use squall_scenario::{NodeOptions, Profile, Scenario};
+use squall_scenario::{Profile, Scenario};
+use squall_system::NodeSettings;
 use squall_system::options::Value;
 
 use crate::api::{Api, Dialect};
@@ -17,6 +18,9 @@ const NAME: &str = "raftkv";
 
 /// The options that a restart can change: they are flags of the program.
 pub(crate) const RESTART_KEYS: [&str; 3] = ["snapshot-every", "catch-up-entries", "segment-bytes"];
+
+/// Small enough that a short run rotates log segments.
+const DEFAULT_SEGMENT_BYTES: u64 = 64 << 10;
 
 /// The command line of a program, and what it answers over HTTP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +38,7 @@ pub struct Program {
     path: PathBuf,
     interface: Interface,
     flags: Vec<String>,
-    node: NodeOptions,
+    settings: NodeSettings,
     dialect: Dialect,
     /// With them, clients use TLS and a token.
     pub(crate) credentials: Option<Credentials>,
@@ -62,7 +66,7 @@ impl Program {
             dialect = Dialect::Templates(Arc::new(Templates::raftexample()));
             flags.extend(["--compat".to_owned(), "raftexample".to_owned()]);
         }
-        Program { path, interface, flags, node: *node, dialect, credentials: None }
+        Program { path, interface, flags, settings: scenario.node_settings(), dialect, credentials: None }
     }
 
     /// The program beside another one, or else the one of the path.
@@ -111,8 +115,13 @@ impl Program {
         }
         command.args(&self.flags);
         command.args(self.credentials.iter().flat_map(|credentials| &credentials.flags));
-        let (setup, node) = (&process.setup, &self.node);
-        let usual = [node.snapshot_every, node.catch_up_entries, node.segment_bytes];
+        let (setup, node) = (&process.setup, &self.settings.portable);
+        let option = |key| match self.settings.options.get(key) {
+            Some(Value::Int(value)) => Some(value),
+            _ => None,
+        };
+        let segment_bytes = option("segment-bytes").unwrap_or(DEFAULT_SEGMENT_BYTES);
+        let usual = [node.snapshot_every, node.catch_up_entries, segment_bytes];
         for (key, usual) in RESTART_KEYS.into_iter().zip(usual) {
             let value = match setup.get(key) {
                 Some(Value::Int(value)) => value,
@@ -120,8 +129,8 @@ impl Program {
             };
             command.arg(format!("--{key}")).arg(value.to_string());
         }
-        if node.snapshot_piece_bytes < NodeOptions::default().snapshot_piece_bytes {
-            command.arg("--snapshot-piece-bytes").arg(node.snapshot_piece_bytes.to_string());
+        if let Some(bytes) = option("snapshot-piece-bytes") {
+            command.arg("--snapshot-piece-bytes").arg(bytes.to_string());
         }
         command
     }
@@ -165,7 +174,7 @@ mod tests {
         let program = Program::new("raftkv".into(), Interface::Raftkv, &scenario);
         let address = |port: u16| (std::net::Ipv4Addr::LOCALHOST, port).into();
         let mut process = Process::new(4, address(7), address(8), "data/n4".into());
-        process.setup = Setup(vec![("segment-bytes", Value::Int(4096))]);
+        process.setup = Setup(vec![("segment-bytes".into(), Value::Int(4096))]);
         let cluster = ["http://127.0.0.1:1".to_owned(), "http://127.0.0.1:8".to_owned()];
         let peers = ["1=http://127.0.0.1:9".to_owned()];
         let command = program.command(&process, &cluster, &peers, true);

@@ -1,24 +1,27 @@
 //! The options with which a node comes back after a restart.
 
+use std::borrow::Cow;
+
 use serde_json::{Value as Json, json};
 use squall_sim::Stream;
 use squall_system::options::{Field, Options as _, Value};
-use squall_system::{NodeSet, ReadMode, Setup};
+use squall_system::{NodeSet, PortableSettings, ReadMode, Setup};
 
 use super::part::Part;
 use crate::parse::form::Form;
 use crate::parse::reader::{Reader, Table};
+use crate::parse::settings::{cannot_change, open_table, read_option, write_option};
 use crate::parse::source::Span;
-use crate::scenario::{NodeOptions, Scenario};
+use crate::scenario::Scenario;
 use crate::schema::build::{described, int, one_or_more, reference, table as table_of};
 
 /// Values of which a restart draws one each, by the name of their option.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SetupChoices(pub Vec<(&'static str, Vec<Value>)>);
+pub struct SetupChoices(pub Vec<(Cow<'static, str>, Vec<Value>)>);
 
-/// The options of `[node]` that a restart can change, in the order in which they are drawn: new ones come
-/// last. All others must be equal on all nodes.
-const KEYS: [&str; 10] = [
+/// The order in which these keys are sampled and recorded; any others follow alphabetically. This is
+/// part of the trace format: changing it would change the run that an existing seed produces.
+const SAMPLING_ORDER: [&str; 10] = [
     "snapshot-every",
     "catch-up-entries",
     "segment-bytes",
@@ -35,20 +38,23 @@ const KEYS: [&str; 10] = [
 const MEMBERS: &str = "Forces these voters for one start, whatever the log says: for a cluster that has lost its \
                        quorum for good. What only the others held is lost.";
 
-fn fields() -> impl Iterator<Item = &'static Field<NodeOptions>> {
-    let field = |key| NodeOptions::FIELDS.iter().find(move |field| field.key == key);
-    KEYS.into_iter().map(move |key| field(key).expect("[node] has these options"))
+/// The only portable setting that must be equal on all nodes.
+const TICK: &str = "tick";
+
+/// Returns the portable settings that a restart can change.
+fn fields() -> impl Iterator<Item = &'static Field<PortableSettings>> {
+    PortableSettings::FIELDS.iter().filter(|field| field.key != TICK)
 }
 
 impl SetupChoices {
     /// A setup; `choose` picks a place among so many.
     pub fn choose(&self, mut choose: impl FnMut(usize) -> usize) -> Setup {
-        Setup(self.0.iter().map(|(key, values)| (*key, values[choose(values.len())])).collect())
+        Setup(self.0.iter().map(|(key, values)| (key.clone(), values[choose(values.len())])).collect())
     }
 
     /// Notes a problem if a node could come back with options that do not go together.
     pub(crate) fn check(&self, reader: &mut Reader, scenario: &Scenario, span: Span) {
-        let of = |key| self.0.iter().filter(move |(known, _)| *known == key);
+        let of = |key: &'static str| self.0.iter().filter(move |(known, _)| known == key);
         let ticks = |key, usual: u32| {
             let values = of(key).flat_map(|(_, values)| values).map(|value| match value {
                 Value::Int(ticks) => *ticks,
@@ -76,7 +82,7 @@ impl SetupChoices {
 impl From<&Setup> for SetupChoices {
     /// The choices that leave none.
     fn from(setup: &Setup) -> Self {
-        SetupChoices(setup.0.iter().map(|(key, value)| (*key, vec![*value])).collect())
+        SetupChoices(setup.0.iter().map(|(key, value)| (key.clone(), vec![*value])).collect())
     }
 }
 
@@ -99,23 +105,30 @@ impl Part for Setup {
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<SetupChoices> {
         let node = reader.required(table, "setup", |_, node| Some(node.clone()))?;
-        let table = reader.table(
-            &node,
-            "this setup",
-            &[&KEYS[..], &[Setup::RELEASE, Setup::MEMBERS]].concat(),
-        );
+        let known = fields().map(|field| field.key).chain([Setup::RELEASE, Setup::MEMBERS]);
+        let (table, others) = open_table(reader, &node, "this setup", &known.collect::<Vec<_>>());
         let choices = fields().filter_map(|field| {
             let values = |r: &mut Reader, n: &_| r.some(n, |r, n| field.kind.read(r, n));
-            Some((field.key, reader.optional(table, field.key, values)?))
+            Some((Cow::from(field.key), reader.optional(table, field.key, values)?))
         });
         let mut choices: Vec<_> = choices.collect();
+        for field in others {
+            if field.name == TICK {
+                cannot_change(reader, field);
+            } else if let Some(values) = reader.some(&field.node, read_option) {
+                choices.push((field.name.clone().into(), values));
+            }
+        }
+        choices.sort_by_key(|(key, _)| {
+            SAMPLING_ORDER.iter().position(|known| known == key).unwrap_or(usize::MAX)
+        });
         if let Some(release) = reader.optional(table, Setup::RELEASE, |r, n| r.int(n, 1..=2)) {
-            choices.push((Setup::RELEASE, vec![Value::Int(release)]));
+            choices.push((Setup::RELEASE.into(), vec![Value::Int(release)]));
         }
         if let Some(ids) = reader.optional(table, Setup::MEMBERS, |r, n| r.some(n, Reader::node_id))
         {
             let members: NodeSet = ids.into_iter().collect();
-            choices.push((Setup::MEMBERS, vec![Value::Int(members.bits())]));
+            choices.push((Setup::MEMBERS.into(), vec![Value::Int(members.bits())]));
         }
         Some(SetupChoices(choices))
     }
@@ -128,18 +141,17 @@ impl Part for Setup {
     fn write_range(setup: &SetupChoices, table: &mut Json) {
         table["setup"] = json!({});
         for (key, values) in &setup.0 {
-            if let (&Setup::MEMBERS, [Value::Int(bits)]) = (key, &values[..]) {
+            let key = key.as_ref();
+            if let (Setup::MEMBERS, [Value::Int(bits)]) = (key, &values[..]) {
                 let members = NodeSet::from_bits(*bits);
-                table["setup"][*key] = members.iter().map(|id| format!("n{id}")).collect();
+                table["setup"][key] = members.iter().map(|id| format!("n{id}")).collect();
                 continue;
             }
-            if let (&Setup::RELEASE, [Value::Int(release)]) = (key, &values[..]) {
-                table["setup"][*key] = (*release).into();
+            if let (Setup::RELEASE, [Value::Int(release)]) = (key, &values[..]) {
+                table["setup"][key] = (*release).into();
                 continue;
             }
-            let field = fields().find(|field| field.key == *key).expect("it was read");
-            table["setup"][*key] =
-                values.iter().filter_map(|value| field.kind.write(value)).collect();
+            table["setup"][key] = values.iter().copied().filter_map(write_option).collect();
         }
     }
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::draw;
 use super::form::Section as _;
+use super::settings::write_option;
 use crate::expect::expect_document;
 use crate::faults::{LinkOptions, fault_document, swarm_document};
 use crate::scenario::Scenario;
@@ -34,6 +35,9 @@ impl Scenario {
             "limits": self.limits.document(),
             "expect": expect_document(&self.expect, self.recovery),
         });
+        for (key, value) in self.system_options.iter() {
+            fields["node"][key] = write_option(value).into();
+        }
         if !self.links.is_empty() {
             fields["net"]["link"] = self.links.iter().map(LinkOptions::document).collect();
         }

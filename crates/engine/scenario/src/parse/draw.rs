@@ -263,7 +263,7 @@ unavailable = 2
             ("\"node.\" = [1]", "`node.` cannot be drawn"),
             ("", "[[draw]] without a key"),
             ("\"node.snapshot-every\" = [1, 2]\n\"net.loss\" = [0]", "lists of 1 and 2 values"),
-            ("\"node.snapshot-evry\" = [1]", "unknown key `snapshot-evry`"),
+            ("\"net.los\" = [1]", "unknown key `los`"),
             ("\"cluster.nodes\" = [5, 64]", "a cluster of 64 nodes"),
             ("\"net.loss\" = [2020-01-01]", "a value that a scenario can have"),
         ] {

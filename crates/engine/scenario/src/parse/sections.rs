@@ -3,18 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::NodeSet;
+use squall_system::{NodeSet, OptionValues, PortableSettings};
 use squall_trace::{Situation, nearest};
 
 use super::form::{Choice, Form as _, Section};
 use super::idle;
 use super::reader::{Reader, Table};
+use super::settings::node_table;
 use super::source::{Node, Value};
 use crate::expect::expect;
 use crate::faults::{
     Fault, FaultRange, LinkOptions, Restart, ScriptedFault, SetupChoices, scripted, swarm,
 };
-use crate::scenario::{ClusterOptions, Limits, NetworkOptions, NodeOptions, Profile, Scenario};
+use crate::scenario::{ClusterOptions, Limits, NetworkOptions, Profile, Scenario};
 use crate::workload::{Workload, scripted_op};
 
 const PROFILE: Choice<Profile> = Choice::new("profile");
@@ -43,7 +44,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let profile = reader.optional(top, "profile", |r, n| PROFILE.read(r, n));
     let flaw = reader.optional(top, "flaw", Reader::nonempty);
     let sut = reader.optional(top, "sut", Reader::nonempty);
-    let node = node_options(reader, top);
+    let (node, system_options) = node_options(reader, top);
     let (mut workload, _) = section::<Workload>(reader, top, "workload", "[workload]");
     workload.script = entries(reader, top, "op", |r, n, _| scripted_op(r, n));
     let (net, links) = network(reader, top);
@@ -72,6 +73,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         sut,
         cluster,
         node,
+        system_options,
         workload,
         net,
         links,
@@ -164,9 +166,9 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
     cluster
 }
 
-fn node_options(reader: &mut Reader, top: Table<'_>) -> NodeOptions {
-    let (node, table) = section::<NodeOptions>(reader, top, "node", "[node]");
-    let NodeOptions { heartbeat_ticks, election_ticks, .. } = node;
+fn node_options(reader: &mut Reader, top: Table<'_>) -> (PortableSettings, OptionValues) {
+    let (node, options, table) = node_table(reader, top);
+    let PortableSettings { heartbeat_ticks, election_ticks, .. } = node;
     if heartbeat_ticks >= election_ticks {
         let key = ["election-ticks", "heartbeat-ticks"].into_iter().find_map(|key| table.get(key));
         let span = key.map_or(table.span(), |node| node.span);
@@ -175,7 +177,7 @@ fn node_options(reader: &mut Reader, top: Table<'_>) -> NodeOptions {
         );
         reader.problem("S018", message, span, "elections must take longer than heartbeats");
     }
-    node
+    (node, options)
 }
 
 /// `[net]`, with the links that are other than the rest.

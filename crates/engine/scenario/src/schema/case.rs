@@ -1,15 +1,16 @@
 //! The JSON Schema of case files: that of scenarios, and the keys that only a case has.
 
 use serde_json::{Value, json};
+use squall_system::OptionSpec;
 use squall_system::options::INT_MAX;
 
 use super::build::{described, int, one_of, table, text};
 use super::scenario_schema;
 
-/// The schema of a whole case.
+/// Returns the JSON Schema of case files for a system with the given system-specific `options`.
 #[must_use]
-pub fn case_schema() -> Value {
-    let mut schema = scenario_schema();
+pub fn case_schema(options: &[OptionSpec]) -> Value {
+    let mut schema = scenario_schema(options);
     let signature =
         json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+(#[!-~]*)?|\\*)$" });
     let expect = table(
@@ -64,7 +65,7 @@ mod tests {
 
     #[test]
     fn the_schema_has_the_keys_of_the_parser() {
-        let schema = case_schema();
+        let schema = case_schema(&[]);
         let properties = schema["properties"].as_object().expect("a table");
         let mut found: Vec<&str> = properties.keys().map(String::as_str).collect();
         let mut known = [CASE_KEYS, TOP_KEYS].concat();

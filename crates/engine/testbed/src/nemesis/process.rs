@@ -153,10 +153,10 @@ fn way(how: CrashHow) -> &'static str {
 fn with_setup(detail: FaultDetail, setup: &Setup) -> FaultDetail {
     setup.0.iter().fold(detail, |detail, (name, value)| match value {
         Value::Int(bits) if *name == Setup::MEMBERS => {
-            detail.with_word(*name, NodeSet::from_bits(*bits).to_string())
+            detail.with_word(name.clone(), NodeSet::from_bits(*bits).to_string())
         }
-        Value::Int(number) => detail.with(*name, *number),
-        Value::Flag(flag) => detail.with_word(*name, flag.to_string()),
+        Value::Int(number) | Value::Duration(number) => detail.with(name.clone(), *number),
+        Value::Flag(flag) => detail.with_word(name.clone(), flag.to_string()),
         _ => detail,
     })
 }

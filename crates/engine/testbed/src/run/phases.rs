@@ -162,8 +162,8 @@ impl<S: System> Run<'_, S> {
     /// How long a node may take to answer a request that it cannot serve: it may have to notice that
     /// by its own clock.
     fn patience(&self) -> u64 {
-        let Scenario { limits, node, .. } = &self.world.scenario();
-        limits.settle.max(30 * node.tick * u64::from(node.election_ticks))
+        let Scenario { limits, .. } = &self.world.scenario();
+        limits.settle.max(self.world.scope().election_timeout().saturating_mul(30))
     }
 
     /// The oldest request that a healed node has not answered, with when it was taken.

@@ -44,6 +44,12 @@ pub(super) fn simplify(search: &mut Search<'_>) {
             attempt(search, |document| document[section][key] = value.clone());
         }
     }
+    // A system-specific option has its default when it is absent.
+    for (key, _) in search.best().scenario.system_options.clone().iter() {
+        attempt(search, |document| {
+            document["node"].as_object_mut().expect("[node] is a table").remove(key);
+        });
+    }
     hurry(search);
     let steady = |scenario: &mut Scenario| {
         scenario.net.delay = Delay::Fixed(5 * MILLI);

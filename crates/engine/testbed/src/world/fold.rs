@@ -13,9 +13,6 @@ pub(super) const FOLD_AFTER: Nanos = 60_000_000_000;
 /// The virtual time between two folds.
 const FOLD_EVERY: Nanos = 5_000_000_000;
 
-/// A low guess of the bytes that an entry takes in a write-ahead log.
-const ENTRY_BYTES: u64 = 32;
-
 impl<M> World<'_, M> {
     /// The judge of this run drops nothing.
     pub(crate) fn keep_everything(&mut self) {
@@ -30,8 +27,7 @@ impl<M> World<'_, M> {
         self.fold_at = self.now() + FOLD_EVERY;
         let limits = self.check_limits();
         // A disk loses compacted entries segment by segment, and a crash may undo the last compaction.
-        let node = &self.scenario().node;
-        let compacted_max = node.segment_bytes / ENTRY_BYTES + node.snapshot_every;
+        let compacted_max = self.scope.compacted_entries_max();
         let judge = &mut self.recorder.judge;
         if judge.may_pass() {
             judge.fold(&mut self.recorder.history, limits, compacted_max);

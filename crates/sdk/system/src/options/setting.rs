@@ -13,6 +13,9 @@ pub enum Value {
     Bound(Option<u64>),
     /// Of [`Kind::Delay`].
     Delay(Delay),
+    /// The value of a system-specific [`Kind::Duration`] option, in nanoseconds. Such an option is
+    /// parsed before its kind is known, so its value must carry the unit.
+    Duration(u64),
 }
 
 /// The Rust types that an option can have.
@@ -47,6 +50,17 @@ pub trait Setting: Copy {
 }
 
 impl Kind {
+    /// Returns true if `value` is a flag, integer or duration of this kind and within its range.
+    #[must_use]
+    pub const fn admits(self, value: Value) -> bool {
+        match (self, value) {
+            (Kind::Flag, Value::Flag(_)) => true,
+            (Kind::Int(min, max), Value::Int(number)) => min <= number && number <= max,
+            (Kind::Duration(min), Value::Duration(nanos)) => min <= nanos,
+            _ => false,
+        }
+    }
+
     /// This kind, for an option of type `T`.
     ///
     /// # Panics

@@ -28,9 +28,7 @@ pub(super) fn program(command: &str) -> Result<&'static Program, String> {
         program: PathBuf::from(&path),
         arguments: arguments.clone(),
         contract,
-        tick: scenario.node.tick,
-        election_ticks: scenario.node.election_ticks,
-        heartbeat_ticks: scenario.node.heartbeat_ticks,
+        settings: scenario.node_settings(),
     };
     // As many as a person names in one command.
     let program: &'static Program =

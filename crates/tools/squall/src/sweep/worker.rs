@@ -204,7 +204,7 @@ fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &Report) -> Optio
 fn take_report(run: &mut RunRecord, hash: u64, report: &Report) {
     run.hash = Some(hash);
     run.exercised.clone_from(&report.exercised);
-    run.left_out = report.left_out.keys().map(|left| (left.what, left.why)).collect();
+    run.left_out = report.left_out.keys().map(|left| (left.what.clone(), left.why)).collect();
     run.situations = report
         .situations
         .iter()

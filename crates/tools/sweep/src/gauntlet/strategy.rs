@@ -166,11 +166,11 @@ fn snapshots(scenario: &mut Scenario, every: u64, tail: u64, segment_bytes: u64)
     settle(scenario, &OPTIONS);
     scenario.node.snapshot_every = every;
     scenario.node.catch_up_entries = tail;
-    scenario.node.segment_bytes = segment_bytes;
+    scenario.system_options.set("segment-bytes", squall_system::options::Value::Int(segment_bytes));
     // Restarts that draw their own values would undo it.
     for swarm in &mut scenario.swarm {
         if let FaultRange::Restart { setup, .. } = &mut swarm.fault {
-            setup.0.retain(|(key, _)| !OPTIONS.iter().any(|option| option.ends_with(key)));
+            setup.0.retain(|(key, _)| !OPTIONS.iter().any(|option| option.ends_with(key.as_ref())));
         }
     }
 }

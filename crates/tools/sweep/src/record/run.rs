@@ -22,7 +22,7 @@ pub struct RunRecord {
     /// Each check, and whether it had something to judge.
     pub exercised: Vec<(&'static str, bool)>,
     /// What the contract of the system rules out, and why.
-    pub left_out: Vec<(&'static str, &'static str)>,
+    pub left_out: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
     /// Which of the scenario's random faults the seed drew.
     pub knobs: BTreeSet<String>,
     /// How long the cluster took each time to answer again.

@@ -69,7 +69,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
             Vec::new()
         },
         exercised: vec![("linearizable", true), ("lease", seed == 2)],
-        left_out: if seed % 4 == 1 { vec![("transfer", "nobody can")] } else { Vec::new() },
+        left_out: if seed % 4 == 1 { vec![("transfer".into(), "nobody can")] } else { Vec::new() },
         knobs: BTreeSet::from(["crash".to_owned()]),
         recoveries,
         finding,

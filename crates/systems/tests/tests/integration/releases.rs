@@ -78,7 +78,7 @@ fn upgraded<N: System<Config = squall_node::Config>>() -> (Report, Vec<Event>) {
     let text = format!("about = 'upgraded'\ncluster.nodes = 3\nlimits.storm = '6s'\n{faults}");
     let scenario = squall_scenario::parse_scenario("upgraded.toml", &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    let node = squall_testbed::node_config(&scenario);
+    let node = squall_node::Config::from_settings(&scenario.node_settings());
     let config = ReleaseConfig { old: node, new: node, is_new: false };
     let mut events = Vec::new();
     let plan = squall_testbed::plan(&scenario, 1);
@@ -112,6 +112,6 @@ fn a_program_with_one_release_is_asked_for_no_other() {
                 restart = { at = '1s', for = '100ms', node = 'n1', setup = { release = 2 } }";
     let scenario = squall_scenario::parse_scenario("one.toml", text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    let report = squall_testbed::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
+    let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
     assert_eq!(report.missed[0].why, "not applicable to this system: it has one release");
 }

@@ -88,7 +88,7 @@ fn a_long_run_that_passes_is_played_once() {
 fn what_a_judge_holds_of_a_long_run_is_bounded() {
     let mut judge = Judge::new(Founding { voters: NodeSet::first(3), learners: NodeSet::EMPTY });
     let mut history = HistoryBuilder::new();
-    let report = squall_testbed::run(&plan(), &mut |event| {
+    let report = squall_bugs::run(&plan(), &mut |event| {
         judge.observe(event);
         squall_trace::recorded::observe(&mut history, event);
         if event.seq % 10_000 == 0 && event.at < 150 * SECOND {

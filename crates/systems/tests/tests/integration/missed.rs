@@ -14,7 +14,7 @@ fn scenario(faults: &[&str], more: &str) -> Scenario {
 }
 
 fn run(scenario: &Scenario) -> Report {
-    squall_testbed::run(&squall_testbed::plan(scenario, 1), &mut |_| {})
+    squall_bugs::run(&squall_testbed::plan(scenario, 1), &mut |_| {})
 }
 
 /// The last of the faults does nothing, the others do; says why.

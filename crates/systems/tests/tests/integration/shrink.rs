@@ -64,7 +64,7 @@ fn what_is_found_does_not_fail_without_the_flaw() {
     for (signature, found) in small.slipped.into_iter().chain([(signature, small.best)]) {
         let sound = squall_testbed::plan(&Scenario { flaw: None, ..found.scenario }, found.seed);
         assert_eq!(
-            squall_testbed::run(&sound, &mut |_| {}).verdict.signature(),
+            squall_bugs::run(&sound, &mut |_| {}).verdict.signature(),
             None,
             "{signature}"
         );

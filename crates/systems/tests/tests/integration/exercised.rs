@@ -19,7 +19,7 @@ fn report(text: &str, plant: Option<Plant>) -> squall_testbed::Report {
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let plan = squall_testbed::plan(&scenario, 1);
     match plant {
-        None => squall_testbed::run(&plan, &mut |_| {}),
+        None => squall_bugs::run(&plan, &mut |_| {}),
         Some(plant) => squall_bugs::run_with(plant, &plan, &mut |_| {}),
     }
 }

@@ -14,7 +14,7 @@ fn scenario(name: &str) -> Scenario {
     let text = std::fs::read_to_string(root.join(name)).expect("the scenario is there");
     let mut scenario = squall_scenario::parse_scenario(name, &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    scenario.node.async_persist = true;
+    scenario.system_options.set("async-persist", squall_system::options::Value::Flag(true));
     scenario
 }
 
@@ -29,7 +29,7 @@ fn no_storm_finds_a_broken_promise_and_crashes_strike_submitted_effects() {
                     struck.insert(effect.name());
                 }
             };
-            let report = squall_testbed::run(&squall_testbed::plan(&storm, seed), &mut observer);
+            let report = squall_bugs::run(&squall_testbed::plan(&storm, seed), &mut observer);
             assert_eq!(report.verdict, Verdict::Pass, "{name} seed {seed}");
         }
     }
@@ -60,7 +60,7 @@ fn a_submission_that_fails_ends_the_node_as_any_other_effect_does() {
         let ends = [false, true].map(|is_async| {
             let plan = squall_testbed::plan(&with_fault("node = \"n2\"", what, is_async), 1);
             let mut halts = Vec::new();
-            let report = squall_testbed::run(&plan, &mut |event| {
+            let report = squall_bugs::run(&plan, &mut |event| {
                 if let Kind::Halt { node: 2, reason, .. } = event.kind {
                     halts.push(reason.name());
                 }
@@ -78,7 +78,7 @@ fn a_slow_disk_keeps_a_leader_from_nothing_but_its_own_vote_for_an_entry() {
     let leads_on = [false, true].map(|is_async| {
         let plan = squall_testbed::plan(&with_fault("target = \"leader\"", "stall", is_async), 1);
         let mut elections = 0;
-        squall_testbed::run(&plan, &mut |event| {
+        squall_bugs::run(&plan, &mut |event| {
             if let Kind::Note {
                 note: squall_system::Note::Role { role: squall_system::Role::Leader, .. },
                 ..

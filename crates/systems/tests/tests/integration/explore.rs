@@ -20,7 +20,7 @@ const STALE_READ: &str = r#"
 
 fn events(plan: &Plan) -> Vec<(u64, String)> {
     let mut events = Vec::new();
-    squall_testbed::run(plan, &mut |event| events.push((event.at, format!("{:?}", event.kind))));
+    squall_bugs::run(plan, &mut |event| events.push((event.at, format!("{:?}", event.kind))));
     events
 }
 
@@ -49,14 +49,14 @@ fn a_branch_is_the_same_run_up_to_its_moment() {
 fn a_failure_becomes_certain() {
     let scenario = parse_scenario("stale.toml", STALE_READ, &[]).expect("a scenario");
     let fails = |seed: &u64| {
-        let report = squall_testbed::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
+        let report = squall_bugs::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
         report.verdict.signature().as_deref() == Some("linearizable/stale-read")
     };
     let seed = (0..200).find(fails).expect("a read overtakes the commit");
     let plan = squall_testbed::plan(&scenario, seed);
     let signature = "linearizable/stale-read";
     let found =
-        explore(&plan, signature, 40, &mut squall_testbed::run, &mut |_| true).expect("it fails");
+        explore(&plan, signature, 40, &mut squall_bugs::run, &mut |_| true).expect("it fails");
     let [first, last] = [found.moments[0].1, found.moments[found.moments.len() - 1].1];
     assert!(first.percent() < 90 && last.percent() == 100, "{found:?}");
     assert!(found.moments.is_sorted_by_key(|(at, _)| *at), "{found:?}");
@@ -64,6 +64,6 @@ fn a_failure_becomes_certain() {
     let part = |name| found.parts.iter().find(|(part, _)| *part == name).expect("a part").1;
     assert_eq!([part("clients").percent(), part("nemesis").percent()], [100, 100], "{found:?}");
     assert!(part("links").percent() < 100, "{found:?}");
-    let gone = explore(&plan, "liveness/no-leader", 4, &mut squall_testbed::run, &mut |_| true);
+    let gone = explore(&plan, "liveness/no-leader", 4, &mut squall_bugs::run, &mut |_| true);
     assert_eq!(gone, Err(signature.to_owned()));
 }

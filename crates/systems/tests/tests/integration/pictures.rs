@@ -153,7 +153,7 @@ fn mirror(scenario: &Scenario, seeds: impl IntoIterator<Item = u64>) -> [u64; 5]
     for seed in seeds {
         let plan = squall_testbed::plan(scenario, seed);
         let pictures = Rc::new(RefCell::new(Pictures::new(&plan)));
-        let node = squall_testbed::node_config(&plan.scenario);
+        let node = squall_node::Config::from_settings(&plan.scenario.node_settings());
         let config = Mirror { node, pictures: pictures.clone() };
         let observer = &mut |event: &Event| pictures.borrow_mut().observe(event);
         let report = squall_testbed::run_system::<Mirrored>(&plan, &config, observer);

@@ -18,7 +18,7 @@ fn scenario(lines: &str) -> Scenario {
 fn run(scenario: &Scenario) -> Vec<Event> {
     let mut events = Vec::new();
     let plan = squall_testbed::plan(scenario, 3);
-    let report = squall_testbed::run(&plan, &mut |event| events.push(event.clone()));
+    let report = squall_bugs::run(&plan, &mut |event| events.push(event.clone()));
     assert_eq!(report.verdict, Verdict::Pass);
     assert_eq!(report.knobs, plan.knobs);
     events

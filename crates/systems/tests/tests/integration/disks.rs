@@ -38,7 +38,7 @@ fn with_fault(fault: &str) -> Scenario {
 fn run(scenario: &Scenario, seed: u64) -> (squall_testbed::Report, Vec<Event>) {
     let mut events = Vec::new();
     let plan = squall_testbed::plan(scenario, seed);
-    let report = squall_testbed::run(&plan, &mut |event| events.push(event.clone()));
+    let report = squall_bugs::run(&plan, &mut |event| events.push(event.clone()));
     (report, events)
 }
 

@@ -18,7 +18,7 @@ fn scenario(lines: &str) -> Scenario {
 /// All events of a plan, which must pass, and their hash.
 fn run(plan: &Plan) -> (Vec<Event>, u64) {
     let mut events = Vec::new();
-    let report = squall_testbed::run(plan, &mut |event| events.push(event.clone()));
+    let report = squall_bugs::run(plan, &mut |event| events.push(event.clone()));
     assert_eq!(report.verdict, Verdict::Pass);
     (events, report.hash)
 }

@@ -32,6 +32,7 @@ const WHOLE: Contract = Contract {
     link: LinkContract::DATAGRAMS,
     restart: RestartContract::Durable,
     capabilities: ALL,
+    settings: squall_node::Config::SUPPORT,
     ..Contract::LEAST
 };
 
@@ -94,7 +95,7 @@ fn run(
     seed: u64,
 ) -> (Report, Option<String>) {
     let plan = squall_testbed::plan(scenario, seed);
-    let mut node = squall_testbed::node_config(&plan.scenario);
+    let mut node = squall_node::Config::from_settings(&plan.scenario.node_settings());
     // Without sessions nobody can tell a forwarded write from its double.
     node.forward &= contract.capabilities.sessions;
     let declared = Declared { node, contract, notes };
@@ -171,7 +172,7 @@ fn what_is_left_out_is_said() {
     let sentence = report.missed[0].sentence();
     let why = "not applicable to this system: its members cannot change";
     assert!(sentence.ends_with(why), "{sentence}");
-    let left_out = report.left_out.iter().map(|(left, times)| (left.what, *times));
+    let left_out = report.left_out.iter().map(|(left, times)| (left.what.as_ref(), *times));
     assert_eq!(left_out.collect::<Vec<_>>(), [("reconfigure", 6), ("transfer", 1)]);
     // The whole contract leaves nothing out.
     let (report, _) = run(&membership(), WHOLE, WHOLE, true, 1);

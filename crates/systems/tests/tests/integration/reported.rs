@@ -27,7 +27,7 @@ fn problems(name: &str, file: &str) -> Vec<String> {
     if wanted.is_empty() {
         problems.push(format!("{name} does not say what it shows"));
     }
-    let report = squall_testbed::run(&squall_testbed::plan(&scenario, 1), &mut |event| {
+    let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |event| {
         wanted.retain(|query| !query.matches(event));
         for query in never.iter().filter(|query| query.matches(event)) {
             problems.push(format!(

@@ -20,6 +20,7 @@ mod pictures;
 mod releases;
 mod reported;
 mod runs;
+mod settings;
 mod shelf;
 mod shrink;
 mod storm;

@@ -33,7 +33,7 @@ fn every_scenario_ends_as_it_expects() {
             Expect::Pass => {
                 for seed in 0..5 {
                     let report =
-                        squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |_| {});
+                        squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {});
                     assert_eq!(report.verdict, Verdict::Pass, "{} seed {seed}", scenario.name);
                 }
             }
@@ -46,7 +46,7 @@ fn every_scenario_ends_as_it_expects() {
 fn fails(scenario: &Scenario, signatures: &[String], within: u64) {
     let mut missing: Vec<&String> = signatures.iter().collect();
     for seed in 0..within {
-        let report = squall_testbed::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
+        let report = squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
         if let Verdict::Fail(violations) = report.verdict {
             missing.retain(|wanted| {
                 let check = wanted.strip_suffix('*').unwrap_or(wanted);
@@ -65,8 +65,8 @@ fn equal_plans_give_equal_bytes() {
     for scenario in scenarios() {
         for seed in 0..3 {
             let plan = squall_testbed::plan(&scenario, seed);
-            let first = squall_testbed::run(&plan, &mut |_| {});
-            let second = squall_testbed::run(&plan, &mut |_| {});
+            let first = squall_bugs::run(&plan, &mut |_| {});
+            let second = squall_bugs::run(&plan, &mut |_| {});
             assert_eq!(first.hash, second.hash, "{} seed {seed}", scenario.name);
             assert_eq!(first.events, second.events, "{} seed {seed}", scenario.name);
         }
@@ -76,7 +76,7 @@ fn equal_plans_give_equal_bytes() {
 #[test]
 fn different_seeds_give_different_runs() {
     let chaos = scenarios().into_iter().find(|s| s.name == "chaos").expect("chaos is there");
-    let hash = |seed| squall_testbed::run(&squall_testbed::plan(&chaos, seed), &mut |_| {}).hash;
+    let hash = |seed| squall_bugs::run(&squall_testbed::plan(&chaos, seed), &mut |_| {}).hash;
     assert_ne!(hash(1), hash(2));
 }
 
@@ -86,7 +86,7 @@ fn chaos_is_not_a_quiet_world() {
     let mut reached: Vec<(&str, u64)> = Counters::default().each();
     let (mut ok, mut elections) = (Vec::new(), Vec::new());
     for seed in 0..100 {
-        let report = squall_testbed::run(&squall_testbed::plan(&chaos, seed), &mut |_| {});
+        let report = squall_bugs::run(&squall_testbed::plan(&chaos, seed), &mut |_| {});
         for (total, (_, count)) in reached.iter_mut().zip(report.counters.each()) {
             total.1 += count;
         }
@@ -114,7 +114,7 @@ fn a_run_that_spends_its_limits_is_inconclusive() {
     let verdict = |change: &dyn Fn(&mut Scenario)| {
         let mut scenario = steady.clone();
         change(&mut scenario);
-        let report = squall_testbed::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
+        let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
         (report.verdict, report.dues)
     };
     let (found, steps) = verdict(&|scenario| scenario.limits.steps_max = 5_000);

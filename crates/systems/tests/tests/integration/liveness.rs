@@ -98,7 +98,7 @@ fn run(
 ) -> Verdict {
     let plan = squall_testbed::plan(scenario, seed);
     match plant {
-        None => squall_testbed::run(&plan, observer),
+        None => squall_bugs::run(&plan, observer),
         Some(plant) => squall_bugs::run_with(plant, &plan, observer),
     }
     .verdict
@@ -298,7 +298,7 @@ fn what_is_not_healed_stays_broken() {
         let mut broken: Option<NodeSet> = None;
         let mut up: BTreeMap<u64, bool> = BTreeMap::new();
         let report =
-            squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
+            squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
                 .kind
             {
                 Kind::FaultStart { name, detail, .. } if name == "broken" => {
@@ -338,7 +338,7 @@ fn recoveries_are_measured() {
     let mut all = squall_trace::Histogram::default();
     for seed in 0..5 {
         all.join(
-            &squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries,
+            &squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries,
         );
     }
     // The start, and each time that the lights went on again.
@@ -390,7 +390,7 @@ fn an_operator_does_not_rely_on_nodes_that_lost_their_disks() {
     for seed in 0..30 {
         let mut last = (0, NodeSet::EMPTY);
         let report =
-            squall_testbed::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
+            squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
                 .kind
             {
                 Kind::Note { note: squall_system::Note::Conf { index, voters, .. }, .. }

@@ -1,0 +1,253 @@
+//! Parses the `[node]` table, and validates it against the declarations of a system.
+//!
+//! A scenario does not depend on a system under test, so this takes two steps. Parsing validates the
+//! portable settings, and accepts any other key with a boolean, integer or duration value. Once the
+//! system is known, [`check_settings`] validates those other keys.
+
+use serde_json::Value as Json;
+use squall_system::options::{INT_MAX, Kind, Value as Plain};
+use squall_system::{Contract, OptionValues, PortableSettings, ReadMode, Setup, Support};
+use squall_trace::nearest;
+
+use super::form::{Form, Section as _};
+use super::quantity::{parse_duration, write_duration};
+use super::reader::{Reader, Table, quoted};
+use super::source::{Field, Node, Span, Value};
+use super::{finish, only, parse_tree, set, text_of};
+use crate::problem::Problems;
+use crate::scenario::Scenario;
+
+/// Opens a table that may contain system-specific keys in addition to the `known` ones. Returns the
+/// table and the additional fields, in alphabetical order.
+pub(crate) fn open_table<'a>(
+    reader: &mut Reader,
+    node: &'a Node,
+    what: &'static str,
+    known: &[&str],
+) -> (Table<'a>, Vec<&'a Field>) {
+    let mut others: Vec<_> = fields(node).iter().filter(|f| !known.contains(&&*f.name)).collect();
+    others.sort_by_key(|field| &field.name);
+    let mut keys = known.to_vec();
+    keys.extend(others.iter().map(|field| field.name.as_str()));
+    (reader.table(node, what, &keys), others)
+}
+
+/// Reads the `[node]` table, and also returns it for locating further problems.
+pub(super) fn node_table<'a>(
+    reader: &mut Reader,
+    top: Table<'a>,
+) -> (PortableSettings, OptionValues, Table<'a>) {
+    let (table, others) = match top.get("node") {
+        Some(node) => open_table(reader, node, "[node]", &PortableSettings::keys()),
+        None => (Table::absent("[node]"), Vec::new()),
+    };
+    let mut options = OptionValues::default();
+    for field in others {
+        if let Some(value) = read_option(reader, &field.node) {
+            options.set(&field.name, value);
+        }
+    }
+    (PortableSettings::read(reader, table), options, table)
+}
+
+/// Reads the value of a system-specific option, inferring its type from the syntax.
+pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
+    match &node.value {
+        Value::Bool(flag) => Some(Plain::Flag(*flag)),
+        Value::Int(_) => reader.int(node, 0..=INT_MAX).map(Plain::Int),
+        Value::Text(text) if parse_duration(text).is_some() => {
+            reader.duration(node).map(Plain::Duration)
+        }
+        _ => {
+            reader.wrong_type(node, "a boolean, an integer or a duration");
+            None
+        }
+    }
+}
+
+/// Writes a value so that [`read_option`] reads it back.
+pub(crate) fn write_option(value: Plain) -> Option<Json> {
+    Kind::Int(0, INT_MAX).write(&value)
+}
+
+/// Validates the node settings of a scenario or case file against the contract of the system under
+/// test.
+///
+/// `file_name`, `bytes` and `overrides` are the inputs from which `scenario` was parsed. They are
+/// needed to locate problems.
+///
+/// An unsupported setting in the file is not an error, because one scenario can run on many systems.
+/// The run reports it instead.
+///
+/// # Errors
+///
+/// Returns every occurrence of the following in `[node]`, `[[draw]]` and `restart` faults:
+///
+/// * an unknown key that resembles a known one, or was given with `--set`;
+/// * a system-specific option with the wrong type or a value that is out of range;
+/// * a restart that changes an option that must be equal on all nodes;
+/// * an unsupported setting that was given with `--set`.
+pub fn check_settings(
+    file_name: &str,
+    bytes: &[u8],
+    overrides: &[(String, String)],
+    scenario: &Scenario,
+    contract: &Contract,
+) -> Result<(), Problems> {
+    let text = text_of(file_name, bytes)?;
+    let mut root = parse_tree(text).map_err(|problem| only(file_name, text, *problem))?;
+    for (position, flag) in overrides.iter().enumerate() {
+        // The parser has already reported flags that cannot be applied.
+        set::apply(&mut Reader::new(), &mut root, position + 1, flag);
+    }
+    let unsupported = contract.settings.unsupported(&scenario.node_settings());
+    let mut check = SettingsCheck { reader: Reader::new(), contract, unsupported };
+    for field in child(&root, "node").map_or(&[][..], fields) {
+        check.setting(&field.name, field.span, &field.node, "[node]");
+    }
+    for field in entries(&root, "draw").flat_map(fields) {
+        if let Some(key) = field.name.strip_prefix("node.") {
+            items(&field.node).iter().for_each(|v| check.setting(key, field.span, v, "[node]"));
+        }
+    }
+    let faults = entries(&root, "fault").chain(entries(&root, "swarm"));
+    let setups = faults.filter_map(|fault| child(child(fault, "restart")?, "setup"));
+    setups.flat_map(fields).for_each(|field| check.restart(field));
+    check.read_mode_and_profile(&root, scenario);
+    finish(check.reader, Some(()), file_name, text, overrides)
+}
+
+struct SettingsCheck<'a> {
+    reader: Reader,
+    contract: &'a Contract,
+    /// The scenario keys whose values are not in effect.
+    unsupported: Vec<String>,
+}
+
+impl SettingsCheck<'_> {
+    /// Checks one value of a `[node]` key. `table` names the enclosing table in messages.
+    fn setting(&mut self, key: &str, key_span: Span, value: &Node, table: &str) {
+        let support = &self.contract.settings;
+        if let Some(option) = support.option(key) {
+            let _: Option<Plain> = option.kind.read(&mut self.reader, value);
+            return;
+        }
+        let mut known = PortableSettings::keys();
+        if known.contains(&key) {
+            let path = format!("node.{key}");
+            match support.of(key) {
+                Support::Honored => {}
+                Support::Fixed(_) if !self.unsupported.contains(&path) => {}
+                Support::Fixed(fixed) => self.reject_flag(&path, value, Some(describe(fixed))),
+                Support::Unknown => self.reject_flag(&path, value, None),
+            }
+            return;
+        }
+        known.extend(support.options.iter().map(|option| option.key));
+        let help = match nearest(key, &known) {
+            Some(near) => format!("there is a key named `{near}`"),
+            None if is_from_flag(value) => {
+                known.retain(|key| support.of(key) == Support::Honored);
+                match known.is_empty() {
+                    true => "the system under test supports no node settings".to_owned(),
+                    false => format!("the system under test supports {}", quoted(&known)),
+                }
+            }
+            // Presumably an option of another system.
+            None => return,
+        };
+        // If a flag overrides a key of the file, the flag is the mistake.
+        let span = if key_span.source == value.span.source { key_span } else { value.span };
+        let message = format!("unknown key `{key}` in {table}");
+        self.reader.problem("S010", message, span, "").help = Some(help);
+    }
+
+    /// Checks one key in the `setup` of a restart.
+    fn restart(&mut self, field: &Field) {
+        let key = field.name.as_str();
+        if [Setup::MEMBERS, Setup::RELEASE].contains(&key) {
+            return;
+        }
+        if self.contract.settings.option(key).is_some_and(|option| !option.per_node) {
+            return cannot_change(&mut self.reader, field);
+        }
+        for value in items(&field.node) {
+            self.setting(key, field.span, value, "this setup");
+        }
+    }
+
+    /// Checks the two settings that are outside the `[node]` table.
+    fn read_mode_and_profile(&mut self, root: &Node, scenario: &Scenario) {
+        if let Some(value) = child(root, "workload").and_then(|workload| child(workload, "read")) {
+            let requested = scenario.workload.read;
+            match self.contract.settings.read_mode {
+                Support::Fixed(mode) if mode != requested => {
+                    self.reject_flag("workload.read", value, Some(format!("`{}`", mode.name())));
+                }
+                _ if requested == ReadMode::Lease && !self.contract.capabilities.lease_reads => {
+                    self.reject_flag("workload.read = lease", value, None);
+                }
+                _ => {}
+            }
+        }
+        if let Some(value) = child(root, "profile")
+            && self.unsupported.iter().any(|key| key == "profile")
+        {
+            self.reject_flag("profile", value, None);
+        }
+    }
+
+    /// Reports an unsupported setting if its value was given with `--set`.
+    fn reject_flag(&mut self, path: &str, value: &Node, fixed: Option<String>) {
+        if is_from_flag(value) {
+            let message = format!("the system under test does not support `{path}`");
+            let label = match fixed {
+                Some(fixed) => format!("the system uses {fixed} instead"),
+                None => "this value would have no effect".to_owned(),
+            };
+            self.reader.problem("S033", message, value.span, label).help =
+                Some("remove this `--set` flag, or select another system with `--sut`".to_owned());
+        }
+    }
+}
+
+/// Reports a restart that changes a setting that must be equal on all nodes.
+pub(crate) fn cannot_change(reader: &mut Reader, field: &Field) {
+    let message = format!("a restart cannot change `{}`", field.name);
+    reader.problem("S010", message, field.span, "must be equal on all nodes").help =
+        Some("set it in [node] instead".to_owned());
+}
+
+fn describe(value: Plain) -> String {
+    match value {
+        Plain::Duration(nanos) => write_duration(nanos),
+        other => write_option(other).unwrap_or_default().to_string(),
+    }
+}
+
+fn is_from_flag(node: &Node) -> bool {
+    node.span.source > 0
+}
+
+fn fields(node: &Node) -> &[Field] {
+    match &node.value {
+        Value::Table(fields) => fields,
+        _ => &[],
+    }
+}
+
+fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
+    fields(node).iter().find(|field| field.name == key).map(|field| &field.node)
+}
+
+/// Returns the items of a list. Any other value counts as a list of one.
+fn items(node: &Node) -> &[Node] {
+    match &node.value {
+        Value::List(items) => items,
+        _ => std::slice::from_ref(node),
+    }
+}
+
+fn entries<'a>(root: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> {
+    child(root, key).into_iter().flat_map(items)
+}

@@ -1,0 +1,439 @@
+//! Node settings: how a scenario configures the system under test.
+//!
+//! The `[node]` table of a scenario has two parts:
+//!
+//! * [`PortableSettings`] have the same meaning for every Raft implementation, such as the election
+//!   timeout.
+//! * *System-specific options* are declared by the system with [`system_options!`](crate::system_options).
+//!
+//! A system builds its [`System::Config`](crate::System::Config) from the [`NodeSettings`], and
+//! declares in [`Contract::settings`](crate::Contract::settings) which of them it honors. The
+//! simulator reports all other settings as unsupported, and derives its liveness bounds from the
+//! values that are in effect.
+//!
+//! # Example
+//!
+//! ```
+//! use squall_system::options::{Kind, MILLI, Value};
+//! use squall_system::{NodeSettings, SettingsSupport, Support, SystemOptions, system_options};
+//!
+//! system_options! {
+//!     /// Options of the example system.
+//!     pub struct MyOptions {
+//!         /// Maximum number of entries in one append message.
+//!         pub batch_size: u64 = 64, Kind::Int(1, 1024), per node;
+//!     }
+//! }
+//!
+//! const SUPPORT: SettingsSupport = SettingsSupport {
+//!     heartbeat_interval: Support::Fixed(50 * MILLI),
+//!     pre_vote: Support::Fixed(false),
+//!     options: MyOptions::SPECS,
+//!     ..SettingsSupport::ALL
+//! };
+//!
+//! // The settings of a scenario with `[node] batch-size = 8`.
+//! let mut settings = NodeSettings::default();
+//! settings.options.set("batch-size", Value::Int(8));
+//!
+//! assert_eq!(settings.options::<MyOptions>().batch_size, 8);
+//! assert_eq!(SUPPORT.unsupported(&settings), ["node.pre-vote"]);
+//! ```
+
+use std::collections::BTreeMap;
+
+use crate::options::{INT_MAX, Kind, MILLI, Options, Value};
+use crate::{Nanos, ReadMode};
+
+crate::options! {
+    /// Node settings. The portable settings apply to every system under test; all other keys are
+    /// options of a particular system. A setting that the system does not honor is reported as
+    /// unsupported.
+    pub struct PortableSettings {
+        /// Length of a tick, the unit of `election-ticks` and `heartbeat-ticks`.
+        pub tick: Nanos = 10 * MILLI, Kind::Duration(10_000);
+        /// Minimum election timeout, in ticks. The actual timeout is randomized between this value
+        /// and twice this value. Must be greater than `heartbeat-ticks`, and equal on all nodes if
+        /// reads use leases.
+        pub election_ticks: u32 = 15, Kind::Int(1, 100_000);
+        /// Interval between a leader's heartbeats, in ticks.
+        pub heartbeat_ticks: u32 = 5, Kind::Int(1, 100_000);
+        /// Whether a candidate runs a pre-vote round before it increments its term (*thesis §9.6*).
+        pub pre_vote: bool = true, Kind::Flag;
+        /// Whether a leader steps down when it loses contact with a quorum, and followers of a live
+        /// leader reject vote requests (*thesis §6.2, §4.2.3*).
+        pub check_quorum: bool = true, Kind::Flag;
+        /// Number of applied entries between snapshots. 0 disables snapshots.
+        pub snapshot_every: u64 = 500, Kind::Int(0, INT_MAX);
+        /// Number of entries retained after log compaction, so that a slow follower can catch up
+        /// without a snapshot.
+        pub catch_up_entries: u64 = 50, Kind::Int(0, INT_MAX);
+    }
+}
+
+impl PortableSettings {
+    /// Returns the minimum election timeout in nanoseconds.
+    #[must_use]
+    pub fn election_timeout(&self) -> Nanos {
+        self.tick.saturating_mul(self.election_ticks.into())
+    }
+
+    /// Returns the heartbeat interval in nanoseconds.
+    #[must_use]
+    pub fn heartbeat_interval(&self) -> Nanos {
+        self.tick.saturating_mul(self.heartbeat_ticks.into())
+    }
+}
+
+/// Everything that a scenario specifies about the configuration of its nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeSettings {
+    /// The settings that apply to every system.
+    pub portable: PortableSettings,
+    /// The read mode that clients will request (`workload.read`).
+    pub read_mode: ReadMode,
+    /// The name of the scenario's `profile`, unless it is the default.
+    pub profile: Option<&'static str>,
+    /// The system-specific options, which may include options of other systems.
+    pub options: OptionValues,
+}
+
+impl NodeSettings {
+    /// Returns the options declared by `T`. An option that is absent or invalid has its default.
+    #[must_use]
+    pub fn options<T: SystemOptions>(&self) -> T {
+        let mut options = T::default();
+        assign(&mut options, |key| self.options.get(key));
+        options
+    }
+}
+
+/// Overwrites each field of `options` for which `lookup` returns a valid value.
+pub(crate) fn assign<T: Options>(options: &mut T, lookup: impl Fn(&str) -> Option<Value>) {
+    for field in T::FIELDS {
+        match lookup(field.key).filter(|value| field.kind.admits(*value)) {
+            Some(Value::Duration(nanos)) => (field.set)(options, Value::Int(nanos)),
+            Some(value) => (field.set)(options, value),
+            None => {}
+        }
+    }
+}
+
+/// Values of system-specific options, by key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OptionValues(BTreeMap<String, Value>);
+
+impl OptionValues {
+    /// Returns the value of an option, or `None` if it is not set.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<Value> {
+        self.0.get(key).copied()
+    }
+
+    /// Sets an option, replacing any previous value.
+    pub fn set(&mut self, key: &str, value: Value) {
+        self.0.insert(key.to_owned(), value);
+    }
+
+    /// Iterates over the options in alphabetical order.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, Value)> {
+        self.0.iter().map(|(key, value)| (key.as_str(), *value))
+    }
+}
+
+/// The declaration of one system-specific option.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OptionSpec {
+    /// The key in the `[node]` table, such as `segment-bytes`.
+    pub key: &'static str,
+    /// A description for the schema and the key reference.
+    pub about: &'static str,
+    /// The type and range: [`Kind::Flag`], [`Kind::Int`] or [`Kind::Duration`].
+    pub kind: Kind,
+    /// The value that is used if the scenario does not set the option.
+    pub default: Value,
+    /// Whether nodes may have different values, so that a `restart` fault can change the option.
+    pub per_node: bool,
+}
+
+impl OptionSpec {
+    /// Declares an option. `default` is 0 or 1 for a flag, and in nanoseconds for a duration.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `kind` is not a flag, an integer or a duration, or if `default` is out of range.
+    /// In a constant, this is a compile error.
+    #[must_use]
+    pub const fn new(key: &'static str, about: &'static str, kind: Kind, default: u64) -> Self {
+        let default = match kind {
+            Kind::Flag => Value::Flag(default != 0),
+            Kind::Int(..) => Value::Int(default),
+            Kind::Duration(_) => Value::Duration(default),
+            _ => panic!("a system-specific option must be a flag, an integer or a duration"),
+        };
+        assert!(kind.admits(default), "the default of an option is out of range");
+        OptionSpec { key, about, kind, default, per_node: false }
+    }
+}
+
+/// A struct of system-specific options. Implemented by [`system_options!`](crate::system_options).
+pub trait SystemOptions: Options {
+    /// The declarations, for [`SettingsSupport::options`].
+    const SPECS: &'static [OptionSpec];
+}
+
+/// Declares a struct of system-specific options.
+///
+/// Each field has a doc comment, a type (`bool`, `u32` or `u64`), a default and a
+/// [`Kind`](crate::options::Kind). Its key in scenarios is the field name with hyphens. Add
+/// `per node` if nodes may have different values, so that a `restart` fault can change the option.
+/// Fields in an optional `and { ... }` block have only a default, and scenarios cannot set them.
+///
+/// See the [`settings`](crate::settings) module for an example.
+#[macro_export]
+macro_rules! system_options {
+    (
+        $(#[doc = $about:literal])+
+        pub struct $name:ident {
+            $(
+                $(#[doc = $doc:literal])+
+                pub $field:ident: $type:ty = $default:expr, $kind:expr $(, per $node:ident)?;
+            )+
+        }
+        $(and $more:tt)?
+    ) => {
+        $crate::options! {
+            $(#[doc = $about])+
+            pub struct $name { $($(#[doc = $doc])+ pub $field: $type = $default, $kind;)+ }
+            $(and $more)?
+        }
+
+        impl $crate::SystemOptions for $name {
+            const SPECS: &'static [$crate::OptionSpec] = &[$({
+                let (key, about) = ($crate::key!($field), concat!($($doc),+).trim_ascii());
+                let default: $type = $default;
+                $crate::OptionSpec {
+                    per_node: !stringify!($($node)?).is_empty(),
+                    ..$crate::OptionSpec::new(key, about, $kind, default as u64)
+                }
+            }),+];
+        }
+    };
+}
+
+/// How a system treats one portable setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support<T> {
+    /// The system uses the scenario's value. It also applies changes made by `restart` faults, in
+    /// [`System::configured`](crate::System::configured).
+    Honored,
+    /// The system uses this value, regardless of the scenario.
+    Fixed(T),
+    /// The system ignores the setting, and the value in effect is unknown or has no meaning.
+    Unknown,
+}
+
+impl<T: PartialEq> Support<T> {
+    /// Returns the value in effect if the scenario specifies `requested`.
+    pub fn effective(self, requested: T) -> Option<T> {
+        match self {
+            Support::Honored => Some(requested),
+            Support::Fixed(value) => Some(value),
+            Support::Unknown => None,
+        }
+    }
+
+    fn map<U>(self, convert: fn(T) -> U) -> Support<U> {
+        match self {
+            Support::Honored => Support::Honored,
+            Support::Fixed(value) => Support::Fixed(convert(value)),
+            Support::Unknown => Support::Unknown,
+        }
+    }
+}
+
+/// A system's declaration of the settings that it honors and the values that are in effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SettingsSupport {
+    /// The minimum election timeout (`tick` times `election-ticks`), in nanoseconds.
+    pub election_timeout: Support<Nanos>,
+    /// The heartbeat interval (`tick` times `heartbeat-ticks`), in nanoseconds.
+    pub heartbeat_interval: Support<Nanos>,
+    /// See [`PortableSettings::pre_vote`].
+    pub pre_vote: Support<bool>,
+    /// See [`PortableSettings::check_quorum`].
+    pub check_quorum: Support<bool>,
+    /// See [`PortableSettings::snapshot_every`].
+    pub snapshot_every: Support<u64>,
+    /// See [`PortableSettings::catch_up_entries`].
+    pub catch_up_entries: Support<u64>,
+    /// How reads are served. Each request carries its read mode, so only a fixed mode is reported as
+    /// unsupported. Lease reads also require [`Capabilities::lease_reads`](crate::Capabilities::lease_reads).
+    pub read_mode: Support<ReadMode>,
+    /// The system-specific options; see [`SystemOptions::SPECS`].
+    pub options: &'static [OptionSpec],
+    /// The values of a scenario's `profile` that the system implements, besides the default.
+    pub profiles: &'static [&'static str],
+}
+
+impl SettingsSupport {
+    /// Honors no setting, and has no options.
+    pub const UNKNOWN: SettingsSupport = SettingsSupport {
+        election_timeout: Support::Unknown,
+        heartbeat_interval: Support::Unknown,
+        pre_vote: Support::Unknown,
+        check_quorum: Support::Unknown,
+        snapshot_every: Support::Unknown,
+        catch_up_entries: Support::Unknown,
+        read_mode: Support::Unknown,
+        options: &[],
+        profiles: &[],
+    };
+
+    /// Honors every portable setting, and has no options.
+    pub const ALL: SettingsSupport = SettingsSupport {
+        election_timeout: Support::Honored,
+        heartbeat_interval: Support::Honored,
+        pre_vote: Support::Honored,
+        check_quorum: Support::Honored,
+        snapshot_every: Support::Honored,
+        catch_up_entries: Support::Honored,
+        read_mode: Support::Honored,
+        ..SettingsSupport::UNKNOWN
+    };
+
+    /// Returns the declaration of a system-specific option.
+    #[must_use]
+    pub fn option(&self, key: &str) -> Option<&'static OptionSpec> {
+        self.options.iter().find(|option| option.key == key)
+    }
+
+    /// Returns how the system treats a key of the `[node]` table, portable or not.
+    ///
+    /// The fixed value of `election-ticks` and `heartbeat-ticks` is a [`Value::Duration`]. `tick`
+    /// counts as honored if either of those two is.
+    #[must_use]
+    pub fn of(&self, key: &str) -> Support<Value> {
+        let timings = [self.election_timeout, self.heartbeat_interval];
+        match key {
+            "tick" if timings.contains(&Support::Honored) => Support::Honored,
+            "election-ticks" => self.election_timeout.map(Value::Duration),
+            "heartbeat-ticks" => self.heartbeat_interval.map(Value::Duration),
+            "pre-vote" => self.pre_vote.map(Value::Flag),
+            "check-quorum" => self.check_quorum.map(Value::Flag),
+            "snapshot-every" => self.snapshot_every.map(Value::Int),
+            "catch-up-entries" => self.catch_up_entries.map(Value::Int),
+            _ if self.option(key).is_some() => Support::Honored,
+            _ => Support::Unknown,
+        }
+    }
+
+    /// Returns true if a `restart` fault can set `key` to `value` on one node.
+    #[must_use]
+    pub fn can_change(&self, key: &str, value: Value) -> bool {
+        match self.option(key) {
+            Some(option) => option.per_node && option.kind.admits(value),
+            None => self.of(key) == Support::Honored,
+        }
+    }
+
+    /// Returns the scenario keys, such as `node.pre-vote`, whose values are not in effect.
+    ///
+    /// A [`Support::Unknown`] setting is listed only if the scenario changes it from its default.
+    #[must_use]
+    pub fn unsupported(&self, settings: &NodeSettings) -> Vec<String> {
+        let requested = comparable(&settings.portable);
+        let defaults = comparable(&PortableSettings::default());
+        let portable = requested.into_iter().zip(defaults).filter_map(|((key, value), default)| {
+            (self.of(key).effective(value).unwrap_or(default.1) != value).then_some(key)
+        });
+        let options = settings.options.iter().filter_map(|(key, value)| {
+            self.option(key).is_none_or(|option| !option.kind.admits(value)).then_some(key)
+        });
+        let mut keys: Vec<_> = portable.chain(options).map(|key| format!("node.{key}")).collect();
+        if matches!(self.read_mode, Support::Fixed(mode) if mode != settings.read_mode) {
+            keys.push("workload.read".to_owned());
+        }
+        if settings.profile.is_some_and(|profile| !self.profiles.contains(&profile)) {
+            keys.push("profile".to_owned());
+        }
+        keys
+    }
+}
+
+/// Returns the settings in the form in which [`SettingsSupport::of`] reports fixed values.
+fn comparable(settings: &PortableSettings) -> [(&'static str, Value); 6] {
+    [
+        ("election-ticks", Value::Duration(settings.election_timeout())),
+        ("heartbeat-ticks", Value::Duration(settings.heartbeat_interval())),
+        ("pre-vote", Value::Flag(settings.pre_vote)),
+        ("check-quorum", Value::Flag(settings.check_quorum)),
+        ("snapshot-every", Value::Int(settings.snapshot_every)),
+        ("catch-up-entries", Value::Int(settings.catch_up_entries)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Setup;
+
+    system_options! {
+        /// Options for tests.
+        pub struct Tuning {
+            /// An integer.
+            pub batch_size: u32 = 64, Kind::Int(1, 100), per node;
+            /// A duration.
+            pub linger: Nanos = MILLI, Kind::Duration(1);
+        }
+    }
+
+    const TUNED: SettingsSupport =
+        SettingsSupport { options: Tuning::SPECS, ..SettingsSupport::ALL };
+
+    #[test]
+    fn every_portable_setting_can_be_honored() {
+        for field in PortableSettings::FIELDS {
+            assert_eq!(SettingsSupport::ALL.of(field.key), Support::Honored, "{}", field.key);
+            assert_eq!(SettingsSupport::UNKNOWN.of(field.key), Support::Unknown, "{}", field.key);
+        }
+    }
+
+    #[test]
+    fn invalid_and_undeclared_options_are_ignored_and_reported() {
+        let mut settings = NodeSettings::default();
+        settings.options.set("batch-size", Value::Int(u64::MAX));
+        settings.options.set("linger", Value::Duration(7));
+        settings.options.set("other", Value::Flag(true));
+        assert_eq!(settings.options::<Tuning>(), Tuning { batch_size: 64, linger: 7 });
+        assert_eq!(TUNED.unsupported(&settings), ["node.batch-size", "node.other"]);
+    }
+
+    #[test]
+    fn unknown_setting_is_reported_only_if_changed() {
+        let mut settings = NodeSettings::default();
+        assert!(SettingsSupport::UNKNOWN.unsupported(&settings).is_empty());
+        settings.portable.snapshot_every = 3;
+        assert_eq!(SettingsSupport::UNKNOWN.unsupported(&settings), ["node.snapshot-every"]);
+    }
+
+    #[test]
+    fn fixed_setting_is_reported_unless_it_matches() {
+        let support = SettingsSupport { election_timeout: Support::Fixed(300 * MILLI), ..TUNED };
+        let mut settings = NodeSettings::default();
+        assert_eq!(support.unsupported(&settings), ["node.election-ticks"]);
+        settings.portable.tick *= 2;
+        assert!(support.unsupported(&settings).is_empty());
+    }
+
+    #[test]
+    fn restart_changes_only_per_node_options() {
+        assert!(TUNED.can_change("batch-size", Value::Int(2)));
+        assert!(!TUNED.can_change("batch-size", Value::Int(0)));
+        assert!(!TUNED.can_change("linger", Value::Duration(2)));
+        let mut tuning = Tuning::default();
+        Setup(vec![("batch-size".into(), Value::Int(2))]).apply(&mut tuning);
+        assert_eq!(tuning.batch_size, 2);
+    }
+}
