@@ -12,7 +12,7 @@ use std::process::Command;
 use std::{env, fs};
 
 /// The crates of which `squall` is made.
-const CRATES: [&str; 5] = ["sdk", "engine", "tools", "systems/node", "systems/bugs"];
+const CRATES: [&str; 6] = ["sdk", "engine", "tools", "systems/node", "systems/bugs", "systems/cli"];
 
 /// Where the scenarios are, from the directory of this package: a link, which becomes a directory in
 /// what `cargo package` makes.

@@ -209,7 +209,11 @@ impl Foreign {
     ///
     /// An operation that the model does not have, or keys where there should be none, and the other
     /// way round.
-    pub fn checked(self, hints: &FormatHints) -> Result<Self, HistoryProblem> {
+    pub fn checked(mut self, hints: &FormatHints) -> Result<Self, HistoryProblem> {
+        if let Some(Model::Object(model)) = hints.model {
+            self.history.operations.iter_mut().for_each(|operation| operation.op.bind_model(model));
+            self.model = Model::Object(model);
+        }
         let model = hints.model.unwrap_or(self.model);
         if let Some(operation) = self.history.operations.iter().find(|o| !model.has(&o.op)) {
             let (id, name) = (operation.id, operation.op.name());

@@ -12,6 +12,50 @@ pub(crate) use forms::PaceForm;
 pub use op::ScriptedOp;
 pub(crate) use op::{client, op_document, op_schema, scripted_op};
 
+/// The model of a workload's objects.
+///
+/// The parser resolves built-in models. It knows any other model only by name, until the system under
+/// test supplies the implementation. References are equal if their names are.
+#[derive(Clone, Debug)]
+pub struct ModelRef {
+    name: String,
+    model: Option<&'static dyn Model>,
+}
+
+impl ModelRef {
+    /// Refers to a built-in or custom model by name.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        ModelRef { name: name.to_owned(), model: squall_system::model::named(name) }
+    }
+
+    /// Returns the model's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the model, or `None` if it is a custom model that has not been resolved.
+    #[must_use]
+    pub fn get(&self) -> Option<&'static dyn Model> {
+        self.model
+    }
+}
+
+impl From<&'static dyn Model> for ModelRef {
+    fn from(model: &'static dyn Model) -> Self {
+        ModelRef { name: model.name().to_owned(), model: Some(model) }
+    }
+}
+
+impl PartialEq for ModelRef {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for ModelRef {}
+
 section! {
     /// What the clients do.
     pub struct Workload {
@@ -26,7 +70,7 @@ section! {
         /// The object that each key names: a store's pair, or an object that clients call (see
         /// `squall list models`). With an object, the share of get in `mix` is that of reads, and
         /// all others are calls.
-        pub model: Option<&'static dyn Model> = None, forms::ModelForm, if changed;
+        pub model: Option<ModelRef> = None, forms::ModelForm, if changed;
         /// Shares of the operations. An operation that is not named has none.
         pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, forms::MixForm;
         /// How many of the clients only read: `c1`, `c2` and so on. A client that also writes

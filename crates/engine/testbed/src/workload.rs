@@ -6,7 +6,7 @@ use bytes::Bytes;
 use squall_scenario::{KeyDistribution, Pace, Workload};
 use squall_sim::{Chance, Stream, StreamName};
 use squall_system::model::READ;
-use squall_system::{Call, Change, ClientId, Key, Model, Nanos, Op, OpKind, Output, Value};
+use squall_system::{Change, ClientId, Key, Model, Nanos, Op, OpKind, Output, Value};
 
 /// Words of the client's stream that belong to one operation.
 const WORDS_PER_OP: u64 = 4;
@@ -111,7 +111,7 @@ impl Generator {
             inside
         };
         let kind = shares.into_iter().find(falls_in).expect("one of the shares").0;
-        if let Some(model) = workload.model {
+        if let Some(model) = model_of(workload) {
             return self.call(model, name, kind == OpKind::Get, number);
         }
         self.op(kind, name, self.seen[key].clone(), number)
@@ -135,7 +135,7 @@ impl Generator {
         };
         (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
         let key = own_key(self.client);
-        if let Some(model) = workload.model {
+        if let Some(model) = model_of(workload) {
             return Some(self.call(model, key, false, number));
         }
         let kinds = OpKind::ALL.into_iter().filter(has);
@@ -146,12 +146,12 @@ impl Generator {
     }
 
     /// A call of an object.
-    fn call(&mut self, model: &dyn Model, key: Key, reads: bool, number: u64) -> Op {
+    fn call(&mut self, model: &'static dyn Model, key: Key, reads: bool, number: u64) -> Op {
         let call = match reads {
             true => READ.name.to_owned(),
             false => model.draw(&mut self.stream, self.client, number),
         };
-        Op::Call { key, call: Call::text(model, &call) }
+        Op::new_call(key, model, &call)
     }
 
     fn op(&self, kind: OpKind, key: Key, expect: Option<Value>, number: u64) -> Op {
@@ -194,10 +194,16 @@ impl Generator {
 
 /// The operation that shows what a key holds.
 pub(crate) fn look(workload: &Workload, key: Key) -> Op {
-    match workload.model {
-        Some(model) => Op::Call { key, call: Call::text(model, READ.name) },
+    match model_of(workload) {
+        Some(model) => Op::new_call(key, model, READ.name),
         None => Op::Get { key },
     }
+}
+
+/// Returns the workload's model. The caller of the simulator must have resolved a custom model.
+fn model_of(workload: &Workload) -> Option<&'static dyn Model> {
+    let model = workload.model.as_ref()?;
+    Some(model.get().unwrap_or_else(|| panic!("model `{}` was not resolved", model.name())))
 }
 
 /// The name of the key with this number: `k0`, `k1` and so on, or `k____0` if it is to have six bytes.

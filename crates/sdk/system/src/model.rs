@@ -14,7 +14,7 @@ mod registers;
 mod set;
 
 use std::fmt;
-use std::sync::OnceLock;
+use std::panic::RefUnwindSafe;
 
 use crate::{Random, Value};
 
@@ -22,7 +22,7 @@ use crate::{Random, Value};
 ///
 /// What an object holds is a text; an object that was never called holds the empty text. Equal
 /// states must be equal texts.
-pub trait Model: Sync {
+pub trait Model: Sync + RefUnwindSafe {
     /// Its name in `[workload] model`, in `squall check --model`, and in front of each call.
     fn name(&self) -> &'static str;
 
@@ -76,29 +76,12 @@ pub const READ: CallKind = CallKind::asks("read");
 const STOCK: [&dyn Model; 5] =
     [&queue::Queue, &set::Set, &counter::Counter, &lock::Lock, &registers::Registers];
 
-/// Those of this program.
-static OWN: OnceLock<Vec<&'static dyn Model>> = OnceLock::new();
-
-/// Declares the program's own models. Their names are part of the program, as those of its types are.
-///
-/// # Panics
-///
-/// If others were declared before, or if a name is taken.
-pub fn declare(models: &[&'static dyn Model]) {
-    for (place, model) in models.iter().enumerate() {
-        let mut others = STOCK.iter().chain(&models[..place]);
-        assert!(others.all(|other| other.name() != model.name()), "{model:?} is declared twice");
-    }
-    let own = OWN.get_or_init(|| models.to_vec());
-    assert!(own == models, "a program declares its models once");
-}
-
-/// All models: those that everybody has, and the program's own.
+/// Returns the built-in models. Custom models belong to the system under test that declares them.
 pub fn all() -> impl Iterator<Item = &'static dyn Model> {
-    STOCK.into_iter().chain(OWN.get().into_iter().flatten().copied())
+    STOCK.into_iter()
 }
 
-/// The model with this name.
+/// Returns the built-in model with the given name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static dyn Model> {
     all().find(|model| model.name() == name)
@@ -118,6 +101,22 @@ impl PartialEq for dyn Model {
 
 impl Eq for dyn Model {}
 
+/// The model that interprets an [`Op::Call`](crate::Op::Call), if it is known.
+///
+/// A call's text names its model, which is enough for built-in models. A custom model cannot be found
+/// by name, so the operation carries a reference to it. The reference is not serialized, and all
+/// bindings compare equal so that an operation equals its deserialized copy.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ModelBinding(pub(crate) Option<&'static dyn Model>);
+
+impl PartialEq for ModelBinding {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for ModelBinding {}
+
 /// A call of an object, taken apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Call<'a> {
@@ -130,13 +129,18 @@ pub struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// Takes a call apart. `None` if this program has no such model, or the model no such call.
+    /// Parses a call to a built-in model. Returns `None` if there is no such model or call.
     #[must_use]
     pub fn parse(call: &'a [u8]) -> Option<Call<'a>> {
-        let text = std::str::from_utf8(call).ok()?;
+        all().find_map(|model| Call::parse_for(model, call))
+    }
+
+    /// Parses a call to `model`. Returns `None` if the text is not one of that model's calls.
+    #[must_use]
+    pub fn parse_for(model: &'static dyn Model, call: &'a [u8]) -> Option<Call<'a>> {
+        let text = call.strip_prefix(model.name().as_bytes())?.strip_prefix(b".")?;
+        let text = std::str::from_utf8(text).ok()?;
         let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
-        let (model, name) = name.split_once('.')?;
-        let model = named(model)?;
         let kind = model.calls().iter().chain([&READ]).find(|kind| kind.name == name)?;
         Some(Call { model, kind: *kind, argument })
     }

@@ -5,7 +5,7 @@ mod kind;
 
 use bytes::Bytes;
 
-use crate::model::{Call, READ};
+use crate::model::{Call, Model, ModelBinding, READ};
 
 pub use change::Change;
 pub use kind::OpKind;
@@ -58,6 +58,8 @@ pub enum Op {
         key: Key,
         /// The call: see [`Call`].
         call: Value,
+        /// The model, if it is known. See [`Op::bind_model`].
+        model: ModelBinding,
     },
 }
 
@@ -148,8 +150,28 @@ impl Op {
     #[must_use]
     pub fn call(&self) -> Option<Call<'_>> {
         match self {
+            Op::Call { call, model: ModelBinding(Some(model)), .. } => Call::parse_for(*model, call),
             Op::Call { call, .. } => Call::parse(call),
             _ => None,
+        }
+    }
+
+    /// Creates a call to the object at `key`. `call` is the call's name followed by its argument,
+    /// such as `enqueue 7`.
+    #[must_use]
+    pub fn new_call(key: Key, model: &'static dyn Model, call: &str) -> Op {
+        Op::Call { key, call: Call::text(model, call), model: ModelBinding(Some(model)) }
+    }
+
+    /// Attaches `model` to this operation if the operation is one of its calls.
+    ///
+    /// A deserialized call to a custom model must be bound before [`Op::call`] or [`Op::apply`] can
+    /// interpret it. Calls to built-in models need no binding.
+    pub fn bind_model(&mut self, model: &'static dyn Model) {
+        if let Op::Call { call, model: binding, .. } = self
+            && Call::parse_for(model, call).is_some()
+        {
+            *binding = ModelBinding(Some(model));
         }
     }
 

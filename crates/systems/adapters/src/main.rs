@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use openraft::Workarounds;
 use raft_rs::{Care, Habits};
-use squall::Program;
+use squall::Sut;
 
 fn main() -> ExitCode {
     let mut all = systems();
@@ -25,43 +25,43 @@ fn main() -> ExitCode {
 }
 
 /// Each library with its version.
-fn systems() -> Vec<Program> {
+fn systems() -> Vec<Sut> {
     vec![
-        Program::new::<noraft::old::node::Node>("noraft-0.4", "0.4.0", |_| ()),
-        Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::None),
-        Program::new::<openraft::Node>("openraft-0.9-purge", "0.9.25", |_| Workarounds::Purge),
-        Program::new::<openraft::Node>("openraft-0.9-answers", "0.9.25", |_| Workarounds::Answers),
-        Program::new::<openraft::Node>("openraft-0.9-reads", "0.9.25", |_| Workarounds::Reads),
-        Program::new::<openraft::Node>("openraft-0.9-streams", "0.9.25", |_| Workarounds::Streams),
-        Program::new::<openraft::Node>("openraft-0.9-all", "0.9.25", |_| Workarounds::All),
-        Program::new::<raft_io::Node>("raft-io-1.0", "1.0.0", |_| ()),
+        Sut::new::<noraft::old::node::Node>("noraft-0.4", "0.4.0", |_| ()),
+        Sut::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::None),
+        Sut::new::<openraft::Node>("openraft-0.9-purge", "0.9.25", |_| Workarounds::Purge),
+        Sut::new::<openraft::Node>("openraft-0.9-answers", "0.9.25", |_| Workarounds::Answers),
+        Sut::new::<openraft::Node>("openraft-0.9-reads", "0.9.25", |_| Workarounds::Reads),
+        Sut::new::<openraft::Node>("openraft-0.9-streams", "0.9.25", |_| Workarounds::Streams),
+        Sut::new::<openraft::Node>("openraft-0.9-all", "0.9.25", |_| Workarounds::All),
+        Sut::new::<raft_io::Node>("raft-io-1.0", "1.0.0", |_| ()),
         raft("raft-0.7", Habits::Careful),
         raft("raft-0.7-unusual", Habits::Unusual),
         raft("raft-0.7-async", Habits::Async),
         raft("raft-0.7-groups", Habits::Groups),
-        Program::new::<omnipaxos::Node>("omnipaxos-0.2", "0.2.4", |_| false),
-        Program::new::<omnipaxos::Node>("omnipaxos-0.2-snapshots", "0.2.4", |_| true),
-        Program::new::<noraft::new::node::Node>("noraft-0.7", "0.7.1", |_| ()),
-        Program::new::<little_raft::Node>("little-raft-0.2", "0.2.0", |_| 0),
-        Program::new::<raft_consensus::Node>("raft-consensus-0.4", "0.4.0", |_| ()),
+        Sut::new::<omnipaxos::Node>("omnipaxos-0.2", "0.2.4", |_| false),
+        Sut::new::<omnipaxos::Node>("omnipaxos-0.2-snapshots", "0.2.4", |_| true),
+        Sut::new::<noraft::new::node::Node>("noraft-0.7", "0.7.1", |_| ()),
+        Sut::new::<little_raft::Node>("little-raft-0.2", "0.2.0", |_| 0),
+        Sut::new::<raft_consensus::Node>("raft-consensus-0.4", "0.4.0", |_| ()),
     ]
 }
 
 /// `raft` as it is documented and with every care but one; and libraries with options that break them.
-fn careless() -> Vec<Program> {
+fn careless() -> Vec<Sut> {
     let without = |(care, name)| raft(&format!("raft-0.7-no-{name}"), Habits::Without(care));
     let mut systems = vec![
         raft("raft-0.7-plain", Habits::Plain),
         raft("raft-0.7-leases", Habits::Leases),
         raft("raft-0.7-batches", Habits::Batches),
-        Program::new::<little_raft::Node>("little-raft-0.2-snapshots", "0.2.0", |_| 50),
+        Sut::new::<little_raft::Node>("little-raft-0.2-snapshots", "0.2.0", |_| 50),
     ];
     systems.extend(Care::ALL.map(without));
     systems
 }
 
-fn raft(name: &str, habits: Habits) -> Program {
-    Program::new::<raft_rs::Node>(name, "0.7.0", move |_| habits)
+fn raft(name: &str, habits: Habits) -> Sut {
+    Sut::new::<raft_rs::Node>(name, "0.7.0", move |_| habits)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Each library in a calm cluster.
 
-use squall::Program;
+use squall::Sut;
 
 use crate::openraft::{self, Workarounds};
 use crate::raft_rs::Habits;
@@ -20,13 +20,13 @@ fn every_library_serves_a_calm_cluster() {
 #[test]
 fn a_leader_that_starts_again_may_lead_on() {
     let careful =
-        Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::Answers);
+        Sut::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::Answers);
     squall::test(careful, "single-node", 3);
 }
 
 #[test]
 fn openraft_changes_its_members() {
-    let careful = Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::All);
+    let careful = Sut::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::All);
     squall::test(careful, "grow-and-shrink", 2);
 }
 

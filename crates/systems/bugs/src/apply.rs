@@ -6,11 +6,12 @@ use raft::eraftpb::MessageType;
 use squall_node::semantics::{Acknowledge, Apply, ReadWait};
 use squall_node::{RaftNode, Semantics};
 
+use crate::Plant;
 use crate::planted::Input;
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "ack-before-apply",
         about: "a write is acknowledged when it is committed, and a read is answered when its \
                 index is confirmed, before the entries are applied",
@@ -18,8 +19,8 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "entries are applied slowly",
         expected: &["read-freshness", "linearizable"],
         scenario: "steady",
-        ceiling: 10,
-        plant: Plant::Options(|options| {
+        max_seeds: 10,
+        injection: Plant::Options(|options| {
             options.semantics = Semantics {
                 acknowledge: Acknowledge::Committed,
                 apply: Apply::WithTick,
@@ -28,7 +29,7 @@ pub(crate) static FLAWS: &[Flaw] = &[
             };
         }),
     },
-    Flaw {
+    InjectedBug {
         id: "read-before-applied",
         about: "a read is answered as soon as its index is confirmed, without waiting until that \
                 index is applied",
@@ -36,10 +37,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a follower that lags serves a read",
         expected: &["read-freshness", "linearizable"],
         scenario: "follower-reads",
-        ceiling: 30,
-        plant: Plant::Options(|options| options.semantics.read = ReadWait::Nothing),
+        max_seeds: 30,
+        injection: Plant::Options(|options| options.semantics.read = ReadWait::Nothing),
     },
-    Flaw {
+    InjectedBug {
         id: "empty-entry-skipped",
         about: "entries without data are skipped, whatever their kind, so a joint configuration is \
                 never left",
@@ -47,18 +48,18 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a joint change of the configuration",
         expected: &["liveness", "config-safety"],
         scenario: "membership-storm",
-        ceiling: 20,
-        plant: Plant::Options(|options| options.semantics.pass_empty = true),
+        max_seeds: 20,
+        injection: Plant::Options(|options| options.semantics.pass_empty = true),
     },
-    Flaw {
+    InjectedBug {
         id: "session-not-in-snapshot",
         about: "a node that installs a snapshot loses the client sessions",
         origin: "thesis 6.3: the session table is replicated state, too",
         trigger: "a snapshot is installed",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
-        ceiling: 10,
-        plant: Plant::Input(forget_sessions),
+        max_seeds: 10,
+        injection: Plant::Input(forget_sessions),
     },
 ];
 

@@ -4,13 +4,14 @@
 use raft::eraftpb::MessageType;
 use squall_system::{Boot, Nanos, NodeId, Random, System};
 
+use crate::Plant;
 use crate::planted::{Effect, Effects, Filter, Input};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 use squall_node::RaftNode;
 use squall_scenario::RecoveryBounds;
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "same-random-timeouts",
         about: "all nodes seed their random numbers alike, so nodes that start together draw the \
                 same election timeouts and split the votes",
@@ -18,10 +19,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a majority of the nodes starts at the same time",
         expected: &[RecoveryBounds::BROKEN],
         scenario: "power-cuts",
-        ceiling: 40,
-        plant: Plant::Boot(seed_alike),
+        max_seeds: 40,
+        injection: Plant::Boot(seed_alike),
     },
-    Flaw {
+    InjectedBug {
         id: "probe-entry-by-entry",
         about: "a follower that rejects entries does not report where its log ends, so a new \
                 leader goes back one entry per round trip",
@@ -29,10 +30,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a quorum needs a follower that has missed many entries",
         expected: &[RecoveryBounds::BROKEN],
         scenario: "power-cuts",
-        ceiling: 40,
-        plant: Plant::Effects(|_, effects| hide_hints(effects)),
+        max_seeds: 40,
+        injection: Plant::Effects(|_, effects| hide_hints(effects)),
     },
-    Flaw {
+    InjectedBug {
         id: "reconnect-backoff",
         about: "a node waits longer after each failed connection to a peer, up to many election \
                 timeouts, and does not notice that the peer is back",
@@ -40,8 +41,8 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a node that a quorum needs returns after a while",
         expected: &[RecoveryBounds::BROKEN],
         scenario: "power-cuts",
-        ceiling: 40,
-        plant: Plant::Filter(|| Box::<BacksOff>::default()),
+        max_seeds: 40,
+        injection: Plant::Filter(|| Box::<BacksOff>::default()),
     },
 ];
 

@@ -3,63 +3,64 @@
 
 use squall_system::{Boot, EffectKind, Halt, HaltReason, Nanos, Note, System};
 
+use crate::Plant;
 use crate::order::move_first;
 use crate::planted::{Effect, Effects, Filter, Input};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "persist-error-ignored",
         about: "a node continues after a failed write or sync as if it had succeeded",
         origin: "etcd raftexample still ignores what wal.Save returns",
         trigger: "a disk error, and then a restart",
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "disk-storm",
-        ceiling: 20,
-        plant: Plant::Filter(|| Box::new(IgnoresFailure::of(Ignored::Any))),
+        max_seeds: 20,
+        injection: Plant::Filter(|| Box::new(IgnoresFailure::of(Ignored::Any))),
     },
-    Flaw {
+    InjectedBug {
         id: "fsync-retry",
         about: "a failed sync is repeated, and its success is taken for durability",
         origin: "fsyncgate, PostgreSQL 2018",
         trigger: "a failed sync drops the dirty pages, and power is lost later",
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "disk-storm",
-        ceiling: 50,
-        plant: Plant::Filter(|| Box::new(IgnoresFailure::of(Ignored::Sync))),
+        max_seeds: 50,
+        injection: Plant::Filter(|| Box::new(IgnoresFailure::of(Ignored::Sync))),
     },
-    Flaw {
+    InjectedBug {
         id: "torn-tail-fatal",
         about: "a node does not start if power loss tore the last record of its log",
         origin: "etcd #5230, fixed in bd9f1584d",
         trigger: "power is lost during a write",
         expected: &["sut/halt", "liveness"],
         scenario: "crashes",
-        ceiling: 5,
-        plant: Plant::Filter(|| Box::new(NoTornTail)),
+        max_seeds: 5,
+        injection: Plant::Filter(|| Box::new(NoTornTail)),
     },
-    Flaw {
+    InjectedBug {
         id: "release-before-sync",
         about: "old log segments are removed before the data that replaces them is durable",
         origin: "etcd #7628, fixed in 50517039a",
         trigger: "power is lost while the log is compacted",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
-        ceiling: 100,
-        plant: Plant::Effects(|_, effects| {
+        max_seeds: 100,
+        injection: Plant::Effects(|_, effects| {
             move_first(effects, |effect| matches!(effect, Effect::Remove { .. }));
         }),
     },
-    Flaw {
+    InjectedBug {
         id: "segment-name-not-synced",
         about: "the content of a new log segment is synced, but never its name",
         origin: "All File Systems Are Not Created Equal, OSDI'14",
         trigger: "power is lost after a new segment of the log was begun",
         expected: &["durability", "vote-kept", "log-kept", "sut"],
         scenario: "crashes",
-        ceiling: 20,
-        plant: Plant::Effects(|_, effects| {
+        max_seeds: 20,
+        injection: Plant::Effects(|_, effects| {
             effects.retain(|effect| !matches!(effect, Effect::SyncDir { dir } if &**dir == "wal"));
         }),
     },

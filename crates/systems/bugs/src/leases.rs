@@ -5,22 +5,23 @@ use squall_node::semantics::LeaseScope;
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, Nanos, ReadMode, Role, System};
 
+use crate::Plant;
 use crate::planted::{Effects, Filter, Input};
 use crate::reads::read_by;
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "lease-read-drift",
         about: "a leader serves reads by its lease without a bound on clock drift",
         origin: "raft-rs read_only.rs warns of it; etcd-io/raft #166",
         trigger: "the leader's clock runs slower than the lease allows",
         expected: &["linearizable", "read-freshness", "lease"],
         scenario: "clock-storm",
-        ceiling: 200,
-        plant: Plant::Filter(|| Box::new(LeaseReads)),
+        max_seeds: 200,
+        injection: Plant::Filter(|| Box::new(LeaseReads)),
     },
-    Flaw {
+    InjectedBug {
         id: "vote-within-lease",
         about: "a node votes although it promised its vote to a leader, because it has forgotten \
                 the leader or was restarted",
@@ -29,10 +30,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
                   lasts",
         expected: &["lease", "read-freshness", "linearizable"],
         scenario: "lease-storm",
-        ceiling: 600,
-        plant: Plant::Input(forget_promise),
+        max_seeds: 600,
+        injection: Plant::Input(forget_promise),
     },
-    Flaw {
+    InjectedBug {
         id: "lease-over-transfer",
         about: "a leader keeps its lease during a transfer of leadership and a change of the \
                 configuration",
@@ -40,8 +41,8 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "leadership is transferred while a lease lasts, and the old leader serves reads",
         expected: &["lease", "read-freshness", "linearizable"],
         scenario: "lease-storm",
-        ceiling: 100,
-        plant: Plant::Options(|options| options.semantics.lease = LeaseScope::Term),
+        max_seeds: 100,
+        injection: Plant::Options(|options| options.semantics.lease = LeaseScope::Term),
     },
 ];
 

@@ -35,38 +35,15 @@ mod snapshots;
 mod transport;
 mod values;
 
-use std::borrow::Cow;
-
-use squall_node::RaftNode;
-use squall_scenario::{Plan, RecoveryBounds, Scenario};
+use squall::{InjectedBug, Sut};
+use squall_node::{Config, RaftNode};
+use squall_scenario::{Plan, Scenario};
 use squall_system::Boot;
 use squall_testbed::Report;
 use squall_trace::Event;
 
 pub use planted::{Effect, Effects, Filter, Input};
 use planted::{Planted, PlantedConfig};
-
-/// A mistake that can be planted.
-#[derive(Clone, Copy, Debug)]
-pub struct Flaw {
-    /// Its name in scenarios and on the command line.
-    pub id: &'static str,
-    /// What is wrong, in a sentence.
-    pub about: &'static str,
-    /// The system that made it.
-    pub origin: &'static str,
-    /// What must happen to the cluster before it does harm.
-    pub trigger: &'static str,
-    /// The checks that are expected to find it, or whole signatures (`durability`,
-    /// `liveness/no-progress`); any of them will do.
-    pub expected: &'static [&'static str],
-    /// The stock scenario that fits it best, after `swarm`, which must do.
-    pub scenario: &'static str,
-    /// It must be found within so many seeds of `swarm` or of [`Flaw::scenario`].
-    pub ceiling: u64,
-    /// How it is planted.
-    pub plant: Plant,
-}
 
 /// How a flaw is planted.
 #[derive(Clone, Copy, Debug)]
@@ -85,26 +62,32 @@ pub enum Plant {
     Filter(fn() -> Box<dyn Filter>),
 }
 
-impl Flaw {
-    /// Whether it only makes recovery slower: what finds it is how long recoveries take over many
-    /// seeds of [`Flaw::scenario`], and not the verdict of a run.
-    #[must_use]
-    pub fn only_slows(&self) -> bool {
-        self.expected == [RecoveryBounds::BROKEN]
-    }
-
-    /// Whether a signature is one of those that are expected.
-    #[must_use]
-    pub fn expects(&self, signature: &str) -> bool {
-        self.expected.iter().any(|expected| {
-            let rest = signature.strip_prefix(expected);
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '#']))
+/// Returns the reference node as a system under test, with every bug in this crate available for
+/// injection.
+#[must_use]
+pub fn reference_node() -> Sut {
+    Sut::new::<RaftNode>("raft-rs", "0.7.0", node_config)
+        .with_injected_bugs::<Planted, _>(all().copied(), |plant, scenario| {
+            inject(*plant, scenario)
         })
+        .with_built_in_expectations()
+}
+
+fn node_config(scenario: &Scenario) -> Config {
+    Config::from_settings(&scenario.node_settings())
+}
+
+/// Returns the configuration of a node with the bug, and applies the bug's changes to the scenario.
+fn inject(plant: Plant, scenario: &mut Scenario) -> PlantedConfig {
+    let config = PlantedConfig { node: node_config(scenario), plant };
+    if let Plant::Scenario(change) = plant {
+        change(scenario);
     }
+    config
 }
 
 /// Every flaw there is, family by family.
-pub fn all() -> impl Iterator<Item = &'static Flaw> {
+pub fn all() -> impl Iterator<Item = &'static InjectedBug<Plant>> {
     let families = [
         order::FLAWS,
         disk::FLAWS,
@@ -122,81 +105,34 @@ pub fn all() -> impl Iterator<Item = &'static Flaw> {
     families.into_iter().flatten()
 }
 
-/// The flaw that a scenario plants.
-///
-/// # Errors
-///
-/// If there is none with this id; the message names the one that may have been meant.
-pub fn of(scenario: &Scenario) -> Result<Option<&'static Flaw>, String> {
-    scenario.flaw.as_deref().map(named).transpose()
+/// Looks up a bug by its id.
+#[must_use]
+pub fn named(id: &str) -> Option<&'static InjectedBug<Plant>> {
+    all().find(|bug| bug.id == id)
 }
 
-/// The flaw with this id.
+/// Runs a plan on the reference node, with the bug that the scenario injects, if any.
 ///
-/// # Errors
-///
-/// If there is none; the message names the one that may have been meant.
-pub fn named(id: &str) -> Result<&'static Flaw, String> {
-    all().find(|flaw| flaw.id == id).ok_or_else(|| {
-        let ids: Vec<&str> = all().map(|flaw| flaw.id).collect();
-        let help = match squall_trace::nearest(id, &ids) {
-            Some(near) => format!("there is one named `{near}`"),
-            None => "`squall list flaws` shows what there is".to_owned(),
-        };
-        format!("no flaw `{id}`; {help}")
-    })
-}
-
-/// Runs a plan with the node of this project, and in it the flaw that the scenario plants. Every
-/// event is shown to `observer` as it happens.
+/// This is for tests of the engine, which work with plans. Other code should use [`reference_node`].
 ///
 /// # Panics
 ///
-/// If there is no such flaw; see [`of`].
+/// Panics if the scenario names an unknown bug.
 pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
-    match of(&plan.scenario).unwrap_or_else(|error| panic!("{error}")) {
-        None => {
-            let config = squall_node::Config::from_settings(&plan.scenario.node_settings());
-            squall_testbed::run_system::<RaftNode>(plan, &config, observer)
-        }
-        Some(flaw) => run_with(flaw.plant, plan, observer),
-    }
+    let Some(id) = &plan.scenario.flaw else {
+        return squall_testbed::run_system::<RaftNode>(
+            plan,
+            &node_config(&plan.scenario),
+            observer,
+        );
+    };
+    let bug = named(id).unwrap_or_else(|| panic!("unknown injected bug `{id}`"));
+    run_with(bug.injection, plan, observer)
 }
 
-/// Runs a plan with a mistake that is in no list.
+/// Runs a plan on the reference node with an ad hoc bug.
 pub fn run_with(plant: Plant, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
-    let config = PlantedConfig { node: squall_node::Config::from_settings(&plan.scenario.node_settings()), plant };
-    let mut plan = Cow::Borrowed(plan);
-    if let Plant::Scenario(change) = plant {
-        change(&mut plan.to_mut().scenario);
-    }
+    let mut plan = plan.clone();
+    let config = inject(plant, &mut plan.scenario);
     squall_testbed::run_system::<Planted>(&plan, &config, observer)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ids_are_told_apart_and_found() {
-        let ids: Vec<&str> = all().map(|flaw| flaw.id).collect();
-        for id in &ids {
-            assert_eq!(named(id).map(|flaw| flaw.id), Ok(*id));
-            assert_eq!(ids.iter().filter(|other| *other == id).count(), 1, "{id} is there twice");
-        }
-        assert_eq!(named("no-fsnyc").unwrap_err(), {
-            "no flaw `no-fsnyc`; there is one named `no-fsync`"
-        });
-    }
-
-    #[test]
-    fn a_check_is_expected_with_every_kind_and_a_kind_alone() {
-        let flaw = Flaw { expected: &["durability", "liveness/no-leader"], ..order::FLAWS[0] };
-        assert!(flaw.expects("durability/acknowledged-lost"));
-        assert!(flaw.expects("liveness/no-leader"));
-        assert!(!flaw.expects("liveness/no-progress"));
-        assert!(!flaw.expects("durability-of-another-kind/x"));
-        let flaw = Flaw { expected: &["sut/halt"], ..order::FLAWS[0] };
-        assert!(flaw.expects("sut/halt#corrupt") && !flaw.expects("sut/halted"));
-    }
 }

@@ -2,12 +2,13 @@
 
 use squall_system::{Boot, Halt, HaltReason, NodeId, NodeSet, Start, System};
 
+use crate::Plant;
 use crate::planted::{Effect, Effects, Filter};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "join-with-peers",
         about: "a node that joins starts as a founding member",
         origin: "etcd raftexample before 1b1be43d6",
@@ -20,43 +21,43 @@ pub(crate) static FLAWS: &[Flaw] = &[
             "sut",
         ],
         scenario: "membership-storm",
-        ceiling: 20,
-        plant: Plant::Boot(join_as_founder),
+        max_seeds: 20,
+        injection: Plant::Boot(join_as_founder),
     },
-    Flaw {
+    InjectedBug {
         id: "removed-node-stops-early",
         about: "a removed node stops before it has sent its last messages",
         origin: "tikv PR #2184; this project before 8918ac0 and 3f69fa5",
         trigger: "a leader is removed, or the last message to a member is lost",
         expected: &["liveness"],
         scenario: "membership-storm",
-        ceiling: 20,
-        plant: Plant::Filter(|| Box::<StopsEarly>::default()),
+        max_seeds: 20,
+        injection: Plant::Filter(|| Box::<StopsEarly>::default()),
     },
-    Flaw {
+    InjectedBug {
         id: "no-prevote-no-checkquorum",
         about: "pre-vote and check-quorum are off",
         origin: "the etcd outage at Cloudflare, 2020-11-02",
         trigger: "a one-way or partial partition that lasts",
         expected: &["liveness"],
         scenario: "lasting-cuts",
-        ceiling: 20,
-        plant: Plant::Options(|options| {
+        max_seeds: 20,
+        injection: Plant::Options(|options| {
             options.pre_vote = false;
             options.check_quorum = false;
         }),
     },
-    Flaw {
+    InjectedBug {
         id: "overlapping-conf-changes",
         about: "a change of the configuration is proposed before the previous one is applied",
         origin: "Ongaro 2015, raft-dev: bug in single-server membership changes; etcd #4203",
         trigger: "two changes, and a new leader between them",
         expected: &["config-safety", "election-safety", "leader-completeness"],
         scenario: "membership-storm",
-        ceiling: 50,
-        plant: Plant::Options(|options| options.semantics.overlapping_changes = true),
+        max_seeds: 50,
+        injection: Plant::Options(|options| options.semantics.overlapping_changes = true),
     },
-    Flaw {
+    InjectedBug {
         id: "joiner-knows-nobody",
         about: "a change of the configuration does not carry the one before it, so a new node that \
                 replays the log believes that it is the only member",
@@ -64,8 +65,8 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a node joins while the log still begins with its first entry",
         expected: &["election-safety", "config-safety", "sut", "log-matching", "liveness"],
         scenario: "grow-and-shrink",
-        ceiling: 10,
-        plant: Plant::Options(|options| options.semantics.bare_changes = true),
+        max_seeds: 10,
+        injection: Plant::Options(|options| options.semantics.bare_changes = true),
     },
 ];
 

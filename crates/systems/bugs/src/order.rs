@@ -4,46 +4,47 @@
 use raft::eraftpb::MessageType;
 use squall_system::{Boot, Halt, MessageKind, Nanos, NodeId, Note, System};
 
+use crate::Plant;
 use crate::planted::{Effect, Effects, Filter, Input};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 
 /// Answers and the requests of a candidate promise what is on the disk.
 const VOTES: &[MessageKind] = &[MessageKind::Vote, MessageKind::VoteResponse];
 const APPENDS: &[MessageKind] = &[MessageKind::AppendResponse];
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "send-before-persist",
         about: "messages leave before the state that they promise is durable",
         origin: "Raft's first rule; raft-rs has persisted_messages for it",
         trigger: "power is lost between a message and its sync",
         expected: &["commit-quorum", "durability", "vote-kept", "log-kept", "election-safety"],
         scenario: "crashes",
-        ceiling: 5,
-        plant: Plant::Effects(|_, effects| send_first(&MessageKind::ALL, effects)),
+        max_seeds: 5,
+        injection: Plant::Effects(|_, effects| send_first(&MessageKind::ALL, effects)),
     },
-    Flaw {
+    InjectedBug {
         id: "send-before-persist-votes",
         about: "votes leave before they are durable",
         origin: "Raft's first rule, for votes alone; Raft figure 2, RequestVote",
         trigger: "power is lost between a vote and its sync, and the node votes again",
         expected: &["vote-kept", "election-safety", "leader-completeness"],
         scenario: "crashes",
-        ceiling: 100,
-        plant: Plant::Effects(|_, effects| send_first(VOTES, effects)),
+        max_seeds: 100,
+        injection: Plant::Effects(|_, effects| send_first(VOTES, effects)),
     },
-    Flaw {
+    InjectedBug {
         id: "send-before-persist-appends",
         about: "entries are acknowledged to the leader before they are durable",
         origin: "Raft's first rule, for entries alone; Raft figure 2, AppendEntries",
         trigger: "power is lost between the acknowledgement and its sync",
         expected: &["commit-quorum", "durability", "log-kept", "leader-completeness"],
         scenario: "crashes",
-        ceiling: 5,
-        plant: Plant::Effects(|_, effects| send_first(APPENDS, effects)),
+        max_seeds: 5,
+        injection: Plant::Effects(|_, effects| send_first(APPENDS, effects)),
     },
-    Flaw {
+    InjectedBug {
         id: "send-before-completion",
         about: "with `async-persist`, a write counts as durable when it is handed to the disk",
         origin: "a trap of asynchronous storage: etcd's AsyncStorageWrites, on_persist_ready of \
@@ -51,60 +52,60 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "power is lost between a submission and its end",
         expected: &["commit-quorum", "durability", "vote-kept", "log-kept", "election-safety"],
         scenario: "crashes",
-        ceiling: 5,
-        plant: Plant::Filter(|| Box::<EarlyCompletion>::default()),
+        max_seeds: 5,
+        injection: Plant::Filter(|| Box::<EarlyCompletion>::default()),
     },
-    Flaw {
+    InjectedBug {
         id: "no-fsync",
         about: "no file is ever synced",
         origin: "raft-java never syncs its log",
         trigger: "power is lost",
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "crashes",
-        ceiling: 5,
-        plant: Plant::Effects(|_, effects| effects.retain(|effect| !is_sync(effect))),
+        max_seeds: 5,
+        injection: Plant::Effects(|_, effects| effects.retain(|effect| !is_sync(effect))),
     },
-    Flaw {
+    InjectedBug {
         id: "vote-not-persisted",
         about: "a candidate does not sync its new term and the vote for itself",
         origin: "raft-java #57",
         trigger: "a candidate loses power, restarts and votes for another node",
         expected: &["vote-kept", "term-monotonic", "election-safety", "sut"],
         scenario: "crashes",
-        ceiling: 50,
-        plant: Plant::Filter(|| Box::<OwnVote>::default()),
+        max_seeds: 50,
+        injection: Plant::Filter(|| Box::<OwnVote>::default()),
     },
-    Flaw {
+    InjectedBug {
         id: "entries-not-synced",
         about: "the log is synced only when the term or the vote changes",
         origin: "raft-rs #128, #372",
         trigger: "power is lost",
         expected: &["durability", "log-kept", "leader-completeness", "sut"],
         scenario: "crashes",
-        ceiling: 5,
-        plant: Plant::Filter(|| Box::<HardStateOnly>::default()),
+        max_seeds: 5,
+        injection: Plant::Filter(|| Box::<HardStateOnly>::default()),
     },
-    Flaw {
+    InjectedBug {
         id: "apply-before-commit",
         about: "a follower commits every entry as soon as it appends it",
         origin: "etcd raftexample before a31f9a8af (2016)",
         trigger: "a leader fails and leaves entries that were not committed",
         expected: &["commit-quorum", "state-machine-safety", "leader-completeness", "linearizable"],
         scenario: "partitions",
-        ceiling: 5,
-        plant: Plant::Input(|_, input| commit_at_once(input)),
+        max_seeds: 5,
+        injection: Plant::Input(|_, input| commit_at_once(input)),
     },
-    Flaw {
+    InjectedBug {
         id: "single-voter-early-ack",
         about: "the only voter of a cluster acknowledges writes before it syncs them",
         origin: "etcd #14370",
         trigger: "a cluster of one loses power",
         expected: &["durability", "linearizable", "admin-answers"],
         scenario: "single-node",
-        ceiling: 50,
-        plant: Plant::Filter(|| Box::<EarlyAnswers>::default()),
+        max_seeds: 50,
+        injection: Plant::Filter(|| Box::<EarlyAnswers>::default()),
     },
-    Flaw {
+    InjectedBug {
         id: "blocked-ready-loop",
         about: "a node does not process what the Raft library has ready until a client sends a \
                 request",
@@ -112,8 +113,8 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "there is no leader, or no client sends a request",
         expected: &["liveness"],
         scenario: "steady",
-        ceiling: 5,
-        plant: Plant::Filter(|| Box::<AwaitsRequest>::default()),
+        max_seeds: 5,
+        injection: Plant::Filter(|| Box::<AwaitsRequest>::default()),
     },
 ];
 

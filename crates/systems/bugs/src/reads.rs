@@ -7,35 +7,36 @@ use squall_system::{
     Boot, Halt, Nanos, Op, ReadMode, Refusal, Reply, Request, RequestId, Role, System, Table,
 };
 
+use crate::Plant;
 use crate::planted::{Effect, Effects, Filter, Input};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "read-local",
         about: "every node serves reads from its own state, without a quorum check",
         origin: "etcd raftexample kvstore.Lookup; raft-java",
         trigger: "a node lags behind the leader",
         expected: &["linearizable", "read-freshness"],
         scenario: "partitions",
-        ceiling: 20,
-        plant: Plant::Input(|_, input| read_by(ReadMode::Local, input)),
+        max_seeds: 20,
+        injection: Plant::Input(|_, input| read_by(ReadMode::Local, input)),
     },
-    Flaw {
+    InjectedBug {
         id: "read-local-leader",
         about: "a node that believes it is leader serves reads locally, without a quorum check",
         origin: "etcd before 2.0 (Jepsen 2014); Consul's default mode",
         trigger: "a leader is deposed and has not noticed",
         expected: &["linearizable", "read-freshness"],
         scenario: "partitions",
-        ceiling: 50,
-        plant: Plant::Input(|node, input| {
+        max_seeds: 50,
+        injection: Plant::Input(|node, input| {
             if node.view().role == Role::Leader {
                 read_by(ReadMode::Local, input);
             }
         }),
     },
-    Flaw {
+    InjectedBug {
         id: "read-ctx-reused",
         about: "requests for a read index are numbered from zero after every start, and nodes use \
                 the same numbers",
@@ -44,48 +45,48 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a reply to a request from before a restart arrives late",
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "read-storm",
-        ceiling: 200,
-        plant: Plant::Filter(|| Box::new(Numbered::default())),
+        max_seeds: 200,
+        injection: Plant::Filter(|| Box::new(Numbered::default())),
     },
-    Flaw {
+    InjectedBug {
         id: "read-never-retried",
         about: "a request for a read index is sent once, and the read waits for its reply for ever",
         origin: "etcd #11483, raft-rs #569",
         trigger: "the leader changes during a read, or a message is lost",
         expected: &["liveness/no-answer"],
         scenario: "read-storm",
-        ceiling: 20,
-        plant: Plant::Filter(|| Box::new(AskedOnce)),
+        max_seeds: 20,
+        injection: Plant::Filter(|| Box::new(AskedOnce)),
     },
-    Flaw {
+    InjectedBug {
         id: "learner-confirms-reads",
         about: "a leader that asks whether it still leads counts the answers of learners",
         origin: "thesis 4.2.1: a learner counts for no majority",
         trigger: "a leader answers a read while only learners hear it",
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "membership-storm",
-        ceiling: 100,
-        plant: Plant::Filter(|| Box::new(CountsLearners)),
+        max_seeds: 100,
+        injection: Plant::Filter(|| Box::new(CountsLearners)),
     },
-    Flaw {
+    InjectedBug {
         id: "half-confirms-reads",
         about: "in a joint configuration a majority of the new voters alone confirms a read",
         origin: "Raft 6: a joint configuration needs both majorities for every decision",
         trigger: "a leader answers a read while a majority of the old voters does not hear it",
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "membership-storm",
-        ceiling: 200,
-        plant: Plant::Filter(|| Box::new(CountsHalf)),
+        max_seeds: 200,
+        injection: Plant::Filter(|| Box::new(CountsHalf)),
     },
-    Flaw {
+    InjectedBug {
         id: "answered-requests-kept",
         about: "a node remembers every request that it was ever sent, to know one that comes twice",
         origin: "common: a table of requests from which nothing is removed",
         trigger: "clients have asked for long enough",
         expected: &["liveness/backlog"],
         scenario: "steady",
-        ceiling: 5,
-        plant: Plant::Filter(|| Box::<KeepsRequests>::default()),
+        max_seeds: 5,
+        injection: Plant::Filter(|| Box::<KeepsRequests>::default()),
     },
 ];
 

@@ -6,11 +6,12 @@ use squall_node::store::Store;
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, FilePath, Halt, HaltReason, System};
 
+use crate::Plant;
 use crate::planted::{Effect, Effects, Filter};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "older-release-skips",
         about: "a node of the older release passes over commands that only the newer one knows, with a line in \
                 its log",
@@ -24,10 +25,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
             "liveness",
         ],
         scenario: "upgrades",
-        ceiling: 20,
-        plant: Plant::Options(|options| options.semantics.skip_newer = true),
+        max_seeds: 20,
+        injection: Plant::Options(|options| options.semantics.skip_newer = true),
     },
-    Flaw {
+    InjectedBug {
         id: "snapshot-before-apply",
         about: "a snapshot is labelled with the committed index, but holds the state at the \
                 applied index",
@@ -35,13 +36,13 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a snapshot is taken under load, and then a node restarts or installs it",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
-        ceiling: 20,
-        plant: Plant::Options(|options| {
+        max_seeds: 20,
+        injection: Plant::Options(|options| {
             options.semantics.apply = Apply::WithTick;
             options.semantics.label = Label::Committed;
         }),
     },
-    Flaw {
+    InjectedBug {
         id: "double-apply",
         about: "the stored applied index is one lower than that of the stored state, so a restart \
                 applies an entry twice",
@@ -49,10 +50,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a crash after an entry that must not be applied twice",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
-        ceiling: 5,
-        plant: Plant::Options(|options| options.semantics.label = Label::Before),
+        max_seeds: 5,
+        injection: Plant::Options(|options| options.semantics.label = Label::Before),
     },
-    Flaw {
+    InjectedBug {
         id: "restore-after-replay",
         about: "a restart applies the entries of the log first, and then overwrites the state with \
                 the older snapshot",
@@ -60,30 +61,30 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a restart with a snapshot and committed entries after it",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "crashes",
-        ceiling: 10,
-        plant: Plant::Options(|options| options.semantics.restore_last = true),
+        max_seeds: 10,
+        injection: Plant::Options(|options| options.semantics.restore_last = true),
     },
-    Flaw {
+    InjectedBug {
         id: "replay-ignores-snapshot",
         about: "a restart replays the log from its beginning and ignores the snapshot",
         origin: "etcd raftexample, fixed by 0af1679b6 (etcd #7056)",
         trigger: "a restart after the log was compacted",
         expected: &["sut"],
         scenario: "snapshots",
-        ceiling: 10,
-        plant: Plant::Filter(|| Box::new(LogAlone)),
+        max_seeds: 10,
+        injection: Plant::Filter(|| Box::new(LogAlone)),
     },
-    Flaw {
+    InjectedBug {
         id: "big-entry-unreadable",
         about: "a restart takes long log records for damage, although the node may write them",
         origin: "etcd, fixed by ccf477d12 (the decoder refused entries above 10 MB)",
         trigger: "many or large entries in one record, and a restart",
         expected: &["sut"],
         scenario: "large-values",
-        ceiling: 10,
-        plant: Plant::Options(|options| options.record_bytes_max = 8 << 10),
+        max_seeds: 10,
+        injection: Plant::Options(|options| options.record_bytes_max = 8 << 10),
     },
-    Flaw {
+    InjectedBug {
         id: "bitrot-as-torn-tail",
         about: "a restart truncates the log at the first bad checksum, even in the middle of the \
                 log",
@@ -100,10 +101,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
             "sut",
         ],
         scenario: "disk-storm",
-        ceiling: 50,
-        plant: Plant::Filter(|| Box::new(CutsDamage)),
+        max_seeds: 50,
+        injection: Plant::Filter(|| Box::new(CutsDamage)),
     },
-    Flaw {
+    InjectedBug {
         id: "commit-not-saved",
         about: "the commit index is not saved, so a restarted node knows only the configuration of \
                 its snapshot",
@@ -111,10 +112,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a node that had applied a change of the configuration restarts",
         expected: &["election-safety", "leader-completeness", "commit-monotonic"],
         scenario: "grow-and-shrink",
-        ceiling: 100,
-        plant: Plant::Options(|options| options.semantics.commit = CommitMemory::Snapshot),
+        max_seeds: 100,
+        injection: Plant::Options(|options| options.semantics.commit = CommitMemory::Snapshot),
     },
-    Flaw {
+    InjectedBug {
         id: "applied-ahead-of-commit",
         about: "a commit index without new entries is not saved, but a snapshot of the state that \
                 it allows is",
@@ -122,10 +123,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a crash right after a snapshot",
         expected: &["sut", "commit-monotonic"],
         scenario: "snapshots",
-        ceiling: 10,
-        plant: Plant::Options(|options| options.semantics.commit = CommitMemory::WithEntries),
+        max_seeds: 10,
+        injection: Plant::Options(|options| options.semantics.commit = CommitMemory::WithEntries),
     },
-    Flaw {
+    InjectedBug {
         id: "doubtful-tail-trusted",
         about: "after a failed sync, a restart reads the end of the log and relies on it after one \
                 more sync",
@@ -134,18 +135,18 @@ pub(crate) static FLAWS: &[Flaw] = &[
                   lost",
         expected: &["log-kept", "durability", "vote-kept", "leader-completeness", "sut"],
         scenario: "disk-storm",
-        ceiling: 100,
-        plant: Plant::Filter(|| Box::new(TrustsTail)),
+        max_seeds: 100,
+        injection: Plant::Filter(|| Box::new(TrustsTail)),
     },
-    Flaw {
+    InjectedBug {
         id: "blank-disk-accepted",
         about: "a node whose disk is empty starts as a new node under its old id",
         origin: "this project before 698394f; etcd asks for a new member id",
         trigger: "a disk is replaced",
         expected: &["vote-kept", "term-monotonic", "log-kept", "durability", "commit-monotonic"],
         scenario: "disk-storm",
-        ceiling: 30,
-        plant: Plant::Boot(|boot| Boot { has_lived: false, ..boot }),
+        max_seeds: 30,
+        injection: Plant::Boot(|boot| Boot { has_lived: false, ..boot }),
     },
 ];
 

@@ -3,32 +3,33 @@
 use raft::eraftpb::{ConfState, MessageType};
 use squall_system::{Nanos, NodeSet, Note, System};
 
+use crate::Plant;
 use crate::planted::{Effect, Effects, Filter, Input};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 use squall_node::RaftNode;
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "wal-mark-before-snap-file",
         about: "the log refers to a snapshot before the file of that snapshot is durable",
         origin: "etcd raftexample 74e020b71, fixed in 1302e1edb",
         trigger: "power is lost between the log record and the file",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
-        ceiling: 200,
-        plant: Plant::Options(|options| options.semantics.mark_before_snapshot = true),
+        max_seeds: 200,
+        injection: Plant::Options(|options| options.semantics.mark_before_snapshot = true),
     },
-    Flaw {
+    InjectedBug {
         id: "hardstate-before-snapshot",
         about: "the hard state is written before the snapshot and the entries that it refers to",
         origin: "etcd raftexample 3152dc817 (2022); etcd #10219",
         trigger: "power is lost during one Ready",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
-        ceiling: 200,
-        plant: Plant::Options(|options| options.semantics.hard_state_first = true),
+        max_seeds: 200,
+        injection: Plant::Options(|options| options.semantics.hard_state_first = true),
     },
-    Flaw {
+    InjectedBug {
         id: "rename-before-sync",
         about: "a snapshot file is renamed before its content is synced, and the rename is never \
                 synced",
@@ -36,30 +37,30 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "power is lost after a snapshot",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
-        ceiling: 50,
-        plant: Plant::Effects(|_, effects| effects.retain(|effect| !is_snapshot_sync(effect))),
+        max_seeds: 50,
+        injection: Plant::Effects(|_, effects| effects.retain(|effect| !is_snapshot_sync(effect))),
     },
-    Flaw {
+    InjectedBug {
         id: "stale-confstate",
         about: "a snapshot is sent with the configuration from when the last snapshot was taken",
         origin: "etcd raftexample before 793218ed2 and e8d06d8e4",
         trigger: "the configuration changes, and then a node needs a snapshot",
         expected: &["liveness", "election-safety", "config-safety", "snapshot-prefix"],
         scenario: "membership-storm",
-        ceiling: 50,
-        plant: Plant::Filter(|| Box::<OldMembers>::default()),
+        max_seeds: 50,
+        injection: Plant::Filter(|| Box::<OldMembers>::default()),
     },
-    Flaw {
+    InjectedBug {
         id: "two-snapshots-race",
         about: "a snapshot that arrives deletes the older snapshot files before it is accepted",
         origin: "etcd #18055, #20133",
         trigger: "two snapshots arrive one after the other, and the second is no longer needed",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
-        ceiling: 200,
-        plant: Plant::Filter(|| Box::new(RemovesOlder)),
+        max_seeds: 200,
+        injection: Plant::Filter(|| Box::new(RemovesOlder)),
     },
-    Flaw {
+    InjectedBug {
         id: "snapshot-keeps-tail",
         about: "a node that gets a snapshot tells the leader that it still has the entries of its own log after \
                 it",
@@ -67,10 +68,10 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a snapshot arrives at a node whose log is longer and contradicts it",
         expected: &["commit-quorum", "log-matching", "durability", "liveness", "sut"],
         scenario: "long-tails",
-        ceiling: 50,
-        plant: Plant::Filter(|| Box::<KeepsTail>::default()),
+        max_seeds: 50,
+        injection: Plant::Filter(|| Box::<KeepsTail>::default()),
     },
-    Flaw {
+    InjectedBug {
         id: "snapshot-above-frame",
         about: "a snapshot that is larger than a frame of the transport never leaves, and the leader tries \
                 for ever",
@@ -78,8 +79,8 @@ pub(crate) static FLAWS: &[Flaw] = &[
         trigger: "a node needs a snapshot of a large state",
         expected: &["liveness"],
         scenario: "snapshot-storm",
-        ceiling: 100,
-        plant: Plant::Effects(|_, effects| effects.retain(|effect| !is_above_frame(effect))),
+        max_seeds: 100,
+        injection: Plant::Effects(|_, effects| effects.retain(|effect| !is_above_frame(effect))),
     },
 ];
 

@@ -3,29 +3,30 @@
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, Nanos, System};
 
+use crate::Plant;
 use crate::planted::{Effects, Filter, Input};
-use crate::{Flaw, Plant};
+use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[Flaw] = &[
-    Flaw {
+pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+    InjectedBug {
         id: "wrong-crc-accepted",
         about: "damaged messages are accepted although their checksum is wrong",
         origin: "common; Stone and Partridge, When The CRC and TCP Checksum Disagree, 2000",
         trigger: "bits flip in a message",
         expected: &["log-matching", "state-machine-safety", "sut", "commit-quorum", "linearizable"],
         scenario: "network-storm",
-        ceiling: 5,
-        plant: Plant::Scenario(|scenario| scenario.net.checksum = false),
+        max_seeds: 5,
+        injection: Plant::Scenario(|scenario| scenario.net.checksum = false),
     },
-    Flaw {
+    InjectedBug {
         id: "snapshot-loss-unreported",
         about: "the leader never learns that a snapshot was lost, and waits for ever",
         origin: "etcd raftexample before 2d25f7f3d; etcd #10225",
         trigger: "a snapshot is lost on its way to a follower",
         expected: &["liveness"],
         scenario: "snapshot-storm",
-        ceiling: 100,
-        plant: Plant::Filter(|| Box::new(NoReports)),
+        max_seeds: 100,
+        injection: Plant::Filter(|| Box::new(NoReports)),
     },
 ];
 

@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use squall_bugs::{Flaw, Plant};
+use squall::InjectedBug;
+use squall_bugs::Plant;
 use squall_scenario::Scenario;
 use squall_trace::{Histogram, Verdict};
 
@@ -28,11 +29,11 @@ fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
 
 /// Whether a seed of `swarm` or of the flaw's own scenario below its ceiling finds it as expected;
 /// or else what was found.
-fn is_found(flaw: &Flaw) -> Result<(), String> {
+fn is_found(flaw: &InjectedBug<Plant>) -> Result<(), String> {
     let stock = ["swarm", flaw.scenario]
         .map(|name| Scenario { flaw: Some(flaw.id.to_owned()), ..scenario(name) });
     let mut others = Vec::new();
-    for seed in 0..flaw.ceiling {
+    for seed in 0..flaw.max_seeds {
         for scenario in &stock {
             let found = signatures(scenario, seed);
             if found.iter().any(|signature| flaw.expects(signature)) {
@@ -43,12 +44,12 @@ fn is_found(flaw: &Flaw) -> Result<(), String> {
     }
     others.sort();
     others.dedup();
-    Err(format!("{} is not found within {} seeds; but {others:?}", flaw.id, flaw.ceiling))
+    Err(format!("{} is not found within {} seeds; but {others:?}", flaw.id, flaw.max_seeds))
 }
 
 #[test]
 fn every_flaw_is_found_within_its_ceiling() {
-    let flaws = squall_bugs::all().filter(|flaw| !flaw.only_slows());
+    let flaws = squall_bugs::all().filter(|flaw| !flaw.only_slows_recovery());
     let missed: Vec<String> = flaws.filter_map(|flaw| is_found(flaw).err()).collect();
     assert!(missed.is_empty(), "{missed:#?}");
 }
@@ -66,11 +67,11 @@ fn slow_after(scenario: &Scenario, seeds: u64) -> Option<u64> {
 
 #[test]
 fn a_flaw_that_only_slows_breaks_the_bounds_of_recovery_and_nothing_else() {
-    for flaw in squall_bugs::all().filter(|flaw| flaw.only_slows()) {
+    for flaw in squall_bugs::all().filter(|flaw| flaw.only_slows_recovery()) {
         let sound = scenario(flaw.scenario);
         let flawed = Scenario { flaw: Some(flaw.id.to_owned()), ..sound.clone() };
-        let seeds = slow_after(&flawed, flaw.ceiling);
-        assert!(seeds.is_some(), "{} is not found within {} seeds", flaw.id, flaw.ceiling);
+        let seeds = slow_after(&flawed, flaw.max_seeds);
+        assert!(seeds.is_some(), "{} is not found within {} seeds", flaw.id, flaw.max_seeds);
         assert_eq!(slow_after(&sound, seeds.unwrap() + 1), None, "without {}", flaw.id);
     }
 }
@@ -98,8 +99,7 @@ fn the_flaw_of_a_scenario_is_planted() {
 
 #[test]
 fn a_flaw_that_is_not_there_is_said_to_be_none() {
-    let odd = Scenario { flaw: Some("no-fsink".to_owned()), ..scenario("steady") };
-    let error = squall_bugs::of(&odd).unwrap_err();
+    let error = squall_bugs::reference_node().injected_bug("no-fsink").unwrap_err().to_string();
     assert_eq!(error, "no flaw `no-fsink`; there is one named `no-fsync`");
 }
 
@@ -130,4 +130,25 @@ fn frames_that_are_too_short_for_a_snapshot_take_its_pieces() {
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
     }
     assert!(sent > 40, "{sent} snapshots were installed");
+}
+
+#[test]
+fn expected_signatures_exist() {
+    let known: Vec<String> = squall_testbed::signatures().map(|(signature, _)| signature).collect();
+    for bug in squall_bugs::all().filter(|bug| !bug.only_slows_recovery()) {
+        for expected in bug.expected.chunks(1) {
+            let single = InjectedBug { expected, ..*bug };
+            let exists = known.iter().any(|signature| single.expects(signature))
+                || known.iter().any(|signature| expected[0].starts_with(&format!("{signature}#")));
+            assert!(exists, "{} expects {expected:?}", bug.id);
+        }
+    }
+}
+
+#[test]
+fn public_api_runs_the_same_events_as_the_engine() {
+    let simulation = squall::Simulation::new(squall_bugs::reference_node(), "network-storm");
+    let report = simulation.inject_bug("wrong-crc-accepted").run(1).unwrap();
+    let plan = squall_testbed::plan(report.scenario(), 1);
+    assert_eq!(report.hash(), squall_bugs::run(&plan, &mut |_| {}).hash);
 }

@@ -63,8 +63,16 @@ impl<I> InjectedBug<I> {
     /// Splits the bug into its metadata and its injection.
     pub(crate) fn into_parts(self) -> (InjectedBug, I) {
         let Self { id, about, origin, trigger, expected, scenario, max_seeds, injection } = self;
-        let metadata =
-            InjectedBug { id, about, origin, trigger, expected, scenario, max_seeds, injection: () };
+        let metadata = InjectedBug {
+            id,
+            about,
+            origin,
+            trigger,
+            expected,
+            scenario,
+            max_seeds,
+            injection: (),
+        };
         (metadata, injection)
     }
 }
@@ -77,7 +85,8 @@ mod tests {
     fn expected_entry_matches_whole_signature_segments() {
         let expected = &["durability", "liveness/no-leader", "sut/halt"];
         let bug = InjectedBug { expected, ..InjectedBug::new("bug", "a bug", ()) };
-        for signature in ["durability/acknowledged-lost", "liveness/no-leader", "sut/halt#corrupt"] {
+        for signature in ["durability/acknowledged-lost", "liveness/no-leader", "sut/halt#corrupt"]
+        {
             assert!(bug.expects(signature), "{signature}");
         }
         for signature in ["liveness/no-progress", "durability-of-another-kind/x", "sut/halted"] {

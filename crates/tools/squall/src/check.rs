@@ -174,7 +174,9 @@ struct Selection {
 impl Selection {
     fn new(seeds: Range<u64>, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
         if seeds.is_empty() {
-            return Err(format!("the seed range {seeds:?} is empty; a test needs at least one seed"));
+            return Err(format!(
+                "the seed range {seeds:?} is empty; a test needs at least one seed"
+            ));
         }
         let scenario = variable(SCENARIO_VARIABLE).filter(|name| !name.is_empty());
         let (mut first, mut count) = (seeds.start, seeds.end - seeds.start);
@@ -227,7 +229,8 @@ mod tests {
 
     #[test]
     fn invalid_variable_is_named_in_the_error() {
-        for (name, value) in [(SEED_VARIABLE, "soon"), (SEEDS_VARIABLE, "0"), (SEEDS_VARIABLE, "x")] {
+        for (name, value) in [(SEED_VARIABLE, "soon"), (SEEDS_VARIABLE, "0"), (SEEDS_VARIABLE, "x")]
+        {
             let message = select(&[(name, value)]).unwrap_err();
             assert!(message.starts_with(&format!("{name}: ")), "{message}");
             assert!(message.contains(&format!("`{value}`")), "{message}");

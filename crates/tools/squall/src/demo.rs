@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use crate::system::{
-    Boot, Calls, Capabilities, Contract, Effects, Halt, Input, Key, MessageKind, Nanos, NodeId, NodeSet,
-    Note, Op, Output, ReadPath, Refusal, Reply, Request, Response, Role, Summary, System, Value,
-    View,
+    Boot, Calls, Capabilities, Contract, Effects, Halt, Input, Key, MessageKind, Nanos, NodeId,
+    NodeSet, Note, Op, Output, ReadPath, Refusal, Reply, Request, Response, Role, Summary, System,
+    Value, View,
 };
 use crate::{InjectedBug, Sut};
 

@@ -32,7 +32,11 @@ impl ScenarioFile {
             return ScenarioFile::open(&path);
         }
         if let Some(text) = stock::named(name) {
-            return Ok(ScenarioFile { file: stock::file(name), bytes: text.into(), is_stock: true });
+            return Ok(ScenarioFile {
+                file: stock::file(name),
+                bytes: text.into(),
+                is_stock: true,
+            });
         }
         if Path::new(name).is_dir() {
             return Err(Error::ScenarioIsDirectory { name: name.to_owned() });

@@ -147,7 +147,8 @@ impl SimulationReport {
     #[must_use]
     pub fn explain(&self) -> Option<String> {
         self.violations().first()?;
-        let (_, lines) = explanation::run_and_explain(|observer| self.sut.run(&self.plan, observer));
+        let (_, lines) =
+            explanation::run_and_explain(|observer| self.sut.run(&self.plan, observer));
         Some(lines.join("\n"))
     }
 

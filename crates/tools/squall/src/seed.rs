@@ -1,6 +1,7 @@
 //! A seed, in the ways people write it.
 
 use std::fmt;
+#[cfg(feature = "cli")]
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::process::Command;
 
@@ -19,6 +20,7 @@ impl fmt::Display for Seed {
     }
 }
 
+#[cfg(feature = "cli")]
 impl Seed {
     /// The seed of a case.
     pub(crate) fn of_case(value: u64) -> Self {

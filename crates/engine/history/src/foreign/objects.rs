@@ -43,11 +43,11 @@ fn name(form: &Form) -> Option<&str> {
 }
 
 /// The call that a client begins.
-pub(super) fn invoke(model: &dyn Model, f: &str, key: Key, value: &Form) -> Result<Op, String> {
+pub(super) fn invoke(model: &'static dyn Model, f: &str, key: Key, value: &Form) -> Result<Op, String> {
     let argument = if f == "txn" { steps(value, Part::Invoked)? } else { words(value) };
-    let text = Call::text(model, format!("{f} {argument}").trim_end());
-    match Call::parse(&text) {
-        Some(_) => Ok(Op::Call { key, call: text }),
+    let op = Op::new_call(key, model, format!("{f} {argument}").trim_end());
+    match op.call() {
+        Some(_) => Ok(op),
         None => {
             let names: Vec<&str> = model.calls().iter().chain([&READ]).map(|k| k.name).collect();
             Err(format!("model {} has no operation `:{f}`: {}", model.name(), names.join(", ")))

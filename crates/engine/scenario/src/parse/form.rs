@@ -218,7 +218,7 @@ macro_rules! section {
                     about: concat!($($doc),+).trim_ascii(),
                     kind: $form,
                     if_changed: !stringify!($($changed)?).is_empty(),
-                    get: |options| options.$field,
+                    get: |options| Clone::clone(&options.$field),
                     set: |options, value| options.$field = value,
                 } as &dyn $crate::parse::form::Entry<$name>),+] }.to_vec()
             }

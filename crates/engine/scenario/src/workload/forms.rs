@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 
 use squall_system::{Model, model};
 
-use super::{KeyDistribution, LargeValues, Mix, Pace};
+use super::{KeyDistribution, LargeValues, Mix, ModelRef, Pace};
 use crate::parse::form::{Form, Section as _};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::Reader;
@@ -103,15 +103,15 @@ pub(crate) struct ModelForm;
 /// What a store is called beside the models.
 const STORE: &str = "kv";
 
-impl Form<Option<&'static dyn Model>> for ModelForm {
-    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<&'static dyn Model>> {
-        let models = model::all().map(|model| (model.name(), Some(model)));
-        let words: Vec<_> = [(STORE, None)].into_iter().chain(models).collect();
-        reader.word(node, "model", &words)
+impl Form<Option<ModelRef>> for ModelForm {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<ModelRef>> {
+        // Only the system under test knows its custom models, so the name is validated later.
+        let name = reader.nonempty(node)?;
+        Some((name != STORE).then(|| ModelRef::named(&name)))
     }
 
-    fn write(&self, model: &Option<&'static dyn Model>) -> Option<Json> {
-        Some(model.map_or(STORE, Model::name).into())
+    fn write(&self, model: &Option<ModelRef>) -> Option<Json> {
+        Some(model.as_ref().map_or(STORE, ModelRef::name).into())
     }
 
     /// A program may have models of its own.

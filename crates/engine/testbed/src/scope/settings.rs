@@ -1,7 +1,7 @@
 //! Settings of a scenario that a contract may rule out, and what takes their place.
 
-use squall_scenario::{DiskOptions, Mix, Scenario, ScriptedOp};
-use squall_system::{Calls, Contract, Model, OpKind, ReadMode, RestartContract, model};
+use squall_scenario::{DiskOptions, Mix, ModelRef, Scenario, ScriptedOp};
+use squall_system::{Calls, Contract, OpKind, ReadMode, RestartContract};
 
 use super::faults::{
     LEARNERS, LEASES, LOSS, MEMORY, NOT_OFFERED, ORDER, SESSIONS, TWICE, WORSE, bearable,
@@ -34,13 +34,11 @@ const SETTINGS: &[Setting] = &[
         is_outside: |scenario, contract| match contract.capabilities.calls {
             Calls::None => scenario.workload.model.is_some(),
             Calls::All => false,
-            Calls::Only(name) => scenario.workload.model.map(Model::name) != Some(name),
+            Calls::Only(name) => scenario.workload.model.as_ref().map(ModelRef::name) != Some(name),
         },
         leave_out: |scenario, contract| {
             scenario.workload.model = match contract.capabilities.calls {
-                Calls::Only(name) => Some(
-                    model::named(name).unwrap_or_else(|| panic!("model `{name}` is not declared")),
-                ),
+                Calls::Only(name) => Some(ModelRef::named(name)),
                 _ => None,
             };
         },

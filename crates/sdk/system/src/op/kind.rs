@@ -1,6 +1,7 @@
 //! The kinds of operation: their names, numbers and arguments.
 
 use super::{Key, Op, Value};
+use crate::model::ModelBinding;
 
 /// The kinds of operation, without what they are about.
 ///
@@ -73,7 +74,7 @@ impl OpKind {
             OpKind::Delete => Op::Delete { key },
             OpKind::Cas => Op::Cas { key, expect, value },
             OpKind::Append => Op::Append { key, value },
-            OpKind::Call => Op::Call { key, call: value },
+            OpKind::Call => Op::Call { key, call: value, model: ModelBinding::default() },
         }
     }
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::Random;
-use squall_system::model::{CallKind, Model};
+use squall::system::{CallKind, Model, Random};
 
 /// What an account holds at first.
 const OPENING: i64 = 100;

@@ -20,13 +20,14 @@
 mod bank;
 mod counters;
 mod keeper;
-#[path = "../../src/init/system/lib.rs"]
+#[path = "../../../../tools/squall/src/cli/init/system/lib.rs"]
 #[allow(unreachable_pub, reason = "they are public in the crate that is written")]
 mod my_raft;
 mod quorum;
 
 use keeper::{Keeper, Options};
-use squall::Program;
+use squall::Sut;
+use squall_node::{Config, Replicated};
 
 fn main() -> std::process::ExitCode {
     let mistakes = std::env::var("KEEPER").unwrap_or_default();
@@ -34,10 +35,12 @@ fn main() -> std::process::ExitCode {
     let options = Options { leak: makes("leak"), forget: makes("forget") };
     let asks_once = makes("once");
     squall::main([
-        Program::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]),
-        Program::store(),
-        Program::new::<quorum::Node>("quorum", "1", move |_| quorum::Options { asks_once }),
-        my_raft::program(),
-        Program::replicating::<counters::Counters>("counters", "1"),
+        Sut::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]),
+        squall_bugs::reference_node(),
+        Sut::new::<quorum::Node>("quorum", "1", move |_| quorum::Options { asks_once }),
+        my_raft::sut(),
+        Sut::new::<Replicated<counters::Counters>>("counters", "1", |scenario| {
+            Config::from_settings(&scenario.node_settings())
+        }),
     ])
 }

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use squall::kit::codec::{Reader, put_bytes, put_u64};
-use squall::kit::runtime::program::{self, Host, Program};
-use squall::kit::runtime::{Receiver, Sender, channel, spawn, timeout};
-use squall::kit::{Entry, Journal};
 use squall::system::{
     Capabilities, Contract, EntryKind, Halt, HaltReason, Input, Key, LinkContract, MessageKind,
     NodeId, Op, Output, ReadPath, Refusal, Reply, Request, Response, RestartContract, Start,
     Summary, Value,
 };
+use squall_kit::codec::{Reader, put_bytes, put_u64};
+use squall_kit::runtime::program::{self, Host, Program};
+use squall_kit::runtime::{Receiver, Sender, channel, spawn, timeout};
+use squall_kit::{Entry, Journal};
 
 pub(crate) type Node = program::Node<Quorum>;
 

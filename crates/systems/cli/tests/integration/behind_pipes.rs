@@ -1,7 +1,5 @@
 //! Systems in other languages: a process for each node, stepped through pipes.
 
-use std::path::Path;
-
 use crate::test_dir::TestDir;
 
 const SCENARIO: &str = "about = 'a process'
@@ -18,9 +16,7 @@ storm = '1s'
 
 /// The smallest system behind pipes, which `cargo test` builds beside the program; with a mistake.
 fn primary(mistake: &str) -> String {
-    let beside = Path::new(env!("CARGO_BIN_EXE_squall")).parent().expect("a directory");
-    let path = beside.join("examples/primary");
-    assert!(path.is_file(), "cargo build --example primary makes {}", path.display());
+    let path = crate::test_dir::example("primary-fixture");
     format!("exec:{} {mistake}", path.display())
 }
 

@@ -7,6 +7,7 @@ use crate::test_dir::{CompletedProcess, TestDir};
 const WRITTEN: [&str; 3] =
     ["scenarios/storm.toml", "scenarios/scenario.schema.json", "squall.toml"];
 
+const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const WORKFLOW: &str = ".github/workflows/squall.yml";
 
 #[test]
@@ -119,14 +120,14 @@ fn another_directory_is_made() {
 #[test]
 fn a_system_is_written_with_its_name_and_its_source() {
     let place = TestDir::empty("init-system");
-    let ran = place.run(&["init", "--system", "oar-raft", "--squall", env!("CARGO_MANIFEST_DIR")]);
+    let ran = place.run(&["init", "--system", "oar-raft", "--squall", CHECKOUT]);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stdout.contains("cd oar-raft && cargo test"), "{ran:?}");
     let read = |name: &str| fs::read_to_string(place.path("oar-raft").join(name)).expect(name);
     let manifest = read("Cargo.toml");
     assert!(manifest.contains("name = \"oar-raft\"") && manifest.contains("{ path = \""));
     assert!(read("src/lib.rs").contains("Node>(\"oar-raft\""));
-    assert!(read("tests/storm.rs").contains("oar_raft::program()"));
+    assert!(read("tests/storm.rs").contains("oar_raft::sut()"));
     for (name, source, expected) in
         [("Raft", "1", "the name of a crate"), ("raft", "no/where", "there is no crate squall")]
     {
@@ -141,7 +142,7 @@ fn a_system_is_written_with_its_name_and_its_source() {
 #[test]
 fn the_workflow_of_a_system_finds_the_command_that_a_sweep_prints() {
     let place = TestDir::empty("init-again");
-    place.run(&["init", "--system", "oar", "--squall", env!("CARGO_MANIFEST_DIR")]);
+    place.run(&["init", "--system", "oar", "--squall", CHECKOUT]);
     let text = fs::read_to_string(place.path("oar").join(WORKFLOW)).expect("a workflow");
     let filter = text.lines().find(|line| line.contains("sed -nE")).expect("a filter");
     let sweep = "squall sweep partitions --seeds 0..1 --set workload.read=local > sweep.txt";
@@ -179,7 +180,7 @@ fn histories_are_judged_by_their_workflow() {
 #[test]
 fn somebody_at_a_terminal_is_asked_what_is_under_test() {
     let place = TestDir::empty("init-asked");
-    let source = env!("CARGO_MANIFEST_DIR");
+    let source = CHECKOUT;
     let ran = place.at_terminal("squall init", &format!("2\noar-raft\n{source}\n"));
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stdout.contains("What is under test?"), "{ran:?}");

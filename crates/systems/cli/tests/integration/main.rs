@@ -15,7 +15,6 @@ mod engines;
 mod gauntlet;
 mod init;
 mod interrupt;
-mod keeper;
 mod page;
 mod pages;
 mod replay;

@@ -143,8 +143,8 @@ fn scenarios_on_pages_can_be_run() {
 fn the_code_in_the_readme_is_that_of_the_template() {
     let readme = fs::read_to_string(&pages()[0]).expect("the README");
     let template = concat!(
-        include_str!("../../src/init/system/main.rs"),
-        include_str!("../../src/init/system/test.rs")
+        include_str!("../../../../tools/squall/src/cli/init/system/main.rs"),
+        include_str!("../../../../tools/squall/src/cli/init/system/test.rs")
     );
     let functions: Vec<&str> =
         blocks(&readme, "rust").iter().flat_map(|b| b.split("\n\n")).collect();

@@ -99,7 +99,7 @@ fn a_failure_is_told_in_25_lines_and_its_last_line_does_it_again() {
     let lines: Vec<&str> = ran.stdout.lines().collect();
     assert!(lines.len() <= 25, "{} lines:\n{}", lines.len(), ran.stdout);
     assert!(lines[0].starts_with("    FAIL  "), "{}", ran.stdout);
-    for word in ["expected by the scenario", "same hash", "trace ", "invoked "] {
+    for word in ["expected by the scenario", "same hash", "trace ", "  seq "] {
         assert!(ran.stdout.contains(word), "{word}: {}", ran.stdout);
     }
     let command = lines.last().expect("there are lines").trim();
@@ -230,21 +230,14 @@ fn a_run_that_stops_at_its_violation_is_short_and_replays() {
 }
 
 #[test]
-fn faults_behind_the_proof_of_a_violation_are_no_part_of_the_tale() {
-    let place = TestDir::with_scenarios("moment");
-    // Votes are forgotten in the middle of the storm; the run goes on to its end.
+fn failure_output_includes_the_cause_from_inspect() {
+    let place = TestDir::with_scenarios("cause");
     let ran = place.run(&["run", "swarm", "--seed", "74", "--flaw", "send-before-persist-votes"]);
     assert_eq!(ran.code, 100, "{ran:?}");
-    let text = &ran.stdout;
-    assert!(text.contains("vote-kept/forgotten"), "{text}");
-    let (_, rest) = text.split_once("  Faults before ").expect("faults are listed");
-    let (moment, rest) = rest.split_once("s:\n").expect("with the time");
-    let moment: f64 = moment.parse().expect("in seconds");
-    assert!(moment < 10.0, "the storm ends at 10 s: {text}");
-    // A fault that is too long for a line goes on in the next one.
-    let faults = rest.split("\n\n").next().expect("a block");
-    let (_, long) = faults.split_once("restart loss of power of {n3}").expect("a restart");
-    assert!(long.lines().nth(1).is_some_and(|line| line.starts_with("        ")), "{text}");
+    assert!(ran.stdout.contains("vote-kept/forgotten"), "{ran:?}");
+    let why = place.run(&["inspect", "latest", "--why", "--format", "json"]).json();
+    let output = ran.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(output.contains(why["sentence"].as_str().expect("a sentence")), "{ran:?}");
 }
 
 #[test]

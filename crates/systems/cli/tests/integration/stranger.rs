@@ -1,9 +1,8 @@
 //! Squall in a binary of somebody else's: the example `keeper` tests a system that is no Raft.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::test_dir::{CompletedProcess, TestDir};
+use crate::test_dir::{CompletedProcess, TestDir, example};
 
 const SCENARIO: &str = "about = 'a stranger'
 [cluster]
@@ -16,16 +15,8 @@ pace = { closed = { think = '10ms' } }
 storm = '1s'
 ";
 
-/// The example, which `cargo test` builds beside the program.
-fn keeper() -> PathBuf {
-    let beside = Path::new(env!("CARGO_BIN_EXE_squall")).parent().expect("a directory");
-    let path = beside.join("examples/keeper");
-    assert!(path.is_file(), "cargo build --example keeper makes {}", path.display());
-    path
-}
-
 fn run(place: &TestDir, mistakes: &str, arguments: &[&str]) -> CompletedProcess {
-    let mut command = Command::new(keeper());
+    let mut command = Command::new(example("keeper"));
     command.args(arguments).current_dir(place.path("")).env("KEEPER", mistakes);
     CompletedProcess::of(command.output().expect("the example starts"))
 }
@@ -54,6 +45,9 @@ fn operations_of_ones_own_are_drawn_and_judged() {
     assert_eq!(ran.code, 100, "{ran:?}");
     assert!(ran.stdout.contains("linearizable/not-linearizable"), "{ran:?}");
     assert!(ran.stdout.contains("which no order explains"), "{ran:?}");
+    let ran = run(&place, "", &["check", "latest"]);
+    assert!(ran.code == 100 && ran.stdout.contains("bank"), "{ran:?}");
+    assert_eq!(run(&place, "", &["run", "s.toml", "--dry-run"]).code, 0);
     // Another program does not know the model.
     let ran = place.run(&["run", "s.toml"]);
     assert_eq!((ran.code, ran.stderr.contains("unknown model `bank`")), (2, true), "{ran:?}");
@@ -62,7 +56,7 @@ fn operations_of_ones_own_are_drawn_and_judged() {
 #[test]
 fn the_template_passes_its_own_storm() {
     let place = TestDir::empty("template");
-    let scenario = include_str!("../../src/init/scenario.toml");
+    let scenario = include_str!("../../../../tools/squall/src/cli/init/scenario.toml");
     place.write("storm.toml", scenario.replace("nodes = 3", "nodes = 1"));
     let ran =
         run(&place, "", &["sweep", "storm.toml", "-n", "50", "--seed", "0", "--sut", "my-raft"]);

@@ -159,3 +159,11 @@ pub(crate) fn kill_command() -> Command {
     command.args(["-c", "kill \"$@\"", "kill"]);
     command
 }
+
+/// Returns the path of one of this package's examples, which `cargo test` builds before the tests.
+pub(crate) fn example(name: &str) -> PathBuf {
+    let examples = Path::new(env!("CARGO_BIN_EXE_squall")).with_file_name("examples");
+    let path = examples.join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
+    assert!(path.is_file(), "{} is missing; run `cargo build --examples`", path.display());
+    path
+}

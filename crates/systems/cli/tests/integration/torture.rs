@@ -6,26 +6,12 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use crate::test_dir::{CompletedProcess, TestDir, kill_command};
+use crate::test_dir::{CompletedProcess, TestDir, example, kill_command};
 
 /// `raftkv` of the same build as `squall`.
 fn raftkv() -> &'static str {
     static PATH: OnceLock<String> = OnceLock::new();
-    PATH.get_or_init(|| {
-        let squall = Path::new(env!("CARGO_BIN_EXE_squall"));
-        let directory = squall.parent().and_then(Path::file_name).expect("a directory");
-        let profile = if directory == "debug" { "dev".as_ref() } else { directory };
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let built = Command::new(cargo)
-            .args(["build", "--quiet", "--bin", "raftkv", "--profile"])
-            .arg(profile)
-            .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."))
-            .status()
-            .expect("cargo starts");
-        assert!(built.success(), "raftkv does not build");
-        let name = format!("raftkv{}", std::env::consts::EXE_SUFFIX);
-        squall.with_file_name(name).to_str().expect("a plain path").to_owned()
-    })
+    PATH.get_or_init(|| example("raftkv-fixture").display().to_string())
 }
 
 /// Processes whose command line names a path.

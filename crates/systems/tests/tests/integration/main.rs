@@ -10,7 +10,7 @@ mod engine;
 mod exercised;
 mod explore;
 mod forward;
-#[path = "../../../../tools/squall/examples/keeper/keeper.rs"]
+#[path = "../../../../systems/cli/examples/keeper/keeper.rs"]
 mod keeper;
 mod livelock;
 mod liveness;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::find;
-use crate::output::Format;
-use crate::seed::{self, Seed};
+use crate::cli::find;
+use crate::cli::output::Format;
+use crate::cli::seed::{self, Seed};
 
 /// How the result is written.
 #[derive(Clone, Copy, Debug, Args)]

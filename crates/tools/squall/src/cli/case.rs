@@ -7,9 +7,9 @@ use squall_scenario::{Case, CaseExpect, is_signature};
 use squall_testbed::Report;
 use squall_trace::Verdict;
 
-use crate::find::Source;
-use crate::output::{Color, CommandError};
-use crate::{exit, find, fresh, program, record};
+use crate::cli::output::{Color, CommandError};
+use crate::cli::{exit, find, fresh, program, record};
+use crate::lookup;
 
 /// The result of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(crate) fn load(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Case, CommandError> {
-    parse(&path.display().to_string(), &find::read(path)?, overrides, color)
+    parse(&path.display().to_string(), &lookup::read(path)?, overrides, color)
 }
 
 /// Checks a case, given its bytes.
@@ -68,15 +68,7 @@ pub(crate) fn parse(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Case, CommandError> {
-    let mut scenario = |name: &str| {
-        let words = |error: CommandError| error.message.trim_start_matches("error: ").to_owned();
-        let Source { file, bytes, .. } = find::source(name).map_err(words)?;
-        if squall_scenario::is_case(&file, &bytes) {
-            return Err(format!("{file} is a case itself"));
-        }
-        Ok((file, bytes))
-    };
-    let case = squall_scenario::parse_case_bytes(file, bytes, overrides, &mut scenario);
+    let case = squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::base_of_case);
     let case = case.map_err(|problems| CommandError {
         code: exit::BAD_INPUT,
         message: problems.render(color.on_stderr()).trim_end().to_owned(),

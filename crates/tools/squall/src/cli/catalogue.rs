@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use clap::ValueEnum;
 use squall_trace::{Kind, Situation};
 
-use crate::output::{self, Color, CommandError};
-use crate::{exit, find, keys, program, settings, stock, words};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{exit, find, keys, program, settings, stock, words};
+use crate::lookup;
 
 /// What `squall list` lists.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -77,10 +78,13 @@ pub(crate) fn list(what: Listing, color: Color) -> Result<u8, CommandError> {
             }
         }
         Listing::Flaws => {
-            for flaw in squall_bugs::all() {
+            for (flaw, sut_flag) in program::injected_bugs() {
                 let expected = flaw.expected.join(", ");
                 text.push_str(&format!("{:<32} {}\n", flaw.id, flaw.about));
                 text.push_str(&format!("{:<32} as in {}; {expected}\n", "", flaw.origin));
+                if !sut_flag.is_empty() {
+                    text.push_str(&format!("{:<32} requires{sut_flag}\n", ""));
+                }
             }
         }
         Listing::Notes => text = notes(),
@@ -90,7 +94,7 @@ pub(crate) fn list(what: Listing, color: Color) -> Result<u8, CommandError> {
             }
         }
         Listing::Models => {
-            for model in squall_system::model::all() {
+            for model in program::models() {
                 text.push_str(&format!("{:<32} {}\n", model.name(), model.about()));
             }
         }
@@ -128,18 +132,18 @@ fn notes() -> String {
 /// here that goes first has the same text, as in a checkout of this repository.
 fn scenarios(color: Color) -> String {
     let mut text = String::new();
-    let local = find::local();
+    let local = lookup::local();
     for file in &local {
         let about = match find::scenario(&file.display().to_string(), &[], color) {
             Ok(scenario) => words::one_line(&scenario.about),
             Err(_) => format!("cannot be read: squall run {}", file.display()),
         };
-        text.push_str(&format!("{:<32} {about}\n", find::stem(file)));
+        text.push_str(&format!("{:<32} {about}\n", lookup::stem(file)));
     }
     for (name, stock) in stock::ALL {
-        let first = local.iter().find(|file| find::stem(file) == *name);
+        let first = local.iter().find(|file| lookup::stem(file) == *name);
         let place = match first {
-            Some(file) if find::read(file).is_ok_and(|here| here == stock.as_bytes()) => continue,
+            Some(file) if lookup::read(file).is_ok_and(|here| here == stock.as_bytes()) => continue,
             Some(file) => format!("built in, replaced by {}", file.display()),
             None => "built in".to_owned(),
         };
@@ -155,8 +159,8 @@ fn scenarios(color: Color) -> String {
 /// Prints a JSON schema.
 pub(crate) fn schema(what: SchemaOf) -> Result<u8, CommandError> {
     let schema = match what {
-        SchemaOf::Scenario => squall_scenario::scenario_schema(crate::program::declared_options()),
-        SchemaOf::Case => squall_scenario::case_schema(crate::program::declared_options()),
+        SchemaOf::Scenario => squall_scenario::scenario_schema(program::declared_options()),
+        SchemaOf::Case => squall_scenario::case_schema(program::declared_options()),
         SchemaOf::Trace => squall_trace::trace_schema(),
         SchemaOf::Summary => squall_sweep::summary_schema(),
     };

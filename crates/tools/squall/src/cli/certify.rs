@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use squall_scenario::{Crash, CrashHow, CrashPoint, Fault, Plan, Target};
 use squall_testbed::certify::{Certificate, Extent, Unfit};
 
-use crate::args::{OutputArgs, OverrideArgs, SeedArgs, duration};
-use crate::find::Subject;
-use crate::output::{self, ChangingLine, Color, CommandError, Format, Style, label};
-use crate::seed::Seed;
-use crate::sweep::Signals;
-use crate::{exit, find, program, record, runs, words};
+use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, duration};
+use crate::cli::find::Subject;
+use crate::cli::output::{self, ChangingLine, Color, CommandError, Format, Style, label};
+use crate::cli::seed::Seed;
+use crate::cli::sweep::Signals;
+use crate::cli::{exit, find, program, record, runs, words};
 
 /// What is to be certified, and how much of it.
 #[derive(Debug, ClapArgs)]

@@ -21,8 +21,8 @@ use squall_report::export;
 use squall_system::NodeSet;
 use squall_trace::{Event, Verdict};
 
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::{exit, inspect, progress, record, runs, words};
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::{exit, inspect, program, progress, record, runs, words};
 
 /// Checks, prints the result, and returns the exit code.
 pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
@@ -135,7 +135,15 @@ pub(crate) fn parse(
     bytes: &[u8],
     hints: &FormatHints,
 ) -> Result<Foreign, CommandError> {
-    squall_trace::recorded::read_history(bytes, hints)
+    let read = |hints: &FormatHints| squall_trace::recorded::read_history(bytes, hints);
+    read(hints)
+        .or_else(|problem| {
+            // Detection only knows the built-in models, so try the custom ones in turn.
+            let custom = program::models().into_iter().skip(squall_system::model::all().count());
+            let mut custom = custom.filter(|_| hints.model.is_none()).map(foreign::Model::Object);
+            let read_as = |model| read(&FormatHints { model: Some(model), ..hints.clone() }).ok();
+            custom.find_map(read_as).ok_or(problem)
+        })
         .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))
 }
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::Shell;
 
-use crate::output::{self, CommandError, Style};
-use crate::{exit, program};
+use crate::cli::output::{self, CommandError, Style};
+use crate::cli::{exit, program};
 
 /// The command line without what only other processes type.
 fn visible(squall: &Command) -> Command {

@@ -23,8 +23,8 @@ use prune::CorpusPruneArgs;
 use squall_scenario::Case;
 use verify::CorpusVerifyArgs;
 
-use crate::case;
-use crate::output::{Color, CommandError};
+use crate::cli::case;
+use crate::cli::output::{Color, CommandError};
 
 /// What is kept, and where.
 #[derive(Debug, ClapArgs)]

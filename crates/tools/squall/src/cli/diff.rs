@@ -9,9 +9,9 @@ use clap::Args as ClapArgs;
 use serde_json::{Value, json};
 use squall_trace::Event;
 
-use crate::args::FormatArgs;
-use crate::output::{self, Color, CommandError, Format};
-use crate::{exit, inspect, page, runs};
+use crate::cli::args::FormatArgs;
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::{exit, inspect, page, runs};
 
 /// Two runs.
 #[derive(Debug, ClapArgs)]

@@ -6,28 +6,28 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::catalogue::{self, Listing, SchemaOf};
-use crate::certify::{self, CertifyArgs};
-use crate::check::{self, CheckArgs, ExportArgs};
-use crate::corpus::{self, CorpusArgs};
-use crate::diff::{self, DiffArgs};
-use crate::explore::{self, ExploreArgs};
-use crate::gauntlet::{self, GauntletArgs};
-use crate::hash::{self, HashArgs};
-use crate::init::{self, InitArgs};
-use crate::inspect::{self, InspectArgs};
-use crate::output::{self, Color, CommandError};
-use crate::page::{self, ReportArgs};
-use crate::replay::{self, ReplayArgs};
-use crate::run::{self, RunArgs};
-use crate::shrink::{self, ShrinkArgs};
-use crate::sweep::{self, MergeArgs, PlanArgs, StatusArgs, SweepArgs};
-use crate::torture::{self, TortureArgs};
-use crate::{completions, exit, explain, interrupt, progress, settings};
+use crate::cli::catalogue::{self, Listing, SchemaOf};
+use crate::cli::certify::{self, CertifyArgs};
+use crate::cli::check::{self, CheckArgs, ExportArgs};
+use crate::cli::corpus::{self, CorpusArgs};
+use crate::cli::diff::{self, DiffArgs};
+use crate::cli::explore::{self, ExploreArgs};
+use crate::cli::gauntlet::{self, GauntletArgs};
+use crate::cli::hash::{self, HashArgs};
+use crate::cli::init::{self, InitArgs};
+use crate::cli::inspect::{self, InspectArgs};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::page::{self, ReportArgs};
+use crate::cli::replay::{self, ReplayArgs};
+use crate::cli::run::{self, RunArgs};
+use crate::cli::shrink::{self, ShrinkArgs};
+use crate::cli::sweep::{self, MergeArgs, PlanArgs, StatusArgs, SweepArgs};
+use crate::cli::torture::{self, TortureArgs};
+use crate::cli::{completions, exit, explain, interrupt, progress, settings};
 
 /// Deterministic simulation testing for Raft: one scenario, one seed, the same run, byte for byte.
 #[derive(Debug, Parser)]
-#[command(name = "squall", version = crate::VERSION, long_version = crate::BUILD)]
+#[command(name = "squall", version = crate::VERSION, long_version = crate::cli::BUILD)]
 #[command(after_help = exit::help())]
 #[command(propagate_version = false, disable_help_subcommand = true)]
 pub(crate) struct Args {

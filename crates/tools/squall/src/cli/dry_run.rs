@@ -4,8 +4,8 @@ use squall_scenario::Plan;
 use squall_testbed::{PlannedOp, Scope};
 use squall_trace::Header;
 
-use crate::output::{self, CommandError, Format};
-use crate::{exit, program, words};
+use crate::cli::output::{self, CommandError, Format};
+use crate::cli::{exit, program, words};
 
 /// So many operations of each client are shown. There is no last one: clients go on until the
 /// storm ends.
@@ -44,7 +44,11 @@ fn human(plan: &Plan) -> String {
         text.push_str(&format!("\n  {from}-{to}  {what}{left_out}"));
     }
     for client in 1..=plan.scenario.cluster.clients {
-        for operation in squall_testbed::operations(plan, client, SHOWN) {
+        for operation in squall_testbed::operations(
+            &program::of(&plan.scenario).bind_models(plan),
+            client,
+            SHOWN,
+        ) {
             text.push_str(&format!("\n  {}", line(&operation)));
         }
     }

@@ -10,10 +10,10 @@ use squall_system::{MessageKind, Nanos};
 use squall_testbed::explore::{Explored, Share};
 use squall_trace::{Event, text};
 
-use crate::args::{OutputArgs, duration};
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::shrink::{self, Failure};
-use crate::{exit, page, program, progress, runs, words};
+use crate::cli::args::{OutputArgs, duration};
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::shrink::{self, Failure};
+use crate::cli::{exit, page, program, progress, runs, words};
 
 /// A failure that is to be explored.
 #[derive(Debug, ClapArgs)]

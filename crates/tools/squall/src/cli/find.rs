@@ -1,19 +1,12 @@
 //! From what was typed to a scenario: which file is meant, is it readable, is it right?
 
-use std::fs::File;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use squall_scenario::{Expect, Scenario};
 
-use crate::output::{Color, CommandError};
-use crate::{case, exit, explain, program, stock};
-
-/// Where scenarios are looked up by their stem.
-const DIRECTORIES: [&str; 2] = ["scenarios", "scenarios/known"];
-
-/// What is read of a scenario file; the parser refuses what is as long as this.
-const SCENARIO_BYTES_MAX: u64 = (1 << 20) + 1;
+use crate::cli::output::{Color, CommandError};
+use crate::cli::{case, exit, explain, program, stock};
+use crate::lookup::{self, ScenarioFile};
 
 /// Reads `key=value`.
 /// Fails if there is no `=`, or nothing before it.
@@ -53,13 +46,13 @@ pub(crate) fn subject(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Subject, CommandError> {
-    let Source { file, bytes, is_stock } = source(name)?;
+    let ScenarioFile { file, bytes, is_stock } = ScenarioFile::find(name)?;
     if squall_scenario::is_case(&file, &bytes) {
         let case = case::parse(&file, &bytes, overrides, color)?;
         return Ok(Subject { scenario: case.scenario, seed: Some(case.seed), is_stock });
     }
     let mut scenario = parse(&file, &bytes, overrides, color)?;
-    if !program::is_store() && stock::holds(&bytes) {
+    if !program::of(&scenario).meets_built_in_expectations() && stock::holds(&bytes) {
         stock::demand_less(&mut scenario);
     }
     Ok(Subject { scenario, seed: None, is_stock })
@@ -110,10 +103,12 @@ pub(crate) fn check_settings(
     color: Color,
 ) -> Result<(), CommandError> {
     let contract = program::contract(scenario);
-    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract).map_err(|problems| {
-        let message = problems.render(color.on_stderr()).trim_end().to_owned();
-        CommandError { code: exit::BAD_INPUT, message }
-    })
+    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract).map_err(
+        |problems| {
+            let message = problems.render(color.on_stderr()).trim_end().to_owned();
+            CommandError { code: exit::BAD_INPUT, message }
+        },
+    )
 }
 
 /// Every signature in `[expect]` can be reported, and every key of `[excuse]` names a check: a
@@ -135,91 +130,9 @@ fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), Com
     Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }
 
-/// Reads a file as far as a scenario may be long.
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, CommandError> {
-    first(path, SCENARIO_BYTES_MAX)
-}
-
 /// Reads the beginning of a file: enough to see what it is.
 pub(crate) fn head(path: &Path) -> Result<Vec<u8>, CommandError> {
-    first(path, 4096)
-}
-
-fn first(path: &Path, bytes_max: u64) -> Result<Vec<u8>, CommandError> {
-    let unreadable =
-        |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(unreadable)?;
-    file.take(bytes_max).read_to_end(&mut bytes).map_err(unreadable)?;
-    Ok(bytes)
-}
-
-/// A scenario or a case, unread.
-pub(crate) struct Source {
-    /// The file, for people.
-    pub(crate) file: String,
-    /// What is in it, as far as a scenario may be long.
-    pub(crate) bytes: Vec<u8>,
-    /// Whether the program carries it.
-    is_stock: bool,
-}
-
-/// Reads what a name means: the file of this path; else the file with this stem in one of
-/// [`DIRECTORIES`]; else the stock scenario.
-/// Fails if there is none, or it cannot be read.
-pub(crate) fn source(name: &str) -> Result<Source, CommandError> {
-    if let Some(path) = path_of(name) {
-        let bytes = read(&path)?;
-        return Ok(Source { file: path.display().to_string(), bytes, is_stock: false });
-    }
-    if let Some(text) = stock::named(name) {
-        return Ok(Source { file: stock::file(name), bytes: text.into(), is_stock: true });
-    }
-    if Path::new(name).is_dir() {
-        return Err(CommandError::bad_input(format!(
-            "{name} is a directory, and a scenario is a file: name one of those in it"
-        )));
-    }
-    let mut stems: Vec<String> = local().iter().map(|path| stem(path)).collect();
-    stems.extend(stock::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
-    let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
-    let hint = match squall_trace::nearest(name, &stems) {
-        Some(near) => format!("; did you mean `{near}`?"),
-        None => "; `squall list scenarios` shows what there is".to_owned(),
-    };
-    Err(CommandError::bad_input(format!("no scenario file `{name}`{hint}")))
-}
-
-/// The file that a name means, if there is one here.
-pub(crate) fn path_of(name: &str) -> Option<PathBuf> {
-    let path = Path::new(name);
-    if path.is_file() {
-        return Some(path.to_owned());
-    }
-    local().into_iter().find(|path| stem(path) == name)
-}
-
-/// The scenario files in [`DIRECTORIES`].
-pub(crate) fn local() -> Vec<PathBuf> {
-    DIRECTORIES.iter().flat_map(|directory| files(Path::new(directory))).collect()
-}
-
-/// The scenario files in a directory, by name.
-pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut files: Vec<PathBuf> = entries
-        .map(|entry| entry.path())
-        .filter(|path| path.is_file())
-        .filter(|path| path.extension().is_some_and(|ext| ext == "toml" || ext == "json"))
-        .filter(|path| !path.to_string_lossy().ends_with(".schema.json"))
-        .collect();
-    files.sort();
-    files
-}
-
-/// The name of a scenario file without directory and extension.
-pub(crate) fn stem(path: &Path) -> String {
-    path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+    Ok(lookup::read_prefix(path, 4096)?)
 }
 
 #[cfg(test)]

@@ -8,15 +8,16 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Stdio};
 
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use squall_scenario::Plan;
 use squall_system::Nanos;
 use squall_trace::{Header, Verdict};
 
-use crate::output::CommandError;
-use crate::program;
-use crate::record::{self, Difference};
-use crate::timeline::Timeline;
+use crate::cli::output::CommandError;
+use crate::cli::program;
+use crate::cli::record::{self, Difference};
+use crate::cli::run::failure_time;
+use crate::explanation::run_and_explain;
 
 /// The hash of the run in a fresh process.
 pub(crate) fn hash(header: &Header) -> Result<u64, CommandError> {
@@ -36,53 +37,32 @@ fn answer((child, _lifeline): (Child, ChildStdin)) -> Result<String, CommandErro
 }
 
 /// A failure as a fresh process reports it.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rerun {
     /// The hash over all events.
     pub(crate) hash: u64,
     /// When it failed.
     pub(crate) at: Nanos,
-    /// The operations and faults around it, a line each.
-    pub(crate) timeline: Vec<String>,
+    /// The cause of the failure, split into lines.
+    pub(crate) explanation: Vec<String>,
 }
 
 impl Rerun {
     /// Runs the plan.
     pub(crate) fn of(plan: &Plan) -> Self {
-        let mut timeline = Timeline::default();
-        let report = program::run(plan, &mut |event| timeline.observe_short(event));
-        timeline.complete(plan, &report.verdict);
-        let mut rerun = Rerun { hash: report.hash, at: report.at, timeline: Vec::new() };
-        if let Verdict::Fail(violations) = &report.verdict {
-            let first = &violations[0];
-            rerun.at = Timeline::moment(first, report.at);
-            rerun.timeline = timeline.ops(first);
-            rerun.timeline.extend(timeline.faults(rerun.at));
-        }
-        rerun
-    }
-
-    /// As one line of JSON.
-    pub(crate) fn write(&self) -> String {
-        json!({ "hash": format!("{:016x}", self.hash), "at": self.at, "timeline": self.timeline })
-            .to_string()
-    }
-
-    fn read(text: &str) -> Option<Self> {
-        let value: Value = serde_json::from_str(text).ok()?;
-        let lines = value["timeline"].as_array()?.iter().filter_map(Value::as_str);
-        Some(Rerun {
-            hash: u64::from_str_radix(value["hash"].as_str()?, 16).ok()?,
-            at: value["at"].as_u64()?,
-            timeline: lines.map(str::to_owned).collect(),
-        })
+        let (report, explanation) = run_and_explain(|observer| program::run(plan, observer));
+        let at = match &report.verdict {
+            Verdict::Fail(violations) => failure_time(&violations[0], report.at),
+            Verdict::Pass | Verdict::Unknown(_) => report.at,
+        };
+        Rerun { hash: report.hash, at, explanation }
     }
 }
 
 /// Runs a plan in a fresh process.
 pub(crate) fn rerun(header: &Header) -> Result<Rerun, CommandError> {
-    let text = answer(start(header, &["--timeline"])?)?;
-    Rerun::read(&text).ok_or_else(|| unusable("its answer cannot be read"))
+    let text = answer(start(header, &["--explain"])?)?;
+    serde_json::from_str(&text).map_err(unusable)
 }
 
 /// Where a run in this process and one in a fresh process differ first, if they do.

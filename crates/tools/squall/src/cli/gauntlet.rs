@@ -1,8 +1,7 @@
-//! `squall gauntlet`: plants each known flaw and measures how long it takes to find it.
+//! The detection benchmark: injects each known bug and measures how long it takes to detect.
 //!
-//! It tries the testbed, not the program under test: the flaws are those of this project's node,
-//! whatever the binary is for, as with the canary of a sweep. Hunts share nothing and are handed
-//! to threads; what is found depends on flaw, scenario and base alone.
+//! The bugs are those that the selected system declares. Searches are independent and run on several
+//! threads; a search's result depends only on the bug, the scenario and the base seed.
 
 mod args;
 mod hunt;
@@ -13,20 +12,21 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
+use crate::{InjectedBug, Sut};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use squall_bugs::Flaw;
 use squall_sweep::gauntlet::{self, Change, FlawHunts, Hunt, Table};
 
 pub(crate) use args::GauntletArgs;
 use scenarios::HuntScenarios;
 
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::sweep::Signals;
-use crate::{exit, runs, words};
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::sweep::Signals;
+use crate::cli::{exit, find, program, runs, words};
 
 /// Hunts, prints the table, and returns the exit code.
 pub(crate) fn gauntlet(args: &GauntletArgs, color: Color) -> Result<u8, CommandError> {
-    let flaws = flaws(&args.flaws)?;
+    let sut = program::of(&find::stock(scenarios::FIRST, &args.keys.set, color)?);
+    let flaws = flaws(sut, &args.flaws)?;
     let before = args.against.as_deref().map(table_of).transpose()?;
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let scenarios = HuntScenarios::read(args, &flaws, color)?;
@@ -54,35 +54,38 @@ pub(crate) fn gauntlet(args: &GauntletArgs, color: Color) -> Result<u8, CommandE
         output::note(" stopped  before the end: flaws and hunts are missing; no file was written");
         return Ok(code);
     }
-    write(args, &table)?;
+    write(args, sut, &table)?;
     print(args, &table, before.as_ref(), started, color)
 }
 
 /// The flaws that were asked for.
-fn flaws(ids: &[String]) -> Result<Vec<&'static Flaw>, CommandError> {
-    if ids.is_empty() {
-        return Ok(squall_bugs::all().collect());
+fn flaws(sut: &'static Sut, ids: &[String]) -> Result<Vec<&'static InjectedBug>, CommandError> {
+    if sut.injected_bugs().next().is_none() {
+        return Err(CommandError::bad_input(format!("{} declares no injected bugs", sut.name())));
     }
-    ids.iter().map(|id| squall_bugs::named(id).map_err(CommandError::bad_input)).collect()
+    if ids.is_empty() {
+        return Ok(sut.injected_bugs().collect());
+    }
+    ids.iter().map(|id| Ok(sut.injected_bug(id)?)).collect()
 }
 
 /// Hunts every flaw where it is to be hunted. The second scenario of a flaw has its turn where the
 /// first did not find it in every hunt.
 fn rows(
     args: &GauntletArgs,
-    flaws: &[&Flaw],
+    flaws: &[&InjectedBug],
     scenarios: &HuntScenarios,
     signals: &Signals,
 ) -> Result<Vec<FlawHunts>, CommandError> {
     let pairs = |flaw| scenarios.first(args, flaw).into_iter().map(move |name| (flaw, name));
-    let pairs: Vec<(&Flaw, &str)> = flaws.iter().copied().flat_map(pairs).collect();
+    let pairs: Vec<(&InjectedBug, &str)> = flaws.iter().copied().flat_map(pairs).collect();
     let mut rows = hunts(args, &pairs, scenarios, signals)?;
     if args.scenario.is_empty() && !signals.came() {
-        let missed = |flaw: &Flaw| {
+        let missed = |flaw: &InjectedBug| {
             let row = rows.iter().find(|row| row.flaw == flaw.id);
             args.both || row.is_some_and(|row| row.found() < row.hunts.len())
         };
-        let second: Vec<(&Flaw, &str)> = flaws
+        let second: Vec<(&InjectedBug, &str)> = flaws
             .iter()
             .filter(|flaw| scenarios.first(args, flaw) != [flaw.scenario] && missed(flaw))
             .map(|flaw| (*flaw, flaw.scenario))
@@ -96,7 +99,7 @@ fn rows(
 /// Hunts each pair from every base, some at the same time. After a signal, those that have ended.
 fn hunts(
     args: &GauntletArgs,
-    pairs: &[(&Flaw, &str)],
+    pairs: &[(&InjectedBug, &str)],
     scenarios: &HuntScenarios,
     signals: &Signals,
 ) -> Result<Vec<FlawHunts>, CommandError> {
@@ -115,7 +118,7 @@ fn hunts(
                         break;
                     }
                     let (flaw, name) = pairs[number / bases];
-                    let (base, seeds_max) = (number % bases, args.seeds.unwrap_or(flaw.ceiling));
+                    let (base, seeds_max) = (number % bases, args.seeds.unwrap_or(flaw.max_seeds));
                     match hunt::hunt(
                         flaw,
                         scenarios.scenario(name),
@@ -151,7 +154,7 @@ fn hunts(
     Ok(rows)
 }
 
-fn row(flaw: &Flaw, scenario: &str, hunts: impl Iterator<Item = Hunt>) -> FlawHunts {
+fn row(flaw: &InjectedBug, scenario: &str, hunts: impl Iterator<Item = Hunt>) -> FlawHunts {
     FlawHunts {
         flaw: flaw.id.to_owned(),
         scenario: scenario.to_owned(),
@@ -183,20 +186,20 @@ fn table_of(path: &Path) -> Result<Table, CommandError> {
 }
 
 /// Writes the files that were asked for.
-fn write(args: &GauntletArgs, table: &Table) -> Result<(), CommandError> {
+fn write(args: &GauntletArgs, sut: &Sut, table: &Table) -> Result<(), CommandError> {
     let to =
         |path: &Path, text: String| runs::write_whole(path, |out| out.write_all(text.as_bytes()));
     if let Some(path) = &args.json {
         to(path, table.write())?;
     }
     if let Some(path) = &args.summary_md {
-        to(path, gauntlet::markdown(table, about))?;
+        to(path, gauntlet::markdown(table, |id| about(sut, id)))?;
     }
     Ok(())
 }
 
-fn about(id: &str) -> (String, String) {
-    let flaw = squall_bugs::named(id);
+fn about(sut: &Sut, id: &str) -> (String, String) {
+    let flaw = sut.injected_bug(id);
     flaw.map_or_else(|_| Default::default(), |flaw| (flaw.about.to_owned(), flaw.origin.to_owned()))
 }
 

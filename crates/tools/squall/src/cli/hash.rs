@@ -8,8 +8,8 @@ use clap::Args as ClapArgs;
 use squall_scenario::Plan;
 use squall_trace::Reader;
 
-use crate::output::{self, Color, CommandError};
-use crate::{exit, find, fresh, program, record};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{exit, find, fresh, program, record};
 
 /// Runs whose hashes another process asks for.
 #[derive(Debug, ClapArgs)]
@@ -22,9 +22,9 @@ pub(crate) struct HashArgs {
     /// Print the lines of the events instead of their hash.
     #[arg(long)]
     pub(crate) trace: bool,
-    /// Print the operations and faults around the failure, too.
+    /// Also print the cause of the failure.
     #[arg(long, conflicts_with = "trace")]
-    pub(crate) timeline: bool,
+    pub(crate) explain: bool,
 }
 
 fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
@@ -54,8 +54,8 @@ fn from_stdin(args: &HashArgs) -> Result<u8, CommandError> {
     end_with_stdin();
     if args.trace {
         print_lines(&plan)?;
-    } else if args.timeline {
-        output::result(&format!("{}\n", fresh::Rerun::of(&plan).write()))?;
+    } else if args.explain {
+        output::result(&format!("{}\n", serde_json::json!(fresh::Rerun::of(&plan))))?;
     } else {
         let report = program::run(&plan, &mut |_| {});
         output::result(&format!("{:016x}\n", report.hash))?;

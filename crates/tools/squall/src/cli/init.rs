@@ -14,8 +14,8 @@ use std::process::Command;
 
 use clap::Args;
 
-use crate::output::{self, Color, CommandError, Style};
-use crate::{exit, runs, words};
+use crate::cli::output::{self, Color, CommandError, Style};
+use crate::cli::{exit, runs, words};
 
 /// Where to write, and what.
 #[derive(Clone, Debug, Default, Args)]
@@ -116,8 +116,10 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
 }
 
 fn of_repository(workflow: Option<String>) -> Files {
-    let schema =
-        serde_json::to_string_pretty(&squall_scenario::scenario_schema(crate::program::declared_options())).expect("no odd keys");
+    let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(
+        crate::cli::program::declared_options(),
+    ))
+    .expect("no odd keys");
     let mut files = vec![
         (SCENARIO, include_str!("init/scenario.toml").to_owned()),
         ("scenarios/scenario.schema.json", schema + "\n"),
@@ -161,10 +163,12 @@ fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
 }
 
 /// The same with a crate.
-fn of_system(name: &str, source: &str) -> Files {
+fn of_system(name: &str, [squall, kit]: &[String; 2]) -> Files {
     let module = |name: &str| name.replace('-', "_");
     let named = |text: &str| text.replace(NAME, name).replace(&module(NAME), &module(name));
-    let manifest = named(include_str!("init/system/manifest.toml")).replace("SOURCE", source);
+    let manifest = named(include_str!("init/system/manifest.toml"))
+        .replace("KIT_SOURCE", kit)
+        .replace("SOURCE", squall);
     let mut files = of_repository(Some(include_str!("init/system/workflow.yml").to_owned()));
     let one = "# 3, as soon as your library elects a leader.\nnodes = 1\n";
     files[0].1 = files[0].1.replace("nodes = 3\n", one);
@@ -177,9 +181,10 @@ fn of_system(name: &str, source: &str) -> Files {
     files
 }
 
-/// Where squall comes from, as a manifest says it.
-/// Fails if nobody has said it: a name that is guessed may be another's crate.
-fn source(text: Option<&str>) -> Result<String, CommandError> {
+/// Returns the manifest keys that locate `squall` and `squall-kit`, such as `git = "..."`.
+///
+/// There is no default source, because a guessed registry name could belong to another crate.
+fn source(text: Option<&str>) -> Result<[String; 2], CommandError> {
     let text = text.ok_or_else(|| {
         CommandError::bad_input(
             "--squall says where the crate gets squall from: a checkout, the address of a git \
@@ -187,10 +192,10 @@ fn source(text: Option<&str>) -> Result<String, CommandError> {
         )
     })?;
     if text.contains("://") {
-        return Ok(format!("{{ git = {text:?} }}"));
+        return Ok([(); 2].map(|()| format!("git = {text:?}")));
     }
     if text.starts_with(|c: char| c.is_ascii_digit() || "^=~".contains(c)) {
-        return Ok(format!("{text:?}"));
+        return Ok([(); 2].map(|()| format!("version = {text:?}")));
     }
     let path = Path::new(text);
     let package =
@@ -201,7 +206,9 @@ fn source(text: Option<&str>) -> Result<String, CommandError> {
     let package = package.and_then(|directory| directory.canonicalize().ok()).ok_or_else(|| {
         CommandError::bad_input(format!("--squall {text}: there is no crate squall; expected a version, a directory or an address"))
     })?;
-    Ok(format!("{{ path = {:?} }}", package.display().to_string()))
+    let kit = package.join("../../sdk/kit");
+    let kit = kit.canonicalize().unwrap_or(kit);
+    Ok([package, kit].map(|path| format!("path = {:?}", path.display().to_string())))
 }
 
 /// A name that a crate can have.

@@ -10,8 +10,8 @@ use squall_report::why::{LINES_MAX, Reason, Target, Why};
 use squall_system::Nanos;
 use squall_trace::{Event, Query, StateTable};
 
-use crate::output::{self, Color, CommandError, Format};
-use crate::{case, exit, find, program, runs, words};
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::{case, exit, find, program, runs, words};
 
 /// A question to a trace.
 #[derive(Debug, ClapArgs)]

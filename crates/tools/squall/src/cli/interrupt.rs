@@ -15,7 +15,7 @@ use std::time::Duration;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-use crate::{output, progress};
+use crate::cli::{output, progress};
 
 /// How often signals are looked for.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

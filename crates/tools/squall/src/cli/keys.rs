@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::words;
+use crate::cli::words;
 
 /// More choices than this are counted and not listed.
 const CHOICES_MAX: usize = 20;
@@ -25,7 +25,7 @@ pub(crate) struct Key {
 
 /// Every key, each after the table that it is in.
 pub(crate) fn all() -> Vec<Key> {
-    let schema = squall_scenario::scenario_schema(crate::program::declared_options());
+    let schema = squall_scenario::scenario_schema(crate::cli::program::declared_options());
     let mut keys = Vec::new();
     gather(&schema, &schema, "", &mut keys);
     keys

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 use squall_trace::Verdict;
 
-use crate::{exit, progress, words};
+use crate::cli::{exit, progress, words};
 
 /// A command that cannot go on: an exit code and a message.
 #[derive(Debug)]
@@ -29,6 +29,12 @@ impl CommandError {
     /// The machine failed us.
     pub(crate) fn environment(message: impl std::fmt::Display) -> Self {
         CommandError { code: exit::ENVIRONMENT, message: format!("error: {message}") }
+    }
+}
+
+impl From<crate::Error> for CommandError {
+    fn from(error: crate::Error) -> Self {
+        CommandError::bad_input(error)
     }
 }
 

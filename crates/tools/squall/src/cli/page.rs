@@ -9,18 +9,14 @@ use squall_history::foreign::{Format, FormatHints, detect};
 use squall_report::{Commands, Explored, Subject};
 use squall_trace::{Header, Recording};
 
-use crate::check::{self, Effort};
-use crate::output::{self, Color, CommandError};
-use crate::{case, exit, find, program, record, runs, words};
-
-/// The name of the page in a run's directory.
-pub(crate) const PAGE: &str = "report.html";
+use crate::cli::check::{self, Effort};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{case, exit, find, program, record, runs, words};
+use crate::recording::BUFFERED_EVENTS_MAX;
+pub(crate) use crate::recording::REPORT_FILE as PAGE;
 
 /// The name of the page beside it that shows when the failure was decided.
 const EXPLORED: &str = "explore.html";
-
-/// Of a longer run no page is written unasked: it would take seconds.
-const KEPT_EVENTS_MAX: u64 = 500_000;
 
 /// What becomes a page, and where it is written.
 #[derive(Debug, ClapArgs)]
@@ -75,7 +71,7 @@ fn or_warning<T>(written: Result<T, CommandError>) -> Option<T> {
 
 /// Writes the page of a run of which the trace is kept. If that fails, the run is what it was.
 pub(crate) fn keep(trace: &Path, file: &Path, events: u64) -> Option<PathBuf> {
-    if events > KEPT_EVENTS_MAX {
+    if events > BUFFERED_EVENTS_MAX {
         return None;
     }
     let written = open(trace).and_then(|input| {

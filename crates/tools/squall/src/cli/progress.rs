@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use squall_trace::Event;
 
-use crate::words;
+use crate::cli::words;
 
 /// A command that takes longer shows how far it is.
 const SHOWN_AFTER: Duration = Duration::from_secs(2);

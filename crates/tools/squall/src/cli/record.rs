@@ -3,19 +3,19 @@
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use squall_scenario::{Plan, Scenario};
 use squall_system::Nanos;
 use squall_testbed::Report;
-use squall_trace::{Build, Event, Footer, Header, Verdict, Writer};
+use squall_trace::{Build, Event, Header};
 
-use crate::output::{self, CommandError, Style};
-use crate::{program, runs, words};
+use crate::cli::output::{self, CommandError, Style};
+use crate::cli::{program, runs, words};
+use crate::recording;
 
 /// The first line of the trace of a plan.
 pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> Header {
-    // A reader of the trace may not know the system, and must know who founded its cluster.
-    program::founded(plan).header(overrides, build(&plan.scenario))
+    recording::header(program::of(&plan.scenario), plan, overrides)
 }
 
 /// The plan that a trace was made from.
@@ -30,16 +30,7 @@ pub(crate) fn plan(file: &Path, header: &Header) -> Result<Plan, CommandError> {
 
 /// What this program is, and what it tests in a scenario.
 pub(crate) fn build(scenario: &Scenario) -> Build {
-    let (system, version) = program::name(scenario);
-    Build {
-        squall: crate::VERSION.to_owned(),
-        system: system.to_owned(),
-        system_version: version.to_owned(),
-        profile: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
-        target: env!("SQUALL_TARGET").to_owned(),
-        rustc: env!("SQUALL_RUSTC").to_owned(),
-        lock: env!("SQUALL_LOCK").to_owned(),
-    }
+    recording::build(program::of(scenario))
 }
 
 /// Runs a plan, shows each event to `observer` and writes the trace.
@@ -50,34 +41,12 @@ pub(crate) fn traced<W: Write>(
     out: W,
     observer: &mut dyn FnMut(&Event),
 ) -> io::Result<(Report, W)> {
-    let mut writer = Writer::new(out, header)?;
-    let mut counts = std::collections::BTreeMap::new();
-    let mut failed = None;
-    let report = program::run(plan, &mut |event| {
-        observer(event);
-        squall_trace::count(&mut counts, event);
-        if failed.is_none() {
-            failed = writer.event(event).err();
-        }
-    });
-    if let Some(error) = failed {
-        return Err(error);
-    }
-    let reason = match &report.verdict {
-        Verdict::Pass => String::new(),
-        Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
-        Verdict::Unknown(why) => why.clone(),
-    };
-    let footer = Footer {
-        events: report.events,
-        hash: report.hash,
-        verdict: report.verdict.name().to_owned(),
-        reason,
-        signature: report.verdict.signature(),
-        counts,
-    };
-    let out = writer.finish(&footer)?;
-    Ok((report, out))
+    recording::write_trace(header, out, |write| {
+        program::run(plan, &mut |event| {
+            observer(event);
+            write(event);
+        })
+    })
 }
 
 /// As [`traced`], into a file that is compressed if its name ends so.
@@ -132,11 +101,12 @@ impl<W: Write> Write for IgnoreClosedPipe<W> {
 }
 
 /// The first event in which a run differs from a recording.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Difference {
     /// The number of the event.
     pub(crate) seq: u64,
     /// Its virtual time, in this run or, if it is over, at its end.
+    #[serde(rename = "t")]
     pub(crate) at: Nanos,
     /// The line of the recording; `None` if that is over.
     pub(crate) recorded: Option<String>,
@@ -162,11 +132,6 @@ impl Difference {
             line(&self.recorded),
             line(&self.now),
         )
-    }
-
-    /// For programs.
-    pub(crate) fn json(&self) -> Value {
-        json!({ "seq": self.seq, "t": self.at, "recorded": self.recorded, "now": self.now })
     }
 }
 

@@ -16,10 +16,10 @@ use squall_scenario::Plan;
 use squall_testbed::Report;
 use squall_trace::{Footer, Header, Verdict};
 
-use crate::args::{OutputArgs, TimeoutArgs};
-use crate::output::{self, Color, CommandError, Format, Style, detail};
-use crate::record::{self, Difference};
-use crate::{case, exit, find, fresh, program, runs, words};
+use crate::cli::args::{OutputArgs, TimeoutArgs};
+use crate::cli::output::{self, Color, CommandError, Format, Style, detail};
+use crate::cli::record::{self, Difference};
+use crate::cli::{case, exit, find, fresh, program, runs, words};
 
 /// A trace or a case to run again.
 #[derive(Debug, ClapArgs)]
@@ -174,7 +174,7 @@ impl ReplayResult<'_> {
             "seed": header.seed,
             "exit": code,
             "same": self.difference.is_none(),
-            "diverged": self.difference.as_ref().map(Difference::json),
+            "diverged": self.difference,
             "recorded": {
                 "verdict": footer.verdict,
                 "sig": footer.signature,

@@ -15,14 +15,15 @@ use squall_scenario::Plan;
 use squall_testbed::Report;
 use squall_trace::{Header, Verdict};
 
-use crate::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
-use crate::find::Subject;
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::record::{self, Difference};
-use crate::seed::Seed;
-use crate::timeline::Timeline;
-use crate::{dry_run, find, fresh, page, program, runs, shrink, words};
-pub(crate) use result::{RunResult, Verified};
+use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
+use crate::cli::find::Subject;
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::record::{self, Difference};
+use crate::cli::seed::Seed;
+use crate::cli::{dry_run, find, fresh, page, program, runs, shrink, words};
+use crate::explanation::run_and_explain;
+pub(crate) use result::failure_time;
+use result::{RunResult, Verified};
 
 /// One seed of one scenario.
 #[derive(Debug, ClapArgs)]
@@ -84,13 +85,12 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     if !args.output.quiet {
         output::note(&banner(&plan, seed, is_stock, color));
     }
-    let mut timeline = Timeline::default();
     let started = Instant::now();
-    let (report, mut trace) = first(args, &plan, &header, &mut timeline)?;
+    let (report, mut trace) = first(args, &plan, &header)?;
     let wall = started.elapsed();
-    timeline.complete(&plan, &report.verdict);
-    let (mut verified, mut page) = (Verified::No, None);
+    let (mut verified, mut page, mut explanation) = (Verified::No, None, Vec::new());
     if matches!(report.verdict, Verdict::Fail(_)) {
+        (_, explanation) = run_and_explain(|observer| program::run(&plan, observer));
         if !args.no_verify {
             verified = verify(&plan, &header, &report)?;
         }
@@ -112,7 +112,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         overrides: &overrides,
         reproduce: program::reproduce(&args.scenario, plan.seed, &overrides),
         report: &report,
-        timeline: &timeline,
+        explanation,
         verified,
         trace,
         page,
@@ -144,15 +144,13 @@ fn first(
     args: &RunArgs,
     plan: &Plan,
     header: &LazyCell<Header, impl FnOnce() -> Header>,
-    timeline: &mut Timeline,
 ) -> Result<(Report, Option<PathBuf>), CommandError> {
-    let mut observer = |event: &squall_trace::Event| timeline.observe_short(event);
     match args.trace.as_deref() {
-        None | Some("none") => Ok((program::run(plan, &mut observer), None)),
-        Some("-") => Ok((record::traced_to_stdout(plan, header, &mut observer)?, None)),
+        None | Some("none") => Ok((program::run(plan, &mut |_| {}), None)),
+        Some("-") => Ok((record::traced_to_stdout(plan, header, &mut |_| {})?, None)),
         Some(path) => {
             let path = PathBuf::from(path);
-            let report = record::traced_to(&path, plan, header, &mut observer)?;
+            let report = record::traced_to(&path, plan, header, &mut |_| {})?;
             Ok((report, Some(path)))
         }
     }

@@ -9,19 +9,14 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::interrupt::PartialFile;
-use crate::output::{self, CommandError};
-use crate::words;
-
-/// Where runs are kept, from the current directory.
-pub(crate) const DIRECTORY: &str = ".squall/runs";
-
-/// The name of the trace in a run's directory.
-pub(crate) const TRACE: &str = "trace.jsonl";
+use crate::cli::interrupt::PartialFile;
+use crate::cli::output::{self, CommandError};
+use crate::cli::words;
+pub(crate) use crate::recording::{RUNS_DIRECTORY as DIRECTORY, TRACE_FILE as TRACE};
 
 /// The directory of the run with this hash: named by the first six digits.
 pub(crate) fn directory(hash: u64) -> PathBuf {
-    Path::new(DIRECTORY).join(&squall_trace::hash_text(hash)[..6])
+    Path::new(DIRECTORY).join(crate::recording::run_id(hash))
 }
 
 /// As [`store`], for a command that cannot go on without the file.

@@ -16,8 +16,8 @@ use std::sync::OnceLock;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 
-use crate::output::{self, Color, CommandError};
-use crate::{cargo_test, exit, progress};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{exit, progress};
 
 /// The beginning of the name of every setting.
 const BEGINNING: &str = "SQUALL_";
@@ -38,8 +38,8 @@ const OF_OTHERS: [&str; 15] = [
     "SQUALL_RUSTC",
     "SQUALL_TARGET",
     "SQUALL_VERSION",
-    cargo_test::NUMBER,
-    cargo_test::SCENARIO,
+    crate::check::SEEDS_VARIABLE,
+    crate::check::SCENARIO_VARIABLE,
 ];
 
 /// A flag that was set without being typed.

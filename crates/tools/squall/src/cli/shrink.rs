@@ -13,11 +13,12 @@ use clap::Args as ClapArgs;
 use squall_scenario::{Case, CaseExpect, Plan, Recorded, Scenario};
 use squall_testbed::shrink::{Candidate, Progress, Shrunk, Size};
 
-use crate::args::{OutputArgs, duration};
-use crate::case::CaseOutcome;
-use crate::output::{self, Color, CommandError, Format};
-use crate::sweep::Signals;
-use crate::{case, exit, find, page, program, record, replay, runs, words};
+use crate::cli::args::{OutputArgs, duration};
+use crate::cli::case::CaseOutcome;
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::sweep::Signals;
+use crate::cli::{case, exit, find, page, program, record, replay, runs, words};
+use crate::lookup;
 
 /// A failure that is to be made smaller.
 #[derive(Debug, ClapArgs)]
@@ -87,7 +88,7 @@ pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError
 /// it goes on if this fails.
 pub(crate) fn at_once(trace: &Path, quiet: bool, color: Color) -> Result<String, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
-    let name = find::stem(Path::new(&find::stem(trace)));
+    let name = lookup::stem(Path::new(&lookup::stem(trace)));
     let path = trace.with_file_name(match runs::TRACE.starts_with(&name) {
         true => SHRUNK.to_owned(),
         false => format!("{name}-{SHRUNK}"),

@@ -29,9 +29,9 @@ pub(crate) use plan::write as plan;
 pub(crate) use signals::Signals;
 pub(crate) use worker::worker;
 
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::words;
-use crate::{exit, program};
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::words;
+use crate::cli::{exit, program};
 use args::ShardArg;
 use progress::Progress;
 use squall_sweep::workers::{Journal, PoolEvent, WorkerPool};

@@ -23,11 +23,11 @@ pub(crate) use args::TortureArgs;
 use data_directory::DataDirectory;
 use result::TortureResult;
 
-use crate::check::{self, Effort};
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::seed::Seed;
-use crate::sweep::Signals;
-use crate::{dry_run, exit, find, record, runs, words};
+use crate::cli::check::{self, Effort};
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::seed::Seed;
+use crate::cli::sweep::Signals;
+use crate::cli::{dry_run, exit, find, record, runs, words};
 
 /// Where failures are kept, from the current directory.
 const DIRECTORY: &str = ".squall/torture";

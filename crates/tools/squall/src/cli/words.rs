@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use squall_system::Role;
 use squall_testbed::LeftOut;
 
 pub(crate) use squall_sweep::words::{folded, grouped, quoted, width};
@@ -20,17 +19,6 @@ pub(crate) fn wall(elapsed: std::time::Duration) -> String {
 /// A count with its noun: `1 crash`, `2 crashes`.
 pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(number), if number == 1 { one } else { many })
-}
-
-/// A role's name in a sentence.
-pub(crate) fn role(role: Role) -> &'static str {
-    match role {
-        Role::Follower => "follower",
-        Role::PreCandidate => "pre-candidate",
-        Role::Candidate => "candidate",
-        Role::Leader => "leader",
-        Role::Learner => "learner",
-    }
 }
 
 /// A key or value; a long one without its middle.
@@ -161,7 +149,7 @@ pub(crate) fn left_out(left_out: &BTreeMap<LeftOut, u64>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::output::{self, Style};
+    use crate::cli::output::{self, Style};
 
     #[test]
     fn numbers_read_well() {

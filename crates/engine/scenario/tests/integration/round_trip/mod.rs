@@ -99,7 +99,7 @@ fn workload() -> impl Strategy<Value = Workload> {
             pace,
             keys,
             distribution,
-            model: squall_system::model::all().nth(keys as usize % 8),
+            model: squall_system::model::all().nth(keys as usize % 8).map(Into::into),
             mix,
             readers: keys % 4,
             value_bytes,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use squall_history::foreign::{Format as FileFormat, FormatHints, Model};
 
-use crate::args::{OutputArgs, duration};
+use crate::cli::args::{OutputArgs, duration};
+use crate::cli::program;
 
 /// How much time and memory an answer may take.
 #[derive(Clone, Copy, Debug, Args)]
@@ -96,7 +97,9 @@ fn format_of(text: &str) -> Result<FileFormat, String> {
 
 fn model_of(text: &str) -> Result<Model, String> {
     let text = if text == "fifo-queue" { "queue" } else { text };
-    named(text, &Model::all().collect::<Vec<_>>(), Model::name).map_err(|expected| {
+    let custom = program::models().into_iter().map(Model::Object);
+    let custom = custom.filter(|model| Model::all().all(|built_in| built_in != *model));
+    named(text, &Model::all().chain(custom).collect::<Vec<_>>(), Model::name).map_err(|expected| {
         match Model::of_others(text) {
             Some(others) => format!("{others}; {expected}"),
             None => expected,

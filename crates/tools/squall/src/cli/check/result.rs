@@ -10,8 +10,8 @@ use squall_history::linearizability::{Explained, Proof, Vocabulary};
 use squall_history::{OpId, Operation, Outcome, UNTIMED, Violation};
 use squall_trace::text;
 
-use crate::output::{self, Style, detail};
-use crate::{exit, program, words};
+use crate::cli::output::{self, Style, detail};
+use crate::cli::{exit, program, words};
 
 /// Operations of a counterexample that are listed.
 const LISTED_MAX: usize = 12;

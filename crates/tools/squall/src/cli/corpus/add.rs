@@ -12,9 +12,9 @@ use squall_scenario::{Case, CaseExpect, Recorded, Scenario};
 use squall_testbed::Report;
 
 use super::{ENDING, KNOWN_BUGS, REGRESSIONS};
-use crate::case::{self, CaseOutcome};
-use crate::output::{self, Color, CommandError, Style};
-use crate::{exit, find, program, record, replay, runs, words};
+use crate::cli::case::{self, CaseOutcome};
+use crate::cli::output::{self, Color, CommandError, Style};
+use crate::cli::{exit, find, program, record, replay, runs, words};
 
 /// How a case must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -7,9 +7,9 @@ use serde_json::json;
 use squall_scenario::Case;
 
 use super::{Entry, entries};
-use crate::args::FormatArgs;
-use crate::output::{self, Color, CommandError, Format};
-use crate::{case, exit};
+use crate::cli::args::FormatArgs;
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::{case, exit};
 
 /// What is kept.
 #[derive(Debug, ClapArgs)]

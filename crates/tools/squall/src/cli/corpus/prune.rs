@@ -13,8 +13,8 @@ use clap::Args as ClapArgs;
 use squall_scenario::Case;
 
 use super::cases;
-use crate::output::{self, Color, CommandError, Style};
-use crate::{exit, words};
+use crate::cli::output::{self, Color, CommandError, Style};
+use crate::cli::{exit, words};
 
 /// What may go.
 #[derive(Debug, ClapArgs)]

@@ -10,10 +10,10 @@ use clap::Args as ClapArgs;
 use serde_json::json;
 
 use super::{Entry, entries};
-use crate::args::FormatArgs;
-use crate::case::{self, CaseOutcome};
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::{exit, program, progress, replay, words};
+use crate::cli::args::FormatArgs;
+use crate::cli::case::{self, CaseOutcome};
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::{exit, program, progress, replay, words};
 
 /// Everything that is kept is run.
 #[derive(Debug, ClapArgs)]

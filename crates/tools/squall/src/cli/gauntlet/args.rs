@@ -6,7 +6,7 @@ use clap::Args as ClapArgs;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use squall_sweep::gauntlet::Strategy;
 
-use crate::args::{OutputArgs, SetArgs};
+use crate::cli::args::{OutputArgs, SetArgs};
 
 /// Which flaws, how long, and what is written.
 #[derive(Debug, ClapArgs)]

@@ -10,21 +10,22 @@
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use squall_bugs::Flaw;
+use crate::InjectedBug;
 use squall_scenario::{RecoveryBounds, Scenario};
 use squall_sweep::gauntlet::{BASE_DISTANCE, Found, Hunt};
 use squall_sweep::recovery;
 use squall_testbed::Report;
 use squall_trace::{Histogram, Verdict};
 
-use crate::output::CommandError;
-use crate::sweep::Signals;
+use crate::cli::output::CommandError;
+use crate::cli::program;
+use crate::cli::sweep::Signals;
 
 /// Runs the seeds of a base until the flaw shows, at most so many. `None` if a signal asks for an
 /// end.
 /// Fails if it shows without the flaw too: then it is no detection, but a finding of its own.
 pub(super) fn hunt(
-    flaw: &Flaw,
+    flaw: &InjectedBug,
     scenario: &Scenario,
     base: u64,
     seeds_max: u64,
@@ -50,7 +51,7 @@ pub(super) fn hunt(
 }
 
 fn run(scenario: &Scenario, seed: u64) -> Report {
-    squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {})
+    program::of(scenario).run(&squall_testbed::plan(scenario, seed), &mut |_| {})
 }
 
 /// How a flaw was noticed.
@@ -62,8 +63,8 @@ enum Detector {
 }
 
 impl Detector {
-    fn of(flaw: &Flaw, scenario: &Scenario) -> Self {
-        match flaw.only_slows() {
+    fn of(flaw: &InjectedBug, scenario: &Scenario) -> Self {
+        match flaw.only_slows_recovery() {
             true => Detector::Recovery(scenario.recovery, Histogram::default()),
             false => Detector::Verdict,
         }
@@ -87,7 +88,7 @@ impl Detector {
 
 /// The same seeds show nothing when the flaw is taken out. Where one run decides, the last one does.
 fn passes_without(
-    flaw: &Flaw,
+    flaw: &InjectedBug,
     scenario: &Scenario,
     seeds: RangeInclusive<u64>,
 ) -> Result<(), CommandError> {
@@ -103,7 +104,7 @@ fn passes_without(
     match looks.last().flatten() {
         None => Ok(()),
         Some(sig) => Err(CommandError {
-            code: crate::exit::FAIL,
+            code: crate::cli::exit::FAIL,
             message: format!(
                 "error: {} seed {last} fails without a flaw too: {sig}; squall {again}",
                 scenario.name

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use squall_bugs::Flaw;
+use crate::InjectedBug;
 use squall_scenario::{RecoveryBounds, Scenario};
 
 use super::GauntletArgs;
-use crate::find;
-use crate::output::{self, Color, CommandError};
+use crate::cli::find;
+use crate::cli::output::{self, Color, CommandError};
 
 /// Where flaws are hunted first.
 pub(super) const FIRST: &str = "swarm";
@@ -20,7 +20,7 @@ impl HuntScenarios {
     /// Reads every scenario that may be needed.
     pub(super) fn read(
         args: &GauntletArgs,
-        flaws: &[&Flaw],
+        flaws: &[&InjectedBug],
         color: Color,
     ) -> Result<Self, CommandError> {
         let mut names: Vec<&str> = args.scenario.iter().map(String::as_str).collect();
@@ -46,12 +46,12 @@ impl HuntScenarios {
 
     /// The names of the scenarios in which a flaw is hunted first; none if it can show in none of
     /// those that were asked for.
-    pub(super) fn first<'a>(&self, args: &'a GauntletArgs, flaw: &Flaw) -> Vec<&'a str> {
+    pub(super) fn first<'a>(&self, args: &'a GauntletArgs, flaw: &InjectedBug) -> Vec<&'a str> {
         let shows = |name: &&str| {
-            !flaw.only_slows() || self.scenario(name).recovery != RecoveryBounds::default()
+            !flaw.only_slows_recovery() || self.scenario(name).recovery != RecoveryBounds::default()
         };
         match &args.scenario[..] {
-            [] if flaw.only_slows() => vec![flaw.scenario],
+            [] if flaw.only_slows_recovery() => vec![flaw.scenario],
             [] => vec![FIRST],
             named => named.iter().map(String::as_str).filter(shows).collect(),
         }
@@ -63,9 +63,9 @@ impl HuntScenarios {
     pub(super) fn huntable(
         &self,
         args: &GauntletArgs,
-        flaws: Vec<&'static Flaw>,
-    ) -> Result<Vec<&'static Flaw>, CommandError> {
-        let (flaws, hidden): (Vec<&Flaw>, Vec<&Flaw>) =
+        flaws: Vec<&'static InjectedBug>,
+    ) -> Result<Vec<&'static InjectedBug>, CommandError> {
+        let (flaws, hidden): (Vec<&InjectedBug>, Vec<&InjectedBug>) =
             flaws.into_iter().partition(|flaw| !self.first(args, flaw).is_empty());
         if hidden.is_empty() {
             return Ok(flaws);

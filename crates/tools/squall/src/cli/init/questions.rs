@@ -3,8 +3,8 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use super::{InitArgs, NAME, crate_name, source, workflow};
-use crate::output::{self, CommandError};
-use crate::{program, words};
+use crate::cli::output::{self, CommandError};
+use crate::cli::{program, words};
 
 /// The first question; the number of a line is its answer.
 const SUBJECTS: &str = "What is under test?

@@ -7,15 +7,15 @@ use std::sync::{Mutex, PoisonError};
 use squall_scenario::Scenario;
 use squall_subprocess::{Config, Declared, Process};
 
-use super::Program;
+use crate::Sut;
 
 /// How the name of such a system begins.
 pub(super) const PREFIX: &str = "exec:";
 
 /// The program that a command starts, asked once for its name and its contract.
 /// Fails if it cannot be started, or does not say them.
-pub(super) fn program(command: &str) -> Result<&'static Program, String> {
-    static KNOWN: Mutex<BTreeMap<String, &'static Program>> = Mutex::new(BTreeMap::new());
+pub(super) fn program(command: &str) -> Result<&'static Sut, String> {
+    static KNOWN: Mutex<BTreeMap<String, &'static Sut>> = Mutex::new(BTreeMap::new());
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(program) = known.get(command) {
         return Ok(program);
@@ -31,8 +31,7 @@ pub(super) fn program(command: &str) -> Result<&'static Program, String> {
         settings: scenario.node_settings(),
     };
     // As many as a person names in one command.
-    let program: &'static Program =
-        Box::leak(Box::new(Program::new::<Process>(&name, &version, config)));
+    let program: &'static Sut = Box::leak(Box::new(Sut::new::<Process>(&name, &version, config)));
     known.insert(command.to_owned(), program);
     Ok(program)
 }

@@ -8,9 +8,9 @@ use squall_testbed::Report;
 use squall_trace::Verdict;
 
 use super::{ReplayArgs, now};
-use crate::case::{self, CaseOutcome};
-use crate::exit;
-use crate::output::{self, Color, CommandError, Format, Style};
+use crate::cli::case::{self, CaseOutcome};
+use crate::cli::exit;
+use crate::cli::output::{self, Color, CommandError, Format, Style};
 
 /// Runs a case and compares with what it expects. A failure that is expected is one all the same.
 pub(super) fn replay(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {

@@ -8,7 +8,7 @@ use squall_testbed::{LeftOut, MissedFault};
 use squall_trace::Verdict;
 
 use super::result::{RunResult, Verified};
-use crate::program;
+use crate::cli::program;
 
 impl RunResult<'_> {
     /// For programs.
@@ -21,8 +21,8 @@ impl RunResult<'_> {
         };
         let (verified, diverged) = match &self.verified {
             Verified::No => (None, None),
-            Verified::Same | Verified::Repeated => (Some(true), None),
-            Verified::Differs(difference) => (Some(false), Some(difference.json())),
+            Verified::Same => (Some(true), None),
+            Verified::Differs(difference) => (Some(false), Some(difference)),
         };
         let check = |(check, fed): &(&'static str, bool)| match scenario.excuse.get(*check) {
             _ if *fed => (*check, "exercised".to_owned()),

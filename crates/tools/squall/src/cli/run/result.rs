@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use squall_history::Violation;
 use squall_scenario::Plan;
+use squall_system::Nanos;
 use squall_testbed::{MissedFault, Report};
 use squall_trace::Verdict;
 
-use crate::output::{self, detail};
-use crate::record::Difference;
-use crate::timeline::Timeline;
-use crate::words::{count, folded, grouped, quoted};
-use crate::{exit, program, words};
+use crate::cli::output::{self, detail};
+use crate::cli::record::Difference;
+use crate::cli::words::{count, folded, grouped, quoted};
+use crate::cli::{exit, program, words};
 
 /// Characters of a checker's sentence that are shown.
 const SENTENCE_MAX: usize = 400;
@@ -36,8 +36,6 @@ pub(crate) enum Verified {
     No,
     /// It did.
     Same,
-    /// This process ran them again.
-    Repeated,
     /// It did not.
     Differs(Difference),
 }
@@ -47,7 +45,8 @@ pub(crate) struct RunResult<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) overrides: &'a [(String, String)],
     pub(crate) report: &'a Report,
-    pub(crate) timeline: &'a Timeline,
+    /// The cause of the first violation, split into lines. Empty unless the run failed.
+    pub(crate) explanation: Vec<String>,
     pub(crate) verified: Verified,
     /// The file of the trace, if it was kept.
     pub(crate) trace: Option<PathBuf>,
@@ -97,7 +96,7 @@ impl RunResult<'_> {
     fn clocks(&self) -> String {
         let end = self.report.at;
         let at = match &self.report.verdict {
-            Verdict::Fail(found) => Timeline::moment(&found[0], end),
+            Verdict::Fail(found) => failure_time(&found[0], end),
             _ => end,
         };
         format!("sim {}   wall {}", squall_trace::text::time(at), words::wall(self.wall))
@@ -209,30 +208,20 @@ impl RunResult<'_> {
             head.push_str(&format!("\n          {}", folded(&planted, TEXT, TEXT + 2)));
         }
         let sentence = words::cut(&words::one_line(&first.message), SENTENCE_MAX);
-        let listed = |lines: Vec<String>, indent| -> Vec<String> {
-            lines.iter().map(|line| format!("    {}", folded(line, 4, indent))).collect()
-        };
-        let moment = Timeline::moment(first, self.report.at);
-        let mut faults = listed(self.timeline.faults(moment), 8);
-        if !faults.is_empty() {
-            faults.insert(0, format!("  Faults before {}:", squall_trace::text::time(moment)));
-        }
+        let explanation: Vec<String> =
+            self.explanation.iter().map(|line| format!("  {}", folded(line, 2, 4))).collect();
         let verified = match self.verified {
             Verified::Same => {
                 let hash = squall_trace::hash_text(self.report.hash);
                 format!("run again in a fresh process, same hash {hash}")
-            }
-            Verified::Repeated => {
-                format!("run again, same hash {}", squall_trace::hash_text(self.report.hash))
             }
             Verified::No | Verified::Differs(_) => "no (--no-verify)".to_owned(),
         };
         let paragraphs = [
             head,
             format!("  {}", folded(&sentence, 2, 2)),
-            listed(self.timeline.ops(first), 10).join("\n"),
+            explanation.join("\n"),
             others(violations).map_or(String::new(), |more| format!("  {}", folded(&more, 2, 2))),
-            faults.join("\n"),
             detail("verified", &verified) + &self.missed() + &proof(first) + &self.last_lines(),
         ];
         let shown: Vec<String> = paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
@@ -256,6 +245,11 @@ impl RunResult<'_> {
         }
         text + &detail("reproduce", &self.reproduce)
     }
+}
+
+/// Returns the time at which a violation was proven, or `end` if the violation has no time.
+pub(crate) fn failure_time(violation: &Violation, end: Nanos) -> Nanos {
+    if violation.at == 0 { end } else { violation.at }
 }
 
 /// Where the proof of a violation is: its last events, the nodes and the indexes of the log.

@@ -7,8 +7,8 @@ use std::path::Path;
 use toml::{Table, Value};
 
 use super::Setting;
-use crate::find;
-use crate::output::CommandError;
+use crate::cli::output::CommandError;
+use crate::lookup;
 
 /// The file, in the directory where `squall` is started.
 pub(super) const NAME: &str = "squall.toml";
@@ -110,7 +110,7 @@ fn setting(
 /// The scenarios that are meant: no shell has seen this text.
 fn expanded(text: &str) -> Vec<String> {
     let Some(directory) = text.strip_suffix(ALL) else { return vec![text.to_owned()] };
-    let files = find::files(Path::new(directory)).into_iter();
+    let files = lookup::files(Path::new(directory)).into_iter();
     files.map(|path| path.to_string_lossy().into_owned()).collect()
 }
 

@@ -5,8 +5,8 @@ use squall_scenario::{Plan, fault_document};
 use squall_testbed::shrink::{Progress, Size};
 
 use super::Smaller;
-use crate::output::{self, ChangingLine, Style};
-use crate::words;
+use crate::cli::output::{self, ChangingLine, Style};
+use crate::cli::words;
 
 /// Faults and operations that are listed, each.
 const LISTED_MAX: usize = 8;
@@ -102,7 +102,7 @@ pub(super) fn human(result: &Smaller, color: bool) -> String {
     }
     let path = result.path.display().to_string();
     let quoted = words::quoted(&path);
-    let program = crate::program::command();
+    let program = crate::cli::program::command();
     text.push_str(&format!("{}  {path}\n", label("case")));
     if let Some(page) = &result.page {
         text.push_str(&format!("{}  {}\n", label("report"), page.display()));

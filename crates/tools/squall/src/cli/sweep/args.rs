@@ -7,8 +7,8 @@ use clap::{Args as ClapArgs, ValueEnum};
 use squall_sweep::{Shard, Verify};
 
 use super::reports::ReportArgs;
-use crate::args::{FormatArgs, OverrideArgs, TimeoutArgs, duration};
-use crate::seed::{self, Seed};
+use crate::cli::args::{FormatArgs, OverrideArgs, TimeoutArgs, duration};
+use crate::cli::seed::{self, Seed};
 
 /// The content of a plan: which seeds of which scenarios.
 #[derive(Debug, ClapArgs)]

@@ -7,8 +7,8 @@ use squall_sweep::{RecordSet, Shard, SweepPlan};
 
 use super::args::{MergeArgs, StatusArgs};
 use super::{result, store};
-use crate::output::{self, CommandError};
-use crate::{exit, words};
+use crate::cli::output::{self, CommandError};
+use crate::cli::{exit, words};
 
 /// Sums up, prints the result, and returns the exit code.
 pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {

@@ -9,15 +9,24 @@ use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
 use super::worker_fault::WorkerFault;
-use crate::output::{self, Color, CommandError};
-use crate::seed::Seed;
-use crate::{exit, find, program, record, runs};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::seed::Seed;
+use crate::cli::{exit, find, program, record, runs};
 
 /// How many seeds by default.
 const NUMBER: u64 = 1000;
 
 /// The stock scenario that must fail.
 const CANARY: &str = "raftexample";
+
+/// The canary for systems that are not known to fail any built-in scenario.
+const DEMO_CANARY: &str = r#"
+about = "The demo system loses acknowledged writes."
+sut = "squall-demo"
+flaw = "lost-writes"
+limits.storm = "200ms"
+expect = { verdict = "fail", signatures = ["linearizable/*"], within = 5 }
+"#;
 
 /// Bytes of the program that are hashed at once.
 const BUILD_BLOCK: usize = 1 << 16;
@@ -52,7 +61,7 @@ impl NewPlan {
     /// `2 scenarios x 1000 seeds from base 17 (random)`.
     pub(crate) fn words(&self) -> String {
         let scenarios =
-            crate::words::count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
+            crate::cli::words::count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
         format!("{scenarios} x {}", self.seeds)
     }
 }
@@ -88,7 +97,10 @@ pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, Comm
 fn canary(what: &PlanContentArgs, color: Color) -> Result<PlannedScenario, CommandError> {
     let scenario: Scenario = match &what.canary {
         Some(argument) => find::scenario(argument, &[], color)?,
-        None => find::stock(CANARY, &[], color)?,
+        None if program::default().meets_built_in_expectations() => {
+            find::stock(CANARY, &[], color)?
+        }
+        None => find::parse("lost-writes.toml", DEMO_CANARY.as_bytes(), &[], color)?,
     };
     Ok(PlannedScenario::new(&scenario.name.clone(), &scenario))
 }

@@ -12,8 +12,8 @@ use squall_sweep::workers::Busy;
 use squall_sweep::{ChunkRecord, Expectations, Finding, FindingVerdict};
 
 use super::args::ProgressArg;
-use crate::output::{self, Color, Style};
-use crate::words;
+use crate::cli::output::{self, Color, Style};
+use crate::cli::words;
 
 /// The least time between two plain lines.
 const LINE_EVERY: Duration = Duration::from_secs(30);

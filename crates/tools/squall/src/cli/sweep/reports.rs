@@ -11,8 +11,9 @@ use clap::{Args as ClapArgs, ValueEnum};
 use squall_sweep::{Summary, SweepPlan};
 use squall_trace::Situation;
 
-use crate::output::{self, CommandError};
-use crate::{find, runs};
+use crate::cli::output::{self, CommandError};
+use crate::cli::runs;
+use crate::lookup;
 
 /// Reports that are written, and situations that are required.
 #[derive(Debug, ClapArgs)]
@@ -141,7 +142,7 @@ impl ReportArgs {
 
 /// The file of a scenario, from its name or path on the command line; a stock one has none.
 fn file_of(argument: &str) -> Option<String> {
-    find::path_of(argument).map(|path| path.display().to_string())
+    lookup::path_of(argument).map(|path| path.display().to_string())
 }
 
 /// Writes a report; if that fails, with a warning.

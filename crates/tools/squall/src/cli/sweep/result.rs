@@ -10,8 +10,8 @@ use squall_sweep::{ChunkRecord, RecordSet, Shard, StopCondition, Summary, SweepP
 
 use super::args::{NoSeeds, SweepArgs};
 use super::{Sink, reports, store, traces};
-use crate::output::{self, Color, CommandError, Format};
-use crate::{exit, page, words};
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::{exit, page, words};
 
 /// The line with which JSON begins.
 pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use squall_sweep::{ChunkRecord, RecordSet, SweepPlan};
 
-use crate::output::CommandError;
-use crate::{exit, runs};
+use crate::cli::output::CommandError;
+use crate::cli::{exit, runs};
 
 /// Where sweeps are kept, from the current directory.
 pub(crate) const DIRECTORY: &str = ".squall/sweeps";

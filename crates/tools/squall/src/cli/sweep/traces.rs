@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use squall_sweep::{RecordSet, Summary, SweepPlan};
 
 use super::store::Store;
-use crate::output::{self, Color, CommandError};
-use crate::{page, record, words};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{page, record, words};
 
 /// The directory of the traces, in that of the sweep.
 const TRACES: &str = "traces";
@@ -59,7 +59,7 @@ pub(crate) fn keep(
         output::note(&format!("   trace  {name}  {}", signature.sig));
         if let Some(color) = shrink {
             // A failure that does not get smaller is a failure all the same.
-            match crate::shrink::at_once(&path, true, color) {
+            match crate::cli::shrink::at_once(&path, true, color) {
                 Ok(small) => output::note(small.trim_end()),
                 Err(stop) => output::note(&stop.message.replacen("error", "warning", 1)),
             }

@@ -19,9 +19,9 @@ use squall_testbed::Report;
 
 use super::signals;
 use super::worker_fault::WorkerFault;
-use crate::output::CommandError;
-use crate::record::Difference;
-use crate::{exit, fresh, program, record, words};
+use crate::cli::output::CommandError;
+use crate::cli::record::Difference;
+use crate::cli::{exit, fresh, program, record, words};
 
 /// Characters of a line of an event that are kept.
 const LINE_MAX: usize = 300;
@@ -146,7 +146,7 @@ impl Worker<'_> {
             Some(found) if found.verdict == FindingVerdict::Fail => {
                 let rerun = fresh::rerun(&header)?;
                 again = Some(rerun.hash);
-                (found.t, found.story) = (Some(rerun.at), rerun.timeline);
+                (found.t, found.story) = (Some(rerun.at), rerun.explanation);
                 found.verified = Some(true);
             }
             _ => {}
@@ -169,10 +169,9 @@ impl Worker<'_> {
         Ok(run)
     }
 
-    /// Runs a seed of the canary, with the node of this project: the canary tests the testbed,
-    /// whatever the program under test is.
+    /// Runs one seed of the canary, a scenario that must fail if the checks work.
     fn run_canary(&self, chunk: u64, seed: u64) -> RunRecord {
-        let report = squall_bugs::run(&squall_testbed::plan(&self.canary, seed), &mut |_| {});
+        let report = program::run(&squall_testbed::plan(&self.canary, seed), &mut |_| {});
         let mut run = RunRecord::new(seed, BTreeSet::new());
         run.finding = finding(chunk, &self.canary, seed, &report);
         take_report(&mut run, report.hash, &report);

@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use squall_torture::{Interface, Options, Templates};
 
-use crate::args::{OutputArgs, SeedArgs, SetArgs, duration};
-use crate::check::Effort;
-use crate::output::CommandError;
+use crate::cli::args::{OutputArgs, SeedArgs, SetArgs, duration};
+use crate::cli::check::Effort;
+use crate::cli::output::CommandError;
 
 /// A storm on real processes.
 #[derive(Debug, Args)]
@@ -134,7 +134,7 @@ impl TortureArgs {
             let flag = match &self.program {
                 Some(path) if is_described => {
                     let [path, name] =
-                        [&path.display().to_string(), name].map(crate::words::quoted);
+                        [&path.display().to_string(), name].map(crate::cli::words::quoted);
                     format!("--program {path} --interface {name}")
                 }
                 _ => "--compat raftexample".to_owned(),
@@ -142,7 +142,7 @@ impl TortureArgs {
             changes.push((flag, set(&keys)));
         }
         for (key, value) in &self.keys.set {
-            let flag = format!("--set {}", crate::words::quoted(&format!("{key}={value}")));
+            let flag = format!("--set {}", crate::cli::words::quoted(&format!("{key}={value}")));
             changes.push((flag, set(&[(key, value)])));
         }
         changes
@@ -155,7 +155,7 @@ impl TortureArgs {
 
     /// The command that makes the same plan.
     pub(crate) fn command(&self, program: &str, seed: u64) -> String {
-        let scenario = self.scenario.iter().map(|name| crate::words::quoted(name));
+        let scenario = self.scenario.iter().map(|name| crate::cli::words::quoted(name));
         let flags = self.changes().into_iter().map(|(flag, _)| flag);
         let words = scenario.chain([format!("--seed {seed}")]).chain(flags);
         format!("{program} torture {}", words.collect::<Vec<_>>().join(" "))

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::output::CommandError;
+use crate::cli::output::CommandError;
 
 /// A directory of our own.
 #[derive(Debug)]

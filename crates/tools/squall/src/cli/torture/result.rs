@@ -10,13 +10,17 @@ use squall_history::foreign::Foreign;
 use squall_history::linearizability::Explained;
 use squall_history::{Outcome, Violation, Word};
 use squall_scenario::Plan;
-use squall_trace::Kind;
+use squall_system::Nanos;
+use squall_trace::{Event, Kind, text};
 
 use super::TortureArgs;
-use crate::check::CheckResult;
-use crate::output::detail;
-use crate::timeline::Timeline;
-use crate::{program, words};
+use crate::cli::check::CheckResult;
+use crate::cli::output::detail;
+use crate::cli::run::failure_time;
+use crate::cli::{program, words};
+
+/// The maximum number of faults listed before a violation.
+const FAULTS_SHOWN: usize = 5;
 
 /// All that is known at the end.
 pub(super) struct TortureResult<'a> {
@@ -90,14 +94,13 @@ impl TortureResult<'_> {
             words::count(connections + broken, "connection", "connections"),
         );
         if let Some(violation) = self.violation() {
-            let mut timeline = Timeline::default();
-            self.report.events.iter().for_each(|event| timeline.observe(event));
-            let end = self.report.events.last().map_or(0, |event| event.at);
-            let faults = timeline.faults(Timeline::moment(violation, end));
-            for (position, fault) in faults.iter().enumerate() {
-                let head =
-                    if position == 0 { "  Faults before it:" } else { "                   " };
-                text += &format!("{head}  {fault}\n");
+            let time = failure_time(violation, Nanos::MAX);
+            let events = self.report.events.iter().take_while(|event| event.at <= time);
+            let faults: Vec<&Event> =
+                events.filter(|event| matches!(event.kind, Kind::FaultStart { .. })).collect();
+            for fault in &faults[faults.len().saturating_sub(FAULTS_SHOWN)..] {
+                let (at, what) = (text::time(fault.at), text::what(&fault.kind));
+                text += &detail("fault", &format!("{at}  {what}"));
             }
         }
         if let Some(path) = &self.history {

@@ -4,15 +4,15 @@
 //! library does instead; then set `nodes = 3` in `scenarios/storm.toml`. `replica` keeps the rest: the log
 //! on the disk, the store, the requests that wait, and the notes for the checks.
 
-use squall::kit::{Entry, RaftState, Replica};
 use squall::system::{
     Boot, Contract, Effects, EntryKind, EntryMark, Halt, Input, LinkContract, MessageKind, Nanos,
     NodeId, Reply, RestartContract, Role, Summary, System, Value, View,
 };
+use squall_kit::{Entry, RaftState, Replica};
 
 /// This system, for `squall::main` and `squall::test`.
-pub fn program() -> squall::Program {
-    squall::Program::new::<Node>("my-raft", "0.1.0", |_| ()).started_by("cargo run --release --")
+pub fn sut() -> squall::Sut {
+    squall::Sut::new::<Node>("my-raft", "0.1.0", |_| ()).with_command("cargo run --release --")
 }
 
 /// A node: your library, and all around it.

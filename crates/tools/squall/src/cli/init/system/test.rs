@@ -2,5 +2,5 @@
 
 #[test]
 fn storm() {
-    squall::test(my_raft::program(), "storm", 20);
+    squall::test(my_raft::sut(), "storm", 20);
 }

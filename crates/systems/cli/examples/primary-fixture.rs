@@ -1,0 +1,1 @@
+../../../tools/subprocess/examples/primary.rs

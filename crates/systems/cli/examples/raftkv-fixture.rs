@@ -1,0 +1,6 @@
+//! The `raftkv` server, built as an example of this package so that Cargo builds it for the torture
+//! tests.
+
+fn main() -> std::process::ExitCode {
+    squall_raftkv::main()
+}

@@ -1,0 +1,81 @@
+//! The `squall` command line, for any system under test.
+//!
+//! A binary that calls [`main`] gets every command, including `run`, `sweep`, `shrink`, `replay` and
+//! `inspect`:
+//!
+//! ```no_run
+//! fn main() -> std::process::ExitCode {
+//!     squall::main(squall::demo::sut())
+//! }
+//! ```
+//!
+//! Results go to stdout, and everything else goes to stderr. Flags, exit codes, JSON output and file
+//! formats are stable; text meant for people may change in any release.
+
+mod args;
+mod case;
+mod catalogue;
+mod certify;
+mod check;
+mod completions;
+mod corpus;
+mod diff;
+mod dispatch;
+mod dry_run;
+mod exit;
+mod explain;
+mod explore;
+mod find;
+mod fresh;
+mod gauntlet;
+mod hash;
+mod init;
+mod inspect;
+mod interrupt;
+mod keys;
+mod output;
+mod page;
+mod program;
+mod progress;
+mod record;
+mod replay;
+mod run;
+mod runs;
+mod settings;
+mod shrink;
+mod sweep;
+mod torture;
+mod words;
+
+use std::process::ExitCode;
+
+use crate::{Sut, seed, stock};
+
+/// The output of `--version`, which lists everything that a run's events depend on.
+const BUILD: &str = concat!(
+    env!("SQUALL_VERSION"),
+    "\nrustc ",
+    env!("SQUALL_RUSTC"),
+    ", ",
+    env!("SQUALL_TARGET"),
+    ", Cargo.lock ",
+    env!("SQUALL_LOCK"),
+);
+
+/// Runs the command line with the process's arguments, and returns the exit code.
+///
+/// `systems` is one [`Sut`] or a list of them. The first is the default, and `--sut NAME` selects
+/// another. Some commands start the current executable again as a worker, so call this function
+/// unconditionally from your `main`.
+///
+/// # Panics
+///
+/// Panics if it is called twice, if `systems` is empty, or if two systems have the same name.
+#[must_use]
+pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
+    program::set(systems.into());
+    match settings::parse() {
+        Ok(args) => dispatch::dispatch(args),
+        Err(code) => code,
+    }
+}
