@@ -71,8 +71,7 @@ fn count(scenario: &Scenario, seeds: u64) -> Counts {
     let mut counts = Counts::new();
     for seed in 0..seeds {
         let plan = squall_testbed::plan(scenario, seed);
-        let report =
-            squall_bugs::run(&plan, &mut |event| observe(&plan, &event.kind, &mut counts));
+        let report = squall_bugs::run(&plan, &mut |event| observe(&plan, &event.kind, &mut counts));
         for (counter, count) in report.counters.each().into_iter().filter(|(_, count)| *count > 0) {
             *counts.entry(counter.to_owned()).or_default() += count;
         }

@@ -73,8 +73,7 @@ pub(crate) fn soak(options: &Options) -> Result<String, String> {
 pub(crate) fn expected(path: &Path) -> Result<(), String> {
     let scenario = load(path)?;
     let name = &scenario.name;
-    let run =
-        |seed| squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).verdict;
+    let run = |seed| squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).verdict;
     let Expect::Fail { signatures, within } = &scenario.expect else {
         return match run(0) {
             Verdict::Pass => Ok(()),

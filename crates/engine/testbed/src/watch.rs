@@ -82,7 +82,12 @@ fn setup_of(fault: &ScriptedFault) -> Option<&Setup> {
 
 impl Watch {
     /// For a run of this plan. `undisturbed`: whether a quorum prevails while links are cut.
-    pub(crate) fn new(plan: &Plan, voters: NodeSet, undisturbed: bool, election_timeout: Nanos) -> Self {
+    pub(crate) fn new(
+        plan: &Plan,
+        voters: NodeSet,
+        undisturbed: bool,
+        election_timeout: Nanos,
+    ) -> Self {
         let (node, cluster) = (&plan.scenario.node, &plan.scenario.cluster);
         let nodes = cluster.nodes + cluster.learners + cluster.spares;
         let bound = plan.scenario.limits.available_within;

@@ -58,7 +58,12 @@ impl<'a, M> World<'a, M> {
         let (plan, contract) = (&*scope.plan, &scope.contract);
         let chance = Chance::new(plan.seed);
         let founding = Founding { voters: voters(plan), learners: learners(plan) };
-        let watch = Watch::new(plan, founding.voters, contract.capabilities.undisturbed, scope.election_timeout());
+        let watch = Watch::new(
+            plan,
+            founding.voters,
+            contract.capabilities.undisturbed,
+            scope.election_timeout(),
+        );
         World {
             plan,
             scope,

@@ -375,6 +375,7 @@ fn comparable(settings: &PortableSettings) -> [(&'static str, Value); 6] {
 }
 
 #[cfg(test)]
+#[allow(unreachable_pub, reason = "`system_options!` declares a public struct")]
 mod tests {
     use super::*;
     use crate::Setup;

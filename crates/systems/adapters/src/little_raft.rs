@@ -23,14 +23,15 @@ use little_raft::state_machine::{
     Snapshot, StateMachine, StateMachineTransition, TransitionAbandonedReason, TransitionState,
 };
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, Nanos, NodeSet, Random,
-    Refusal, Reply, Role, Start, Summary, System, Timer, View,
+    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, Nanos, NodeSet,
+    PortableSettings, Random, Refusal, Reply, Role, SettingsSupport, Setup, Start, Summary,
+    Support, System, Timer, View,
 };
 
 use crate::applied::Applied;
+use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
 
 const TIMEOUT: Timer = Timer("timeout");
-const MILLISECOND: Nanos = 1_000_000;
 
 /// A snapshot holds every command that was applied.
 type Commands = Arc<[Transition]>;
@@ -52,6 +53,7 @@ impl StateMachineTransition for Transition {
 pub(crate) struct Node {
     id: u64,
     voters: NodeSet,
+    settings: PortableSettings,
     raft: Replica<Network, Store, Transition, Commands>,
     network: Arc<Mutex<Network>>,
     store: Arc<Mutex<Store>>,
@@ -63,16 +65,33 @@ pub(crate) struct Node {
 }
 
 impl System for Node {
-    /// Entries between two snapshots; 0 for none.
-    type Config = usize;
+    /// The variant is whether snapshots are enabled. The library has known bugs with them.
+    type Config = AdapterConfig<bool>;
     type Message = Packet;
 
-    fn contract(_: &usize) -> Contract {
+    fn contract(config: &Self::Config) -> Contract {
+        let settings = match config.variant {
+            true => BASIC_RAFT,
+            false => SettingsSupport { snapshot_every: Support::Fixed(0), ..BASIC_RAFT },
+        };
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
-        Contract { link, capabilities: squall_kit::Replica::CAPABILITIES, ..Contract::LEAST }
+        Contract {
+            link,
+            settings,
+            capabilities: squall_kit::Replica::CAPABILITIES,
+            ..Contract::LEAST
+        }
     }
 
-    fn boot(every: &usize, mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+        config.with(setup)
+    }
+
+    fn boot(
+        config: &Self::Config,
+        mut boot: Boot,
+        effects: &Effects<Packet>,
+    ) -> Result<Self, Halt> {
         let Start::Found { voters, .. } = boot.start else {
             return Err(Halt::library(&"nobody can join"));
         };
@@ -85,7 +104,7 @@ impl System for Node {
             peers.collect(),
             Arc::clone(&network),
             Arc::clone(&store),
-            *every,
+            if config.variant { config.settings.snapshot_every as usize } else { 0 },
             Transition(Bytes::new()),
             Duration::MAX,
             (Duration::ZERO, Duration::ZERO),
@@ -94,6 +113,7 @@ impl System for Node {
         let mut node = Node {
             id: boot.id,
             voters,
+            settings: config.settings,
             raft,
             network,
             store,
@@ -193,8 +213,11 @@ impl Node {
 
     fn set_timeout(&mut self, effects: &Effects<Packet>) {
         let is_leader = self.view().role == Role::Leader;
-        let after = if is_leader { 50 } else { 200 + self.random.below(200) };
-        effects.set_timer(TIMEOUT, after * MILLISECOND, false);
+        let after = match is_leader {
+            true => self.settings.heartbeat_interval(),
+            false => random_election_timeout(&self.settings, &mut *self.random),
+        };
+        effects.set_timer(TIMEOUT, after, false);
     }
 }
 

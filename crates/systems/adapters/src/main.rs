@@ -4,6 +4,7 @@
 //! its first lines say how the library is driven and what it promises.
 
 mod applied;
+mod config;
 mod little_raft;
 mod noraft;
 mod omnipaxos;
@@ -12,11 +13,14 @@ mod raft_consensus;
 mod raft_io;
 mod raft_rs;
 
+use std::fmt::Debug;
 use std::process::ExitCode;
 
+use config::AdapterConfig;
 use openraft::Workarounds;
 use raft_rs::{Care, Habits};
 use squall::Program;
+use squall_system::System;
 
 fn main() -> ExitCode {
     let mut all = systems();
@@ -27,23 +31,23 @@ fn main() -> ExitCode {
 /// Each library with its version.
 fn systems() -> Vec<Program> {
     vec![
-        Program::new::<noraft::old::node::Node>("noraft-0.4", "0.4.0", |_| ()),
-        Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::None),
-        Program::new::<openraft::Node>("openraft-0.9-purge", "0.9.25", |_| Workarounds::Purge),
-        Program::new::<openraft::Node>("openraft-0.9-answers", "0.9.25", |_| Workarounds::Answers),
-        Program::new::<openraft::Node>("openraft-0.9-reads", "0.9.25", |_| Workarounds::Reads),
-        Program::new::<openraft::Node>("openraft-0.9-streams", "0.9.25", |_| Workarounds::Streams),
-        Program::new::<openraft::Node>("openraft-0.9-all", "0.9.25", |_| Workarounds::All),
-        Program::new::<raft_io::Node>("raft-io-1.0", "1.0.0", |_| ()),
+        adapter::<noraft::old::node::Node, _>("noraft-0.4", "0.4.0", ()),
+        adapter::<openraft::Node, _>("openraft-0.9", "0.9.25", Workarounds::None),
+        adapter::<openraft::Node, _>("openraft-0.9-purge", "0.9.25", Workarounds::Purge),
+        adapter::<openraft::Node, _>("openraft-0.9-answers", "0.9.25", Workarounds::Answers),
+        adapter::<openraft::Node, _>("openraft-0.9-reads", "0.9.25", Workarounds::Reads),
+        adapter::<openraft::Node, _>("openraft-0.9-streams", "0.9.25", Workarounds::Streams),
+        adapter::<openraft::Node, _>("openraft-0.9-all", "0.9.25", Workarounds::All),
+        adapter::<raft_io::Node, _>("raft-io-1.0", "1.0.0", ()),
         raft("raft-0.7", Habits::Careful),
         raft("raft-0.7-unusual", Habits::Unusual),
         raft("raft-0.7-async", Habits::Async),
         raft("raft-0.7-groups", Habits::Groups),
-        Program::new::<omnipaxos::Node>("omnipaxos-0.2", "0.2.4", |_| false),
-        Program::new::<omnipaxos::Node>("omnipaxos-0.2-snapshots", "0.2.4", |_| true),
-        Program::new::<noraft::new::node::Node>("noraft-0.7", "0.7.1", |_| ()),
-        Program::new::<little_raft::Node>("little-raft-0.2", "0.2.0", |_| 0),
-        Program::new::<raft_consensus::Node>("raft-consensus-0.4", "0.4.0", |_| ()),
+        adapter::<omnipaxos::Node, _>("omnipaxos-0.2", "0.2.4", false),
+        adapter::<omnipaxos::Node, _>("omnipaxos-0.2-snapshots", "0.2.4", true),
+        adapter::<noraft::new::node::Node, _>("noraft-0.7", "0.7.1", ()),
+        adapter::<little_raft::Node, _>("little-raft-0.2", "0.2.0", false),
+        adapter::<raft_consensus::Node, _>("raft-consensus-0.4", "0.4.0", ()),
     ]
 }
 
@@ -54,14 +58,25 @@ fn careless() -> Vec<Program> {
         raft("raft-0.7-plain", Habits::Plain),
         raft("raft-0.7-leases", Habits::Leases),
         raft("raft-0.7-batches", Habits::Batches),
-        Program::new::<little_raft::Node>("little-raft-0.2-snapshots", "0.2.0", |_| 50),
+        adapter::<little_raft::Node, _>("little-raft-0.2-snapshots", "0.2.0", true),
     ];
     systems.extend(Care::ALL.map(without));
     systems
 }
 
 fn raft(name: &str, habits: Habits) -> Program {
-    Program::new::<raft_rs::Node>(name, "0.7.0", move |_| habits)
+    adapter::<raft_rs::Node, _>(name, "0.7.0", habits)
+}
+
+/// Registers one variant of an adapter, configured with each scenario's node settings.
+fn adapter<S, V>(name: &str, version: &str, variant: V) -> Program
+where
+    S: System<Config = AdapterConfig<V>>,
+    V: Copy + Debug + Send + Sync + 'static,
+{
+    Program::new::<S>(name, version, move |scenario| {
+        AdapterConfig::new(variant, &scenario.node_settings())
+    })
 }
 
 #[cfg(test)]

@@ -18,18 +18,16 @@ use squall_kit::codec::Reader;
 use squall_kit::{Entry, Journal, Members, Recovered, Replica, Snapshot};
 use squall_system::{
     Admin, Boot, Capabilities, Contract, Effects, EntryKind, Halt, HaltReason, Input, LinkContract,
-    MessageKind, Nanos, NodeId, NodeSet, Note, ReadPath, Refusal, Reply, Request, RequestId,
-    Response, Role, Start, Summary, System, Timer, View,
+    MessageKind, Nanos, NodeId, NodeSet, Note, PortableSettings, ReadPath, Refusal, Reply, Request,
+    RequestId, Response, Role, SettingsSupport, Setup, Start, Summary, Support, System, Timer,
+    View,
 };
 
 use crate::applied::Applied;
+use crate::config::{AdapterConfig, BASIC_RAFT, is_snapshot_due};
 use storage::{HAS_SNAPSHOTS, Held, Proposal};
 
 const TICK: Timer = Timer("tick");
-/// By default each tick is a round of the election, which must be longer than a round trip.
-const TICK_NANOS: Nanos = 200_000_000;
-/// Entries between two snapshots.
-const SNAPSHOT_EVERY: usize = 200;
 
 /// What one node sends to another.
 #[derive(Clone)]
@@ -43,6 +41,7 @@ pub(crate) enum Packet {
 /// A node of the library, and all around it.
 pub(crate) struct Node {
     id: NodeId,
+    settings: PortableSettings,
     origin: Snapshot,
     /// `None` while the node is no member.
     paxos: Option<OmniPaxos<Proposal, Held>>,
@@ -56,19 +55,37 @@ pub(crate) struct Node {
 
 impl System for Node {
     /// Whether the library makes snapshots.
-    type Config = bool;
+    type Config = AdapterConfig<bool>;
     type Message = Packet;
 
-    fn contract(_: &bool) -> Contract {
+    fn contract(config: &Self::Config) -> Contract {
+        let settings = SettingsSupport {
+            // Ballot leader election sends one heartbeat per round, and has no equivalent of
+            // Raft's election options.
+            heartbeat_interval: Support::Fixed(config.settings.election_timeout()),
+            pre_vote: Support::Unknown,
+            check_quorum: Support::Unknown,
+            snapshot_every: if config.variant { Support::Honored } else { Support::Fixed(0) },
+            ..BASIC_RAFT
+        };
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
         // A follower forwards what clients propose, and does not report its fate.
         let capabilities =
             Capabilities { answers: false, membership: true, ..Replica::CAPABILITIES };
-        Contract { link, capabilities, voters_min: 2, ..Replica::CONTRACT }
+        Contract { link, capabilities, settings, voters_min: 2, ..Replica::CONTRACT }
     }
 
-    fn boot(snapshots: &bool, mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
-        HAS_SNAPSHOTS.set(*snapshots);
+    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+        config.with(setup)
+    }
+
+    fn boot(
+        config: &Self::Config,
+        mut boot: Boot,
+        effects: &Effects<Packet>,
+    ) -> Result<Self, Halt> {
+        HAS_SNAPSHOTS.set(config.variant);
+        let settings = config.settings;
         let (journal, past) = Journal::open(effects)?;
         if past.is_none() && boot.has_lived {
             let detail = "the disk is empty, and this node has made promises".to_owned();
@@ -83,9 +100,19 @@ impl System for Node {
             held.0.borrow_mut().replay(Reader::new(record.data)).expect("it is read as written");
         }
         let (id, applied) = (boot.id, Applied::recover(&mut boot, &origin, effects));
-        let mut node =
-            Node { id, origin, paxos: None, held, journal, records, applied, change: None };
-        effects.set_timer(TICK, TICK_NANOS, true);
+        let mut node = Node {
+            id,
+            settings,
+            origin,
+            paxos: None,
+            held,
+            journal,
+            records,
+            applied,
+            change: None,
+        };
+        // Each tick is one round of the election, so it must be longer than a round trip.
+        effects.set_timer(TICK, settings.election_timeout(), true);
         node.start(effects);
         node.act(effects);
         Ok(node)
@@ -165,7 +192,8 @@ impl Node {
         let leads = paxos.get_current_leader() == Some((self.id, true));
         self.applied.set_role(if leads { Role::Leader } else { Role::Follower }, term, effects);
         let done = self.applied.len() - self.origin.index as usize;
-        if HAS_SNAPSHOTS.get() && done >= paxos.get_compacted_idx() + SNAPSHOT_EVERY {
+        let since_snapshot = done.saturating_sub(paxos.get_compacted_idx()) as u64;
+        if HAS_SNAPSHOTS.get() && is_snapshot_due(&self.settings, since_snapshot) {
             paxos.snapshot(None, true).expect("only what is decided is compacted");
         }
         for entry in paxos.read_decided_suffix(done).into_iter().flatten() {

@@ -1,5 +1,5 @@
-//! `openraft` 0.9: an async Raft, driven as its documentation says, with options at their defaults but for
-//! more snapshots, on [`squall_kit::runtime`].
+//! Adapter for `openraft` 0.9, an async Raft library, running on [`squall_kit::runtime`]. Timeouts and the
+//! snapshot policy come from the scenario; all other options have their defaults.
 //!
 //! Its log, its state machine and its network are traits; here they are the simulated disk, the store of
 //! `kit` and messages. The library waits for each, and its other tasks go on meanwhile.
@@ -23,10 +23,13 @@ use bytes::Bytes;
 use openraft::{Config, SnapshotPolicy};
 use squall_kit::runtime::program::{Host, Node as Life, Program};
 use squall_kit::runtime::spawn;
+use squall_system::options::MILLI;
 use squall_system::{
-    Capabilities, Contract, Halt, HaltReason, Input, LinkContract, NodeId, Reply, Start, Summary,
+    Capabilities, Contract, Halt, HaltReason, Input, LinkContract, NodeId, PortableSettings, Reply,
+    SettingsSupport, Setup, Start, Summary, Support,
 };
 
+use crate::config::AdapterConfig;
 use network::{Message, Network};
 use requests::Handler;
 use store::Store;
@@ -68,18 +71,36 @@ pub(crate) enum Workarounds {
 }
 
 impl Program for Openraft {
-    type Config = Workarounds;
+    type Config = AdapterConfig<Workarounds>;
     type Message = Message;
 
-    fn contract(_: &Workarounds) -> Contract {
+    fn contract(adapter: &Self::Config) -> Contract {
+        // The library measures time in whole milliseconds.
+        let timing = |millis: u64, requested| match millis.saturating_mul(MILLI) {
+            rounded if rounded == requested => Support::Honored,
+            rounded => Support::Fixed(rounded),
+        };
+        let (requested, library) = (adapter.settings, config(&adapter.settings));
+        let settings = SettingsSupport {
+            election_timeout: timing(library.election_timeout_min, requested.election_timeout()),
+            heartbeat_interval: timing(library.heartbeat_interval, requested.heartbeat_interval()),
+            pre_vote: Support::Fixed(false),
+            check_quorum: Support::Fixed(false),
+            read_mode: adapter.read_index_or_log(),
+            ..SettingsSupport::ALL
+        };
         let link = LinkContract { duplicates: false, ..LinkContract::DATAGRAMS };
         let store = squall_kit::Replica::CAPABILITIES;
         let capabilities = Capabilities { membership: true, joint: true, learners: true, ..store };
-        Contract { link, capabilities, ..squall_kit::Replica::CONTRACT }
+        Contract { link, capabilities, settings, ..squall_kit::Replica::CONTRACT }
     }
 
-    async fn run(workarounds: Workarounds, host: Host<Message>) -> Halt {
-        live(workarounds, host).await.unwrap_or_else(|halt| halt)
+    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+        config.with(setup)
+    }
+
+    async fn run(config: Self::Config, host: Host<Message>) -> Halt {
+        live(config, host).await.unwrap_or_else(|halt| halt)
     }
 
     fn summary(message: &Message) -> Summary {
@@ -87,20 +108,30 @@ impl Program for Openraft {
     }
 }
 
-fn config() -> Config {
+fn config(settings: &PortableSettings) -> Config {
+    let heartbeat_interval = settings.heartbeat_interval().div_ceil(MILLI);
+    let election_timeout = settings.election_timeout().div_ceil(MILLI).max(heartbeat_interval + 1);
     Config {
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(50),
-        max_in_snapshot_log_to_keep: 10,
+        heartbeat_interval,
+        election_timeout_min: election_timeout,
+        election_timeout_max: 2 * election_timeout,
+        snapshot_policy: match settings.snapshot_every {
+            0 => SnapshotPolicy::Never,
+            entries => SnapshotPolicy::LogsSinceLast(entries),
+        },
+        max_in_snapshot_log_to_keep: settings.catch_up_entries,
         ..Config::default()
     }
 }
 
-async fn live(workarounds: Workarounds, host: Host<Message>) -> Result<Halt, Halt> {
-    let store = Store::open(&host, workarounds)?;
+async fn live(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> Result<Halt, Halt> {
+    let store = Store::open(&host, adapter.variant)?;
     let recovered = store.state().last_log_id();
     let network = Network::new(store.clone());
     let (log, machine) = (store.clone(), store.clone());
-    let raft = Raft::new(host.id(), Arc::new(config()), network.clone(), log, machine).await;
+    let raft =
+        Raft::new(host.id(), Arc::new(config(&adapter.settings)), network.clone(), log, machine)
+            .await;
     // It refuses to start if log and snapshot do not fit, as after a sync that lied.
     let raft =
         raft.map_err(|fatal| Halt { reason: HaltReason::Inconsistent, ..Halt::library(&fatal) })?;

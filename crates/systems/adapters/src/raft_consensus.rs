@@ -21,11 +21,13 @@ use raft_consensus::{ClientId, Consensus, ConsensusHandler, Log, LogIndex, Serve
 use squall_kit::{Entry, RaftState, Recovered, Replica};
 use squall_system::{
     Boot, Contract, Effects, EntryKind, EntryMark, Halt, Input, LinkContract, MessageKind, Nanos,
-    Random, Refusal, Reply, Role, Summary, System, Timer, View,
+    PortableSettings, Random, Refusal, Reply, Role, SettingsSupport, Setup, Summary, Support,
+    System, Timer, View,
 };
 
+use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
+
 const TICK: Timer = Timer("tick");
-const MILLISECOND: Nanos = 1_000_000;
 
 /// A node of the library, and all around it.
 pub(crate) struct Node {
@@ -36,18 +38,32 @@ pub(crate) struct Node {
     /// When the library's timeouts are over; 0 names that of elections, others are peers.
     deadlines: BTreeMap<u64, Nanos>,
     replica: Replica,
+    settings: PortableSettings,
     random: Box<dyn Random>,
 }
 
 impl System for Node {
-    type Config = ();
+    type Config = AdapterConfig;
     type Message = PeerMessage;
 
-    fn contract(_: &()) -> Contract {
-        Contract { link: LinkContract::STREAMS, ..Replica::CONTRACT }
+    fn contract(_: &AdapterConfig) -> Contract {
+        let settings = SettingsSupport {
+            snapshot_every: Support::Fixed(0),
+            catch_up_entries: Support::Unknown,
+            ..BASIC_RAFT
+        };
+        Contract { link: LinkContract::STREAMS, settings, ..Replica::CONTRACT }
     }
 
-    fn boot(_: &(), mut boot: Boot, effects: &Effects<PeerMessage>) -> Result<Self, Halt> {
+    fn configured(config: &AdapterConfig, setup: &Setup) -> AdapterConfig {
+        config.with(setup)
+    }
+
+    fn boot(
+        config: &AdapterConfig,
+        mut boot: Boot,
+        effects: &Effects<PeerMessage>,
+    ) -> Result<Self, Halt> {
         let (replica, past) = Replica::open(&mut boot, effects)?;
         let past = past.unwrap_or_default();
         let held = Held(Rc::new(RefCell::new((past.log.len(), past))));
@@ -56,9 +72,10 @@ impl System for Node {
         let peers = peers.map(ServerId).collect();
         let raft = Consensus::new(ServerId(boot.id), peers, held.clone(), machine);
         let raft = raft.map_err(|error| Halt::library(&error))?;
-        let deadlines = BTreeMap::new();
-        let mut node = Node { raft, held, applied, deadlines, replica, random: boot.random };
-        effects.set_timer(TICK, 10 * MILLISECOND, true);
+        let (deadlines, settings) = (BTreeMap::new(), config.settings);
+        let mut node =
+            Node { raft, held, applied, deadlines, replica, settings, random: boot.random };
+        effects.set_timer(TICK, settings.tick, true);
         let mut asked = Asked::default();
         node.raft.init(&mut asked);
         node.act(boot.now, asked, effects);
@@ -137,12 +154,14 @@ impl Node {
     fn act(&mut self, now: Nanos, asked: Asked, effects: &Effects<PeerMessage>) {
         for (timeout, is_set) in asked.timeouts {
             let (name, after) = match timeout {
-                ConsensusTimeout::Election => (0, 200 + self.random.below(200)),
-                ConsensusTimeout::Heartbeat(peer) => (peer.0, 50),
+                ConsensusTimeout::Election => {
+                    (0, random_election_timeout(&self.settings, &mut *self.random))
+                }
+                ConsensusTimeout::Heartbeat(peer) => (peer.0, self.settings.heartbeat_interval()),
             };
             self.deadlines.remove(&name);
             if is_set {
-                self.deadlines.insert(name, now + after * MILLISECOND);
+                self.deadlines.insert(name, now.saturating_add(after));
             }
         }
         let role = match self.raft.get_state() {

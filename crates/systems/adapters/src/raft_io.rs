@@ -14,14 +14,13 @@ use raft_io::{
 use squall_kit::{Entry, Members, RaftState, Recovered, Replica};
 use squall_system::{
     Admin, Boot, Capabilities, ConfChange, Contract, Effects, EntryKind, EntryMark, Halt, Input,
-    MessageKind, Nanos, ReadMode, Refusal, Reply, Request, RequestId, Role, Summary, System, Timer,
-    View,
+    MessageKind, Nanos, ReadMode, Refusal, Reply, Request, RequestId, Role, SettingsSupport, Setup,
+    Summary, Support, System, Timer, View,
 };
 
+use crate::config::{AdapterConfig, BASIC_RAFT};
+
 const TICK: Timer = Timer("tick");
-const TICK_NANOS: Nanos = 20_000_000;
-/// Entries between two snapshots.
-const SNAPSHOT_EVERY: usize = 50;
 
 /// A node of the library, and all around it.
 pub(crate) struct Node {
@@ -30,20 +29,30 @@ pub(crate) struct Node {
 }
 
 impl System for Node {
-    type Config = ();
+    type Config = AdapterConfig;
     type Message = Message;
 
-    fn contract(_: &()) -> Contract {
+    fn contract(config: &AdapterConfig) -> Contract {
+        let read_mode = config.read_index_or_log();
+        let settings = SettingsSupport { pre_vote: Support::Fixed(true), read_mode, ..BASIC_RAFT };
         let capabilities = Capabilities {
             membership: true,
             learners: true,
             transfer: true,
             ..Replica::CAPABILITIES
         };
-        Contract { capabilities, ..Replica::CONTRACT }
+        Contract { capabilities, settings, ..Replica::CONTRACT }
     }
 
-    fn boot(_: &(), mut boot: Boot, effects: &Effects<Message>) -> Result<Self, Halt> {
+    fn configured(config: &AdapterConfig, setup: &Setup) -> AdapterConfig {
+        config.with(setup)
+    }
+
+    fn boot(
+        config: &AdapterConfig,
+        mut boot: Boot,
+        effects: &Effects<Message>,
+    ) -> Result<Self, Halt> {
         let (mut replica, past) = Replica::open(&mut boot, effects)?;
         let Members { voters, learners, .. } = replica.members();
         // In the library's snapshots the learners come after the greatest id.
@@ -57,10 +66,13 @@ impl System for Node {
         let past = past.unwrap_or_default();
         let past = Recovered { snapshot: replica.snapshot().clone(), ..past };
         let log = log(past).map_err(|error| Halt::library(&error))?;
+        let settings = config.settings;
         let config = RaftConfig::new(boot.id, [squall_system::NodeSet::MAX])
             .with_seed(boot.random.next_u64())
-            .with_snapshot_threshold(SNAPSHOT_EVERY);
-        effects.set_timer(TICK, TICK_NANOS, true);
+            .with_election_timeout(settings.election_ticks, 2 * settings.election_ticks)
+            .with_heartbeat_interval(settings.heartbeat_ticks)
+            .with_snapshot_threshold(settings.snapshot_every as usize);
+        effects.set_timer(TICK, settings.tick, true);
         let mut node = Node { raft: RaftNode::with_log(config, log), replica };
         node.enter(effects);
         Ok(node)

@@ -21,20 +21,22 @@ use slog::{Discard, Logger, o};
 use squall_kit::{Members, RaftState, Replica};
 use squall_system::{
     Admin, Boot, Capabilities, ConfChange, Contract, Effect, Effects, EntryMark, Halt, HaltReason,
-    Input, MessageKind, Nanos, Note, Op, Random, ReadMode, ReadPath, Refusal, Reply, Request,
-    RequestId, Role, Summary, System, Timer, View,
+    Input, MessageKind, Nanos, Note, Op, PortableSettings, Random, ReadMode, ReadPath, Refusal,
+    Reply, Request, RequestId, Role, SettingsSupport, Setup, Summary, Support, System, Timer, View,
 };
 
+use crate::config::AdapterConfig;
 pub(crate) use habits::{Care, Habits};
 
 const TICK: Timer = Timer("tick");
-const TICK_NANOS: Nanos = 20_000_000;
-/// After so many ticks a node that was removed ends. Until then it helps others to learn of it.
-const LEAVING_TICKS: u32 = 200;
+/// Number of election timeouts after which a removed node exits. Until then, it helps the other nodes
+/// learn of its removal.
+const LEAVING_ELECTION_TIMEOUTS: u32 = 10;
 
 /// A node of the library, and all around it.
 pub(crate) struct Node {
     habits: Habits,
+    settings: PortableSettings,
     raft: RawNode<MemStorage>,
     replica: Replica,
     random: Box<dyn Random>,
@@ -47,22 +49,47 @@ pub(crate) struct Node {
 }
 
 impl System for Node {
-    type Config = Habits;
+    type Config = AdapterConfig<Habits>;
     type Message = Message;
 
-    fn contract(habits: &Habits) -> Contract {
+    fn contract(config: &Self::Config) -> Contract {
+        let habits = config.variant;
+        let effective = habits.effective(config.settings);
+        let quorum =
+            if habits.has(Care::Quorum) { Support::Honored } else { Support::Fixed(false) };
+        let uses_leases = habits == Habits::Leases;
+        let settings = SettingsSupport {
+            pre_vote: quorum,
+            check_quorum: if uses_leases { Support::Fixed(true) } else { quorum },
+            read_mode: match config.read_mode {
+                ReadMode::Log => Support::Honored,
+                _ if uses_leases => Support::Fixed(ReadMode::Lease),
+                _ => Support::Fixed(ReadMode::ReadIndex),
+            },
+            ..SettingsSupport::ALL
+        };
         let capabilities = Capabilities {
             membership: true,
             joint: true,
             learners: true,
             transfer: true,
-            undisturbed: habits.has(Care::Quorum),
+            lease_reads: uses_leases,
+            undisturbed: effective.pre_vote && effective.check_quorum,
             ..Replica::CAPABILITIES
         };
-        Contract { capabilities, ..Replica::CONTRACT }
+        Contract { capabilities, settings, ..Replica::CONTRACT }
     }
 
-    fn boot(habits: &Habits, mut boot: Boot, effects: &Effects<Message>) -> Result<Self, Halt> {
+    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+        config.with(setup)
+    }
+
+    fn boot(
+        config: &Self::Config,
+        mut boot: Boot,
+        effects: &Effects<Message>,
+    ) -> Result<Self, Halt> {
+        let (habits, settings) = (config.variant, config.variant.effective(config.settings));
         let (mut replica, past) = Replica::open(&mut boot, effects)?;
         let Members { voters, learners, .. } = replica.members();
         if past.is_none() && !voters.is_empty() {
@@ -74,12 +101,13 @@ impl System for Node {
         }
         let applied = replica.snapshot().index;
         let storage = stored::storage(replica.snapshot(), &past.unwrap_or_default());
-        let config = habits.config(boot.id, applied, &mut *boot.random);
+        let config = habits.config(&settings, boot.id, applied, &mut *boot.random);
         let raft = RawNode::new(&config, storage, &Logger::root(Discard, o!()));
         let raft = raft.map_err(|error| Halt::library(&error))?;
-        effects.set_timer(TICK, TICK_NANOS, true);
-        let (habits, random, saving) = (*habits, boot.random, VecDeque::new());
-        let mut node = Node { habits, raft, replica, random, timeout: 0, leaving: 0, saving };
+        effects.set_timer(TICK, settings.tick, true);
+        let (random, saving) = (boot.random, VecDeque::new());
+        let mut node =
+            Node { habits, settings, raft, replica, random, timeout: 0, leaving: 0, saving };
         node.enter_snapshot(effects);
         node.learn_commit(effects);
         Ok(node)
@@ -150,7 +178,8 @@ impl System for Node {
 impl Node {
     fn tick(&mut self, effects: &Effects<Message>) {
         self.leaving = if self.is_removed() { self.leaving + 1 } else { 0 };
-        if self.leaving > LEAVING_TICKS && self.habits.has(Care::Leave) {
+        let leaving_ticks = LEAVING_ELECTION_TIMEOUTS * self.settings.election_ticks;
+        if self.leaving > leaving_ticks && self.habits.has(Care::Leave) {
             let detail = "the cluster has removed this node".to_owned();
             return effects.halt(Halt { reason: HaltReason::Removed, detail });
         }

@@ -1,10 +1,8 @@
 //! Each library in a calm cluster.
 
-use squall::Program;
-
 use crate::openraft::{self, Workarounds};
 use crate::raft_rs::Habits;
-use crate::{raft, systems};
+use crate::{adapter, raft, systems};
 
 /// All but the last one: `raft-consensus` fails without any fault.
 #[test]
@@ -19,14 +17,13 @@ fn every_library_serves_a_calm_cluster() {
 /// `openraft` goes on as leader after a restart, without an election, and everybody must see that it leads.
 #[test]
 fn a_leader_that_starts_again_may_lead_on() {
-    let careful =
-        Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::Answers);
+    let careful = adapter::<openraft::Node, _>("openraft-0.9", "0.9.25", Workarounds::Answers);
     squall::test(careful, "single-node", 3);
 }
 
 #[test]
 fn openraft_changes_its_members() {
-    let careful = Program::new::<openraft::Node>("openraft-0.9", "0.9.25", |_| Workarounds::All);
+    let careful = adapter::<openraft::Node, _>("openraft-0.9", "0.9.25", Workarounds::All);
     squall::test(careful, "grow-and-shrink", 2);
 }
 

@@ -165,7 +165,10 @@ pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
 
 /// Runs a plan with a mistake that is in no list.
 pub fn run_with(plant: Plant, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
-    let config = PlantedConfig { node: squall_node::Config::from_settings(&plan.scenario.node_settings()), plant };
+    let config = PlantedConfig {
+        node: squall_node::Config::from_settings(&plan.scenario.node_settings()),
+        plant,
+    };
     let mut plan = Cow::Borrowed(plan);
     if let Plant::Scenario(change) = plant {
         change(&mut plan.to_mut().scenario);

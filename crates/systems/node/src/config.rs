@@ -80,8 +80,11 @@ system_options! {
 
 impl Config {
     /// The reference node honors every portable setting.
-    pub const SUPPORT: SettingsSupport =
-        SettingsSupport { options: Config::SPECS, profiles: &[RAFTEXAMPLE], ..SettingsSupport::ALL };
+    pub const SUPPORT: SettingsSupport = SettingsSupport {
+        options: Config::SPECS,
+        profiles: &[RAFTEXAMPLE],
+        ..SettingsSupport::ALL
+    };
 
     /// Creates the configuration for a scenario's node settings.
     #[must_use]

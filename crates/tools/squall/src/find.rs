@@ -110,10 +110,12 @@ pub(crate) fn check_settings(
     color: Color,
 ) -> Result<(), CommandError> {
     let contract = program::contract(scenario);
-    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract).map_err(|problems| {
-        let message = problems.render(color.on_stderr()).trim_end().to_owned();
-        CommandError { code: exit::BAD_INPUT, message }
-    })
+    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract).map_err(
+        |problems| {
+            let message = problems.render(color.on_stderr()).trim_end().to_owned();
+            CommandError { code: exit::BAD_INPUT, message }
+        },
+    )
 }
 
 /// Every signature in `[expect]` can be reported, and every key of `[excuse]` names a check: a

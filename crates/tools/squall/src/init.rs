@@ -116,8 +116,10 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
 }
 
 fn of_repository(workflow: Option<String>) -> Files {
-    let schema =
-        serde_json::to_string_pretty(&squall_scenario::scenario_schema(crate::program::declared_options())).expect("no odd keys");
+    let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(
+        crate::program::declared_options(),
+    ))
+    .expect("no odd keys");
     let mut files = vec![
         (SCENARIO, include_str!("init/scenario.toml").to_owned()),
         ("scenarios/scenario.schema.json", schema + "\n"),

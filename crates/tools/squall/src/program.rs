@@ -108,9 +108,7 @@ impl Program {
             takes_flaws: true,
             // All of them are in the scenario.
             options: Box::new(|_| String::new()),
-            contract: Box::new(|scenario| {
-                RaftNode::contract(&node_config(scenario))
-            }),
+            contract: Box::new(|scenario| RaftNode::contract(&node_config(scenario))),
             run: Box::new(squall_bugs::run),
         }
     }

@@ -20,9 +20,12 @@ type boot struct {
 	Voters         []uint64
 	Seed           string
 	Tick           uint64
-	ElectionTicks  int  `json:"election_ticks"`
-	HeartbeatTicks int  `json:"heartbeat_ticks"`
-	HasLived       bool `json:"has_lived"`
+	ElectionTicks  int    `json:"election_ticks"`
+	HeartbeatTicks int    `json:"heartbeat_ticks"`
+	PreVote        bool   `json:"pre_vote"`
+	CheckQuorum    bool   `json:"check_quorum"`
+	SnapshotEvery  uint64 `json:"snapshot_every"`
+	HasLived       bool   `json:"has_lived"`
 	Files          map[string][]byte
 }
 

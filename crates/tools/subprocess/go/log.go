@@ -15,9 +15,6 @@ import (
 
 const logFile, nextFile = "log", "log.next"
 
-// Entries between two snapshots.
-const snapshotEvery = 100
-
 var noSync = flag.Bool("no-sync", false, "never sync what is appended to the log: a mistake that Squall must find")
 
 // A record is what a Ready wants to be durable.
@@ -99,7 +96,7 @@ func (n *node) save(rd raft.Ready) {
 
 // compact takes a snapshot if it is time, and after each change: a node ignores a snapshot that does not name it.
 func (n *node) compact() {
-	if first, _ := n.storage.FirstIndex(); n.applied >= first+snapshotEvery || n.members.index >= first {
+	if first, _ := n.storage.FirstIndex(); (n.SnapshotEvery > 0 && n.applied >= first+n.SnapshotEvery) || n.members.index >= first {
 		_, err := n.storage.CreateSnapshot(n.applied, &n.members.ConfState, encode(content{n.state, n.members.index}))
 		check(err)
 		check(n.storage.Compact(n.applied))

@@ -72,7 +72,7 @@ func start(b boot) *node {
 func (n *node) startRaft() {
 	config := &raft.Config{
 		ID: n.ID, ElectionTick: n.ElectionTicks, HeartbeatTick: n.HeartbeatTicks, Storage: n.storage,
-		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, PreVote: true, CheckQuorum: true, Applied: n.applied,
+		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, PreVote: n.PreVote, CheckQuorum: n.CheckQuorum, Applied: n.applied,
 		// Without sessions, a request that is forwarded twice would happen twice.
 		DisableProposalForwarding: true,
 	}
@@ -198,6 +198,8 @@ func main() {
 			check(out.Encode(object{
 				"name": "etcd-raft", "version": "3.4", "links": "datagrams", "restart": "durable",
 				"offers": []string{"delete", "cas", "append", "undisturbed", "membership", "joint", "learners"},
+				"honors": []string{"election_timeout", "heartbeat_interval", "pre_vote", "check_quorum", "snapshot_every"},
+				"fixed":  object{"catch_up_entries": 0, "read_mode": "read-index"},
 			}))
 			continue
 		case hostLine.Boot != nil:

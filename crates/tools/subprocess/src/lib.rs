@@ -24,7 +24,8 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, Nanos, NodeId, NodeSet, NodeSettings, Setup, Start, Summary, System, View,
+    Boot, Contract, Effects, Halt, Input, Nanos, NodeId, NodeSet, NodeSettings, Setup, Start,
+    Summary, Support, System, View,
 };
 
 use child::Child;
@@ -64,7 +65,13 @@ impl System for Process {
     type Message = Message;
 
     fn contract(config: &Config) -> Contract {
-        config.contract
+        // `undisturbed` relies on pre-vote and check-quorum, which a scenario may turn off.
+        let (mut contract, requested) = (config.contract, config.settings.portable);
+        let is_off = |support: Support<bool>, is_on: bool| support == Support::Honored && !is_on;
+        contract.capabilities.undisturbed &=
+            !is_off(contract.settings.pre_vote, requested.pre_vote)
+                && !is_off(contract.settings.check_quorum, requested.check_quorum);
+        contract
     }
 
     fn configured(config: &Config, setup: &Setup) -> Config {

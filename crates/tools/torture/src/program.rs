@@ -66,7 +66,14 @@ impl Program {
             dialect = Dialect::Templates(Arc::new(Templates::raftexample()));
             flags.extend(["--compat".to_owned(), "raftexample".to_owned()]);
         }
-        Program { path, interface, flags, settings: scenario.node_settings(), dialect, credentials: None }
+        Program {
+            path,
+            interface,
+            flags,
+            settings: scenario.node_settings(),
+            dialect,
+            credentials: None,
+        }
     }
 
     /// The program beside another one, or else the one of the path.

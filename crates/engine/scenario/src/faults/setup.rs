@@ -49,7 +49,12 @@ fn fields() -> impl Iterator<Item = &'static Field<PortableSettings>> {
 impl SetupChoices {
     /// A setup; `choose` picks a place among so many.
     pub fn choose(&self, mut choose: impl FnMut(usize) -> usize) -> Setup {
-        Setup(self.0.iter().map(|(key, values)| (key.clone(), values[choose(values.len())])).collect())
+        Setup(
+            self.0
+                .iter()
+                .map(|(key, values)| (key.clone(), values[choose(values.len())]))
+                .collect(),
+        )
     }
 
     /// Notes a problem if a node could come back with options that do not go together.

@@ -44,7 +44,9 @@ impl<T: Setting> Form<T> for Kind {
     fn write(&self, value: &T) -> Option<Json> {
         match (self, value.value()) {
             (Kind::Chance, parts) => Some(write_ppm(Ppm::of(parts)).into()),
-            (Kind::Duration(_), Plain::Int(nanos)) | (_, Plain::Duration(nanos)) => Some(write_duration(nanos).into()),
+            (Kind::Duration(_), Plain::Int(nanos)) | (_, Plain::Duration(nanos)) => {
+                Some(write_duration(nanos).into())
+            }
             (_, Plain::Int(number)) => Some(number.into()),
             (_, Plain::Flag(flag)) => Some(flag.into()),
             (_, Plain::Bound(bound)) => bound.map(Json::from),

@@ -6,3 +6,4 @@ mod hostile;
 mod problems;
 mod round_trip;
 mod schema;
+mod settings;

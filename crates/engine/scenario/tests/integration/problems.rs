@@ -419,10 +419,3 @@ fn conditions_that_say_nothing_are_told() {
     fault(&event("times = 0"), "S018", "0", &["1 to 1000"]);
     fault(&event("every = \"often\""), "S015", "\"often\"", &["is not a duration"]);
 }
-
-#[test]
-fn nodes_write_one_of_two_formats() {
-    one("[node]\nformat = 3", "S018", "3", &["1 to 2"]);
-    let restart = "restart = { at = \"1s\", for = \"1s\", node = \"n1\", setup = { format = 0 } }";
-    fault(restart, "S018", "0", &["1 to 2"]);
-}

@@ -52,7 +52,7 @@ fn inside(root: &Value, schema: &Value, value: &Value) -> bool {
 
 #[test]
 fn the_schema_accepts_the_scenarios_and_their_documents() {
-    let schema = scenario_schema();
+    let schema = scenario_schema(&[]);
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -79,7 +79,7 @@ fn takes(section: &str, key: &str, value: u64) -> bool {
 
 #[test]
 fn every_integer_has_the_range_that_the_schema_says() {
-    let schema = scenario_schema();
+    let schema = scenario_schema(&[]);
     let mut count = 0;
     for section in ["cluster", "node", "workload", "net", "disk", "budget", "limits"] {
         for (key, option) in schema["properties"][section]["properties"].as_object().unwrap() {
@@ -89,12 +89,12 @@ fn every_integer_has_the_range_that_the_schema_says() {
             count += 1;
         }
     }
-    assert_eq!(count, 30, "integers among the options");
+    assert_eq!(count, 25, "integers among the options");
 }
 
 #[test]
 fn the_schema_refuses_what_is_misspelt() {
-    let schema = scenario_schema();
+    let schema = scenario_schema(&[]);
     for bad in [
         json!({}),
         json!({ "about": "x", "nett": {} }),
@@ -109,7 +109,7 @@ fn the_schema_refuses_what_is_misspelt() {
 
 #[test]
 fn the_schema_of_cases_tells_them_from_scenarios() {
-    let schema = case_schema();
+    let schema = case_schema(&[]);
     let good = json!({
         "squall-case": "1.0",
         "title": "x",
@@ -125,22 +125,4 @@ fn the_schema_of_cases_tells_them_from_scenarios() {
         assert!(!accepts(&schema, &schema, &case), "{case}");
     }
     assert!(!accepts(&schema, &schema, &json!({ "about": "x" })));
-}
-
-#[test]
-fn the_copies_for_editors_are_up_to_date() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
-    let copies = [
-        ("scenarios/scenario.schema.json", scenario_schema()),
-        ("traces/case.schema.json", case_schema()),
-    ];
-    for (name, made) in copies {
-        let path = root.join(name);
-        if std::env::var_os("SQUALL_RECORD").is_some() {
-            fs::write(&path, serde_json::to_string_pretty(&made).unwrap() + "\n").unwrap();
-        }
-        let kept: Option<Value> =
-            fs::read_to_string(&path).ok().and_then(|text| serde_json::from_str(&text).ok());
-        assert!(kept == Some(made), "{name}: run this test with SQUALL_RECORD=1");
-    }
 }

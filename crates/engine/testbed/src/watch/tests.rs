@@ -22,7 +22,12 @@ fn start(watch: &mut Watch, at: Nanos, node: NodeId) {
 fn three() -> Watch {
     let text = "about = \"a test\"\n[cluster]\nnodes = 3\nclients = 1\n";
     let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).expect("it is sound");
-    let mut watch = Watch::new(&crate::plan(&scenario, 1), NodeSet::first(3), true, scenario.node.election_timeout());
+    let mut watch = Watch::new(
+        &crate::plan(&scenario, 1),
+        NodeSet::first(3),
+        true,
+        scenario.node.election_timeout(),
+    );
     (1..=3).for_each(|node| start(&mut watch, 0, node));
     watch
 }

@@ -28,6 +28,13 @@ pub trait Program: 'static {
     /// See [`System::contract`].
     fn contract(config: &Self::Config) -> Contract;
 
+    /// Returns the configuration for a restart with `setup`. See [`System::configured`].
+    #[must_use]
+    fn configured(config: &Self::Config, setup: &squall_system::Setup) -> Self::Config {
+        let _ = setup;
+        config.clone()
+    }
+
     /// The life of a node, from a start to its end. A crash ends it where it waits.
     fn run(config: Self::Config, host: Host<Self::Message>)
     -> impl Future<Output = Halt> + 'static;
@@ -196,6 +203,10 @@ impl<P: Program> Node<P> {
 impl<P: Program> System for Node<P> {
     type Config = P::Config;
     type Message = P::Message;
+
+    fn configured(config: &P::Config, setup: &squall_system::Setup) -> P::Config {
+        P::configured(config, setup)
+    }
 
     fn contract(config: &P::Config) -> Contract {
         P::contract(config)

@@ -9,16 +9,15 @@ use bytes::Bytes;
 use squall_kit::{RaftState, Replica, Snapshot};
 use squall_system::{
     Admin, Boot, Capabilities, Contract, Effects, EntryMark, Halt, Input, LinkContract,
-    MessageKind, Nanos, Random, Refusal, Reply, Request, Role, Start, Summary, System, Timer, View,
+    MessageKind, Nanos, PortableSettings, Random, Refusal, Reply, Request, Role, Setup, Start,
+    Summary, System, Timer, View,
 };
 
 use super::library::{self, Action, ClusterConfig, LogPosition, Message, NodeId};
 use super::stored::{self, ids};
+use crate::config::{AdapterConfig, BASIC_RAFT, is_snapshot_due, random_election_timeout};
 
 const TIMEOUT: Timer = Timer("timeout");
-const MILLISECOND: Nanos = 1_000_000;
-/// Entries between two snapshots.
-const SNAPSHOT_EVERY: u64 = 200;
 
 /// What one node sends to another.
 #[derive(Clone)]
@@ -32,23 +31,32 @@ pub(crate) enum Packet {
 pub(crate) struct Node {
     raft: library::Node,
     replica: Replica,
+    settings: PortableSettings,
     random: Box<dyn Random>,
     /// The newest term of which it has heard the leader, and that leader.
     heard: (u64, u64),
 }
 
 impl System for Node {
-    type Config = ();
+    type Config = AdapterConfig;
     type Message = Packet;
 
-    fn contract(_: &()) -> Contract {
+    fn contract(_: &AdapterConfig) -> Contract {
         let capabilities =
             Capabilities { membership: true, joint: true, learners: true, ..Replica::CAPABILITIES };
         let link = LinkContract { duplicates: false, ..LinkContract::DATAGRAMS };
-        Contract { link, capabilities, ..Replica::CONTRACT }
+        Contract { link, capabilities, settings: BASIC_RAFT, ..Replica::CONTRACT }
     }
 
-    fn boot(_: &(), mut boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+    fn configured(config: &AdapterConfig, setup: &Setup) -> AdapterConfig {
+        config.with(setup)
+    }
+
+    fn boot(
+        config: &AdapterConfig,
+        mut boot: Boot,
+        effects: &Effects<Packet>,
+    ) -> Result<Self, Halt> {
         let (replica, recovered) = Replica::open(&mut boot, effects)?;
         let id = NodeId::new(boot.id);
         let raft = match (recovered, boot.start) {
@@ -65,7 +73,8 @@ impl System for Node {
             }
             (None, _) => library::Node::start(id),
         };
-        let mut node = Node { raft, replica, random: boot.random, heard: (0, 0) };
+        let settings = config.settings;
+        let mut node = Node { raft, replica, settings, random: boot.random, heard: (0, 0) };
         node.act(&[], effects);
         Ok(node)
     }
@@ -239,7 +248,8 @@ impl Node {
     fn compact(&mut self, effects: &Effects<Packet>) {
         let (log, applied) = (self.raft.log(), self.view().applied);
         let last = self.replica.snapshot().index;
-        if (applied >= last + SNAPSHOT_EVERY || log.snapshot_position().index.get() > last)
+        if (is_snapshot_due(&self.settings, applied - last)
+            || log.snapshot_position().index.get() > last)
             && let Some((at, config)) = log.get_position_and_config(applied.into())
         {
             self.replica.take_snapshot(stored::bytes(config), effects);
@@ -258,10 +268,10 @@ impl Node {
 
     fn set_timeout(&mut self, effects: &Effects<Packet>) {
         let after = match self.raft.role().is_leader() {
-            true => 50,
-            false => 200 + self.random.below(200),
+            true => self.settings.heartbeat_interval(),
+            false => random_election_timeout(&self.settings, &mut *self.random),
         };
-        effects.set_timer(TIMEOUT, after * MILLISECOND, false);
+        effects.set_timer(TIMEOUT, after, false);
     }
 
     fn raft_state(&self) -> RaftState {

@@ -2,7 +2,7 @@
 //! [`Care`] can be left out, so that a run shows what it is good for.
 
 use raft::{Config, ReadOnlyOption};
-use squall_system::Random;
+use squall_system::{PortableSettings, Random};
 
 /// What the documentation or the examples leave out, or tell otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,14 +66,38 @@ impl Habits {
         self != Habits::Plain && self != Habits::Without(care)
     }
 
+    /// Returns the settings that are in effect in this mode.
+    pub(crate) fn effective(self, requested: PortableSettings) -> PortableSettings {
+        PortableSettings {
+            pre_vote: requested.pre_vote && self.has(Care::Quorum),
+            // The library rejects lease reads without check-quorum.
+            check_quorum: (requested.check_quorum && self.has(Care::Quorum))
+                || self == Habits::Leases,
+            ..requested
+        }
+    }
+
     /// The options of a start.
-    pub(crate) fn config(self, id: u64, applied: u64, random: &mut dyn Random) -> Config {
-        let (check_quorum, pre_vote) = (self.has(Care::Quorum), self.has(Care::Quorum));
+    pub(crate) fn config(
+        self,
+        settings: &PortableSettings,
+        id: u64,
+        applied: u64,
+        random: &mut dyn Random,
+    ) -> Config {
         // The library draws from so many timeouts that it never draws the one that is set: so a new draw
         // is seen, and replaced.
         let max_election_tick = usize::MAX / 2;
-        let usual =
-            Config { id, applied, max_election_tick, check_quorum, pre_vote, ..Config::default() };
+        let usual = Config {
+            id,
+            applied,
+            max_election_tick,
+            election_tick: settings.election_ticks as usize,
+            heartbeat_tick: settings.heartbeat_ticks as usize,
+            check_quorum: settings.check_quorum,
+            pre_vote: settings.pre_vote,
+            ..Config::default()
+        };
         match self {
             Habits::Careful | Habits::Without(_) | Habits::Plain => usual,
             Habits::Async | Habits::Groups => usual,

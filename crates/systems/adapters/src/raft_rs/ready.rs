@@ -8,9 +8,8 @@ use squall_system::{Effect, Effects, Nanos, Role, Timer, View};
 
 use super::habits::{Care, Habits};
 use super::{Node, stored};
+use crate::config::is_snapshot_due;
 
-/// Entries between two snapshots.
-const SNAPSHOT_EVERY: u64 = 50;
 pub(super) const SAVED: Timer = Timer("saved");
 /// With [`Habits::Async`], the library hears within this time that more is durable.
 const SAVING_NANOS_MAX: Nanos = 8_000_000;
@@ -26,10 +25,13 @@ impl Node {
                 self.raft.raft.become_follower(term, raft::INVALID_ID);
             }
         }
-        if self.replica.view().applied >= self.replica.snapshot().index + SNAPSHOT_EVERY {
+        let since_snapshot = self.replica.view().applied - self.replica.snapshot().index;
+        if is_snapshot_due(&self.settings, since_snapshot) {
             let members = stored::context(&self.conf_state());
             let snapshot = self.replica.take_snapshot(members, effects);
-            self.raft.store().wl().compact(snapshot.index).expect("it is applied");
+            // The retained entries are in memory only, so a restart drops them.
+            let first_retained = snapshot.index.saturating_sub(self.settings.catch_up_entries);
+            self.raft.store().wl().compact(first_retained).expect("it is applied");
         }
     }
 

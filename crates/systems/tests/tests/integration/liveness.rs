@@ -298,26 +298,27 @@ fn what_is_not_healed_stays_broken() {
         let mut broken: Option<NodeSet> = None;
         let mut up: BTreeMap<u64, bool> = BTreeMap::new();
         let report =
-            squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
-                .kind
-            {
-                Kind::FaultStart { name, detail, .. } if name == "broken" => {
-                    broken = Some(detail.nodes);
-                }
-                Kind::Start { node, .. } => {
-                    up.insert(*node, true);
-                    let stays = broken.is_some_and(|broken| broken.contains(*node));
-                    assert!(!stays, "seed {seed}: n{node} starts, and should stay broken");
-                }
-                Kind::Crash { node, .. } | Kind::Halt { node, .. } => {
-                    up.insert(*node, false);
-                }
-                Kind::Receive { message, .. } => {
-                    let cut = broken.is_some_and(|broken| broken.contains(message.to));
-                    assert!(!cut, "seed {seed}: n{} hears, and should not", message.to);
-                }
-                _ => {}
-            });
+            squall_bugs::run(
+                &squall_testbed::plan(&scenario, seed),
+                &mut |event| match &event.kind {
+                    Kind::FaultStart { name, detail, .. } if name == "broken" => {
+                        broken = Some(detail.nodes);
+                    }
+                    Kind::Start { node, .. } => {
+                        up.insert(*node, true);
+                        let stays = broken.is_some_and(|broken| broken.contains(*node));
+                        assert!(!stays, "seed {seed}: n{node} starts, and should stay broken");
+                    }
+                    Kind::Crash { node, .. } | Kind::Halt { node, .. } => {
+                        up.insert(*node, false);
+                    }
+                    Kind::Receive { message, .. } => {
+                        let cut = broken.is_some_and(|broken| broken.contains(message.to));
+                        assert!(!cut, "seed {seed}: n{} hears, and should not", message.to);
+                    }
+                    _ => {}
+                },
+            );
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
         for node in broken.unwrap_or_default().iter() {
             match up.get(&node) {
@@ -337,9 +338,7 @@ fn recoveries_are_measured() {
     let scenario = scenario(crashes);
     let mut all = squall_trace::Histogram::default();
     for seed in 0..5 {
-        all.join(
-            &squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries,
-        );
+        all.join(&squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries);
     }
     // The start, and each time that the lights went on again.
     assert!(all.count() > 20, "{} recoveries", all.count());
@@ -390,16 +389,17 @@ fn an_operator_does_not_rely_on_nodes_that_lost_their_disks() {
     for seed in 0..30 {
         let mut last = (0, NodeSet::EMPTY);
         let report =
-            squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |event| match &event
-                .kind
-            {
-                Kind::Note { note: squall_system::Note::Conf { index, voters, .. }, .. }
-                    if *index > last.0 =>
-                {
-                    last = (*index, *voters);
-                }
-                _ => {}
-            });
+            squall_bugs::run(
+                &squall_testbed::plan(&scenario, seed),
+                &mut |event| match &event.kind {
+                    Kind::Note {
+                        note: squall_system::Note::Conf { index, voters, .. }, ..
+                    } if *index > last.0 => {
+                        last = (*index, *voters);
+                    }
+                    _ => {}
+                },
+            );
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
         let fit: NodeSet = NodeSet::first(6).iter().filter(|&id| id != 3).collect();
         assert!(last.0 == 0 || last.1.has_majority_in(fit), "seed {seed}: {}", last.1);

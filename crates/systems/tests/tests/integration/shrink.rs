@@ -63,11 +63,7 @@ fn what_is_found_does_not_fail_without_the_flaw() {
     let small = shrunk(&plan, &signature, &mut |_| true);
     for (signature, found) in small.slipped.into_iter().chain([(signature, small.best)]) {
         let sound = squall_testbed::plan(&Scenario { flaw: None, ..found.scenario }, found.seed);
-        assert_eq!(
-            squall_bugs::run(&sound, &mut |_| {}).verdict.signature(),
-            None,
-            "{signature}"
-        );
+        assert_eq!(squall_bugs::run(&sound, &mut |_| {}).verdict.signature(), None, "{signature}");
     }
 }
 

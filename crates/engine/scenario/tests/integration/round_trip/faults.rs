@@ -122,7 +122,9 @@ fn setup() -> impl Strategy<Value = SetupChoices> {
             ("check-quorum", quorum),
             (Setup::MEMBERS, members),
         ];
-        SetupChoices(lists.into_iter().filter_map(|(key, values)| Some((key, values?))).collect())
+        SetupChoices(
+            lists.into_iter().filter_map(|(key, values)| Some((key.into(), values?))).collect(),
+        )
     })
 }
 

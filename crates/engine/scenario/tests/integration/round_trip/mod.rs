@@ -13,11 +13,13 @@ use proptest::sample::select;
 use serde_json::json;
 use squall_scenario::{
     Budget, Case, CaseExpect, ClusterOptions, Delay, DiskOptions, Draw, Expect, Heal,
-    KeyDistribution, LargeValues, Limits, Mix, NetworkOptions, NodeOptions, Pace, Profile,
-    Recorded, RecoveryBounds, Scenario, ScriptedFault, ScriptedOp, Workload, fault_document,
-    parse_case, parse_fault, parse_scenario,
+    KeyDistribution, LargeValues, Limits, Mix, NetworkOptions, Pace, Profile, Recorded,
+    RecoveryBounds, Scenario, ScriptedFault, ScriptedOp, Workload, fault_document, parse_case,
+    parse_fault, parse_scenario,
 };
+use squall_system::options::Value as OptionValue;
 use squall_system::{Op, ReadMode};
+use squall_system::{OptionValues, PortableSettings};
 use squall_trace::Situation;
 
 pub(crate) const NODES: u64 = 9;
@@ -116,23 +118,25 @@ fn workload() -> impl Strategy<Value = Workload> {
     })
 }
 
-fn node() -> impl Strategy<Value = NodeOptions> {
+fn node() -> impl Strategy<Value = (PortableSettings, OptionValues)> {
     let first = (positive(), 1..20_u32, 1..20_u32, any::<bool>(), any::<bool>(), any::<bool>());
-    let second = (0..=INT_MAX, 0..=INT_MAX, 512..=INT_MAX, 1..=INT_MAX, 1..=INT_MAX);
+    let second = (0..=INT_MAX, 0..=INT_MAX, 512..=INT_MAX, positive());
     (first, second).prop_map(
-        |((tick, heartbeat_ticks, more, pre_vote, check_quorum, forward), s)| NodeOptions {
-            tick,
-            election_ticks: heartbeat_ticks + more,
-            heartbeat_ticks,
-            pre_vote,
-            check_quorum,
-            snapshot_every: s.0,
-            catch_up_entries: s.1,
-            segment_bytes: s.2,
-            uncommitted_bytes_max: s.3,
-            sessions_max: s.4,
-            forward,
-            ..NodeOptions::default()
+        |((tick, heartbeat_ticks, more, pre_vote, check_quorum, forward), s)| {
+            let mut options = OptionValues::default();
+            options.set("forward", OptionValue::Flag(forward));
+            options.set("segment-bytes", OptionValue::Int(s.2));
+            options.set("linger", OptionValue::Duration(s.3));
+            let settings = PortableSettings {
+                tick,
+                election_ticks: heartbeat_ticks + more,
+                heartbeat_ticks,
+                pre_vote,
+                check_quorum,
+                snapshot_every: s.0,
+                catch_up_entries: s.1,
+            };
+            (settings, options)
         },
     )
 }
@@ -257,7 +261,8 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     clients: 3,
                     cpu_bandwidth: Some(3_000_000),
                 },
-                node,
+                node: node.0,
+                system_options: node.1,
                 workload,
                 net,
                 links,

@@ -1,0 +1,114 @@
+//! Node settings in whole runs: unsupported settings, liveness bounds, shrinking and the schemas.
+#![allow(clippy::disallowed_methods, reason = "these tests read files in the repository")]
+
+use std::fs;
+use std::path::Path;
+
+use squall_node::Config;
+use squall_scenario::{Fault, Scenario, case_schema, parse_scenario, scenario_schema};
+use squall_system::options::{SECOND, Value};
+use squall_system::{
+    Boot, Contract, Effects, Halt, Input, MessageKind, Nanos, RestartContract, SettingsSupport,
+    Summary, Support, System, View,
+};
+use squall_testbed::Scope;
+
+fn scenario(text: &str) -> Scenario {
+    parse_scenario("test.toml", &format!("about = 'A test.'\n{text}"), &[]).expect("a scenario")
+}
+
+#[test]
+fn unsupported_settings_are_reported_and_removed_from_restarts() {
+    let scenario = scenario(
+        "node = { snapshot-every = 5, segment-bytes = 512 }\n\
+         fault = [{ restart = { at = '1s', for = '1s', node = 'n1', setup = \
+         { snapshot-every = 9, pre-vote = false } } }]",
+    );
+    let settings = SettingsSupport { pre_vote: Support::Fixed(false), ..SettingsSupport::ALL };
+    let contract = Contract { settings, restart: RestartContract::Durable, ..Contract::LEAST };
+    let plan = squall_testbed::plan(&scenario, 1);
+    let scope = Scope::new(&plan, contract);
+
+    let reported = scope.left_out.keys().map(|left| left.what.as_ref());
+    let reported: Vec<_> = reported.filter(|what| !what.starts_with("workload.")).collect();
+    assert_eq!(reported, ["node.pre-vote", "node.segment-bytes", "restart.setup.pre-vote"]);
+    let Fault::Restart(restart) = &scope.plan.faults[0].fault else { panic!("not a restart") };
+    assert_eq!(restart.setup.0, [("snapshot-every".into(), Value::Int(9))]);
+}
+
+/// A system that never elects a leader, and declares the given election timeout.
+struct Idle;
+
+impl System for Idle {
+    type Config = Support<Nanos>;
+    type Message = ();
+
+    fn contract(election_timeout: &Support<Nanos>) -> Contract {
+        let settings =
+            SettingsSupport { election_timeout: *election_timeout, ..SettingsSupport::UNKNOWN };
+        Contract { settings, ..Contract::LEAST }
+    }
+
+    fn boot(_: &Support<Nanos>, _: Boot, _: &Effects<()>) -> Result<Self, Halt> {
+        Ok(Idle)
+    }
+
+    fn handle(&mut self, _: Nanos, _: Input<()>, _: &Effects<()>) {}
+
+    fn view(&self) -> View {
+        View::default()
+    }
+
+    fn summary((): &()) -> Summary {
+        Summary::new(MessageKind::Other, 0)
+    }
+}
+
+#[test]
+fn liveness_bound_follows_the_effective_election_timeout() {
+    let plan = squall_testbed::plan(&scenario("limits = { storm = '20s' }"), 1);
+    let detected_at = |election_timeout| {
+        let report = squall_testbed::run_system::<Idle>(&plan, &election_timeout, &mut |_| {});
+        assert!(report.verdict.signature().is_some_and(|found| found.starts_with("liveness/")));
+        report.at / SECOND
+    };
+    // The bound is 3 s by default, but at least twelve election timeouts.
+    assert_eq!(detected_at(Support::Honored), 3);
+    assert_eq!(detected_at(Support::Fixed(SECOND)), 12);
+}
+
+#[test]
+fn shrinker_removes_irrelevant_options() {
+    let scenario = scenario("node = { keep = true, irrelevant = 7 }\ncluster = { nodes = 1 }");
+    let plan = squall_testbed::plan(&scenario, 1);
+    // The failure needs one option, so the shrinker cannot reset the whole table.
+    let mut run = |plan: &squall_scenario::Plan, observer: &mut dyn FnMut(&squall_trace::Event)| {
+        let mut report = squall_testbed::run_system::<Idle>(plan, &Support::Honored, observer);
+        if plan.scenario.system_options.get("keep").is_none() {
+            report.verdict = squall_trace::Verdict::Pass;
+        }
+        report
+    };
+    let signature = run(&plan, &mut |_| {}).verdict.signature().expect("the run fails");
+    let shrunk = squall_testbed::shrink::shrink(&plan, &signature, &mut run, &mut |_| true);
+    let options = shrunk.expect("the run fails").best.scenario.system_options;
+    assert_eq!(options.iter().collect::<Vec<_>>(), [("keep", Value::Flag(true))]);
+}
+
+#[test]
+fn checked_in_schemas_describe_the_reference_node() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let schemas = [
+        ("scenarios/scenario.schema.json", scenario_schema(Config::SUPPORT.options)),
+        ("traces/case.schema.json", case_schema(Config::SUPPORT.options)),
+    ];
+    for (name, expected) in schemas {
+        let path = root.join(name);
+        if std::env::var_os("SQUALL_RECORD").is_some() {
+            fs::write(&path, serde_json::to_string_pretty(&expected).unwrap() + "\n").unwrap();
+        }
+        let found: Option<serde_json::Value> =
+            fs::read_to_string(&path).ok().and_then(|text| serde_json::from_str(&text).ok());
+        assert!(found == Some(expected), "{name} is outdated; rerun with SQUALL_RECORD=1");
+    }
+}
