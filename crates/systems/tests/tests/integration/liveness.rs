@@ -354,7 +354,7 @@ fn a_leader_that_takes_more_than_it_was_told_to_is_found() {
     let sound = scenario(text);
     assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
     let flaw = squall_bugs::named("unbounded-uncommitted").expect("it is listed");
-    let (signature, message) = found(verdict(Some(flaw.plant), &sound, 1));
+    let (signature, message) = found(verdict(Some(flaw.injection), &sound, 1));
     assert_eq!(signature, "liveness/backlog");
     assert!(message.contains("bytes of open proposals, and it declares at most 2048"), "{message}");
 }
