@@ -73,7 +73,7 @@ impl System for Node {
         let Input::Request { id, request: Request::Op { op, .. } } = input else { return };
         let reply = if self.id == PRIMARY {
             let response = Response::Output(self.apply(&op));
-            Reply::Ok { response, index: 0, path: ReadPath::Local }
+            Reply::Ok { response, index: 0, path: ReadPath::Log }
         } else {
             Reply::Failed(Refusal::NotLeader { hint: PRIMARY })
         };

@@ -138,7 +138,7 @@
 //!             self.0.insert(op.key().clone(), value);
 //!         }
 //!         let response = Response::Output(output);
-//!         effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Local });
+//!         effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Log });
 //!     }
 //!
 //!     fn view(&self) -> View {

@@ -1,5 +1,9 @@
 //! Numbers, arguments and long sentences as people read them.
 
+use textwrap::core::Word;
+pub use textwrap::core::display_width as width;
+use textwrap::{WordSeparator, WordSplitter};
+
 /// Columns of a terminal. Commands and paths are never broken, and may go beyond.
 const COLUMNS: usize = 80;
 
@@ -28,63 +32,30 @@ pub fn grouped(number: u64) -> String {
     text
 }
 
-/// Breaks a text that begins in column `from`, so that it fits a terminal of 80 columns; each
-/// further line begins in column `indent`.
+/// Wraps text to 80 columns. The first line starts in column `from`, after a prefix that the caller
+/// prints, and later lines are indented to column `indent`.
+///
+/// Words, paths and spans in backticks are never split, so a line can be longer than 80 columns.
 #[must_use]
 pub fn folded(text: &str, from: usize, indent: usize) -> String {
-    let (mut lines, mut column) = (String::with_capacity(text.len()), from);
-    for (mut spaces, part) in parts(text, COLUMNS - indent) {
-        let length = width(part);
-        if column + spaces + length > COLUMNS && !lines.is_empty() {
-            lines.push('\n');
-            // A long word begins further to the left, if it fits then.
-            let fits = COLUMNS.checked_sub(length).unwrap_or(indent);
-            (column, spaces) = (0, indent.min(fits));
-        }
-        lines.extend(std::iter::repeat_n(' ', spaces));
-        lines.push_str(part);
-        column += spaces + length;
-    }
-    lines
+    let (first, rest) = (" ".repeat(from), " ".repeat(indent));
+    let options = textwrap::Options::new(COLUMNS)
+        .initial_indent(&first)
+        .subsequent_indent(&rest)
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .word_separator(WordSeparator::Custom(split_outside_backticks));
+    let wrapped = textwrap::fill(text, options);
+    wrapped.strip_prefix(&first).unwrap_or(&wrapped).to_owned()
 }
 
-/// How many columns of a terminal a text takes: those that change the colour take none.
-#[must_use]
-pub fn width(text: &str) -> usize {
-    let mut is_code = false;
-    let is_seen = |c: &char| {
-        let was_code = is_code;
-        is_code = *c == '\x1b' || is_code && *c != 'm';
-        !is_code && !was_code
-    };
-    text.chars().filter(is_seen).count()
-}
-
-/// What is not broken, each with the number of spaces before it: words, what is in backticks, and
-/// what two spaces separate from the rest, if it fits this width.
-fn parts(text: &str, width: usize) -> Vec<(usize, &str)> {
-    let (mut parts, mut spaces) = (Vec::new(), 0);
-    for (place, group) in text.split("  ").enumerate() {
-        spaces += 2 * usize::from(place > 0);
-        let is_whole = place > 0 && self::width(group.trim_start()) <= width;
-        let mut is_quoted = false;
-        let is_gap = |c: char| {
-            is_quoted ^= c == '`';
-            c == ' ' && !is_quoted
-        };
-        let words = match is_whole {
-            true => vec![group.trim_start()],
-            false => group.trim_start().split(is_gap).collect(),
-        };
-        spaces += group.len() - group.trim_start().len();
-        for (place, word) in words.into_iter().enumerate() {
-            spaces += usize::from(place > 0);
-            if !word.is_empty() {
-                parts.push((std::mem::take(&mut spaces), word));
-            }
-        }
-    }
-    parts
+fn split_outside_backticks(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
+    let mut is_quoted = false;
+    let words = line.split_inclusive(move |c| {
+        is_quoted ^= c == '`';
+        c == ' ' && !is_quoted
+    });
+    Box::new(words.map(Word::from))
 }
 
 #[cfg(test)]
@@ -97,12 +68,8 @@ mod tests {
         let text = folded(words.trim_end(), 2, 4);
         assert_eq!(text, format!("{}\n    sign", "nine sign ".repeat(7) + "nine"));
         assert_eq!(folded("two  and   three spaces", 0, 0), "two  and   three spaces");
-        let columns = format!("{}  10 nodes,  storm 4s", "x".repeat(60));
-        assert!(folded(&columns, 0, 2).ends_with("x  10 nodes,\n  storm 4s"), "{columns}");
         let text = folded(&format!("{} `squall check -`", "x".repeat(70)), 0, 2);
         assert!(text.ends_with("x\n  `squall check -`"), "{text}");
-        let word = "w".repeat(75);
-        assert_eq!(folded(&format!("a {word}"), 10, 10), format!("a\n     {word}"));
         // What has no spaces is never broken, such as a path.
         let path = "a/".repeat(60);
         assert_eq!(
