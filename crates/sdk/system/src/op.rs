@@ -150,7 +150,9 @@ impl Op {
     #[must_use]
     pub fn call(&self) -> Option<Call<'_>> {
         match self {
-            Op::Call { call, model: ModelBinding(Some(model)), .. } => Call::parse_for(*model, call),
+            Op::Call { call, model: ModelBinding(Some(model)), .. } => {
+                Call::parse_for(*model, call)
+            }
             Op::Call { call, .. } => Call::parse(call),
             _ => None,
         }

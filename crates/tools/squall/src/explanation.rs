@@ -1,14 +1,14 @@
 //! Produces the short explanation that accompanies a failure.
 
 use squall_history::Violation;
-use squall_report::why::{self, Target, Why};
+use squall_report::why::{self, Target};
 use squall_testbed::Report;
-use squall_trace::{Event, Verdict};
+use squall_trace::{Event, Verdict, text};
 
 use crate::recording::BUFFERED_EVENTS_MAX;
 
 /// The maximum number of events in an explanation. `squall inspect --why` shows more.
-const EVENTS_SHOWN: usize = 6;
+const EVENTS_SHOWN: usize = 5;
 
 /// Calls `run`, and returns its report with an explanation of the first violation, split into lines.
 /// The explanation is empty if the run does not fail.
@@ -40,17 +40,21 @@ pub(crate) fn run_and_explain(
     (report, lines)
 }
 
-/// Renders the cause of a violation and the events that demonstrate it.
+/// Renders the cause of a violation, followed by the events that demonstrate it, newest first.
 fn cause(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
     let why = why::why(events, &Target::Violation(Some(violation.signature()))).ok()?;
-    // Callers print the violation's message themselves, so leave out the heading.
-    let text = Why { about: String::new(), ..why }.render(EVENTS_SHOWN);
-    Some(text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect())
+    let reasons = &why.reasons[..why.reasons.len().min(EVENTS_SHOWN)];
+    let width = reasons.iter().map(|reason| reason.who.len()).max().unwrap_or(0);
+    let rows = reasons.iter().map(|reason| {
+        let time = reason.at.map_or("never".to_owned(), text::time);
+        format!("{time:>8}  {:<width$}  {}", reason.who, reason.what)
+    });
+    Some([why.sentence].into_iter().chain(rows).collect())
 }
 
 /// Lists the last events that a violation cites as proof.
 fn proof(events: &[Event], violation: &Violation) -> Vec<String> {
     let cited = &violation.core[violation.core.len().saturating_sub(EVENTS_SHOWN)..];
     let events = events.iter().filter(|event| cited.contains(&event.seq));
-    events.map(squall_trace::text::event_line).collect()
+    events.map(text::event_line).collect()
 }

@@ -204,6 +204,7 @@ pub use sut::Sut;
 /// The interface that a system under test implements. Start at [`System`](system::System).
 pub mod system {
     pub use squall_system::model::CallKind;
+    pub use squall_system::options::Kind as OptionKind;
     pub use squall_system::{
         Admin, Boot, Call, Calls, Capabilities, ConfChange, Contract, Digest, DiskError,
         DiskFailure, DiskHandle, Effect, Effects, EntryKind, EntryMark, FileNames, FilePath, Files,

@@ -43,7 +43,12 @@ fn name(form: &Form) -> Option<&str> {
 }
 
 /// The call that a client begins.
-pub(super) fn invoke(model: &'static dyn Model, f: &str, key: Key, value: &Form) -> Result<Op, String> {
+pub(super) fn invoke(
+    model: &'static dyn Model,
+    f: &str,
+    key: Key,
+    value: &Form,
+) -> Result<Op, String> {
     let argument = if f == "txn" { steps(value, Part::Invoked)? } else { words(value) };
     let op = Op::new_call(key, model, format!("{f} {argument}").trim_end());
     match op.call() {

@@ -93,13 +93,13 @@ fn a_trace_on_stdout_is_the_trace_alone() {
 }
 
 #[test]
-fn a_failure_is_told_in_25_lines_and_its_last_line_does_it_again() {
+fn failure_output_is_short_and_ends_with_a_reproduction_command() {
     let place = TestDir::with_scenarios("failure");
     let (seed, ran) = failing(&place, "raftexample");
     let lines: Vec<&str> = ran.stdout.lines().collect();
-    assert!(lines.len() <= 25, "{} lines:\n{}", lines.len(), ran.stdout);
+    assert!(lines.len() <= 30, "{} lines:\n{}", lines.len(), ran.stdout);
     assert!(lines[0].starts_with("    FAIL  "), "{}", ran.stdout);
-    for word in ["expected by the scenario", "same hash", "trace ", "  seq "] {
+    for word in ["expected by the scenario", "same hash", "trace ", "answered "] {
         assert!(ran.stdout.contains(word), "{word}: {}", ran.stdout);
     }
     let command = lines.last().expect("there are lines").trim();

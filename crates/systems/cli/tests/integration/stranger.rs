@@ -46,7 +46,7 @@ fn operations_of_ones_own_are_drawn_and_judged() {
     assert!(ran.stdout.contains("linearizable/not-linearizable"), "{ran:?}");
     assert!(ran.stdout.contains("which no order explains"), "{ran:?}");
     let ran = run(&place, "", &["check", "latest"]);
-    assert!(ran.code == 100 && ran.stdout.contains("bank"), "{ran:?}");
+    assert!(ran.code == 100 && ran.stdout.contains("transfer"), "{ran:?}");
     assert_eq!(run(&place, "", &["run", "s.toml", "--dry-run"]).code, 0);
     // Another program does not know the model.
     let ran = place.run(&["run", "s.toml"]);
@@ -175,6 +175,29 @@ fn one_binary_tests_several_systems() {
     assert_eq!(place.run(&["replay", "t.jsonl"]).code, 0);
     let ran = run(&place, "", &["sweep", "s.toml", "-n", "3", "--sut", "raft-rs"]);
     assert_eq!(ran.code, 0, "{ran:?}");
+}
+
+#[test]
+fn third_party_binary_uses_only_the_bugs_that_its_systems_declare() {
+    let place = TestDir::empty("declared-bugs");
+    place.write("s.toml", SCENARIO);
+    let ran = run(&place, "", &["run", "s.toml", "--flaw", "no-fsync"]);
+    assert!(ran.code == 2 && ran.stderr.contains("keeper declares no injected bugs"), "{ran:?}");
+    assert_eq!(run(&place, "", &["gauntlet"]).code, 2);
+    let ran = run(&place, "", &["explain", "flaw/no-fsync"]);
+    assert!(ran.code == 0 && ran.stdout.contains("--sut raft-rs"), "{ran:?}");
+}
+
+#[test]
+fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
+    let place = TestDir::empty("unsupported-setting");
+    place.write("s.toml", format!("{SCENARIO}[node]\nsnapshot-every = 3\n"));
+    let ran = run(&place, "", &["run", "s.toml", "--seed", "1"]);
+    assert!(ran.code == 0 && ran.stdout.contains("node.snapshot-every"), "{ran:?}");
+    let json = run(&place, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
+    assert!(json["left_out"].to_string().contains("node.snapshot-every"), "{json}");
+    let ran = run(&place, "", &["run", "s.toml", "--set", "node.snapshot-every=4"]);
+    assert!(ran.code == 2 && ran.stderr.contains("node.snapshot-every"), "{ran:?}");
 }
 
 #[test]

@@ -208,8 +208,15 @@ impl RunResult<'_> {
             head.push_str(&format!("\n          {}", folded(&planted, TEXT, TEXT + 2)));
         }
         let sentence = words::cut(&words::one_line(&first.message), SENTENCE_MAX);
-        let explanation: Vec<String> =
-            self.explanation.iter().map(|line| format!("  {}", folded(line, 2, 4))).collect();
+        let explanation: Vec<String> = self
+            .explanation
+            .iter()
+            .enumerate()
+            .map(|(index, line)| {
+                // The first line is a sentence, and the others are rows that start with a time.
+                format!("  {}", folded(line, 2, if index == 0 { 2 } else { 16 }))
+            })
+            .collect();
         let verified = match self.verified {
             Verified::Same => {
                 let hash = squall_trace::hash_text(self.report.hash);
