@@ -12,12 +12,17 @@ use std::process::Command;
 const FOUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../traces/known-bugs/zoo");
 
 /// What the program prints; it must end with `code`.
-fn zoo(code: i32, arguments: &[&str]) -> String {
+pub(crate) fn zoo(code: i32, arguments: &[&str]) -> String {
     let mut zoo = Command::new(env!("CARGO_BIN_EXE_zoo"));
     let output = zoo.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).output();
     let output = output.expect("the program starts");
     assert_eq!(output.status.code(), Some(code), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Returns the path of a regression case for a bug that was fixed in an adapter or in Squall.
+fn case(name: &str) -> String {
+    format!("{}/tests/cases/{name}.case.toml", env!("CARGO_MANIFEST_DIR"))
 }
 
 #[test]
@@ -52,26 +57,26 @@ fn a_library_that_needs_two_voters_gets_them() {
 
 #[test]
 fn a_leader_may_commit_alone_once_it_is_the_only_voter() {
-    zoo(0, &["run", "swarm", "--seed", "31", "--sut", "noraft-0.7"]);
+    zoo(0, &["replay", &case("sole-voter-commits-alone")]);
 }
 
 #[test]
 fn a_node_that_joins_can_vote_before_it_has_a_snapshot() {
-    zoo(0, &["run", "swarm", "--seed", "61", "--sut", "raft-io-1.0"]);
+    zoo(0, &["replay", &case("joining-node-votes")]);
 }
 
 #[test]
 fn removed_nodes_cannot_send_a_client_round_in_a_circle() {
-    zoo(0, &["run", "membership-storm", "--seed", "61", "--sut", "noraft-0.7"]);
+    zoo(0, &["replay", &case("stale-leader-hints")]);
 }
 
 #[test]
 fn a_node_that_leads_only_within_one_turn_answers_its_clients() {
-    zoo(0, &["run", "patient-clients", "--seed", "449", "--sut", "raft-0.7"]);
+    zoo(0, &["replay", &case("short-lived-leader")]);
 }
 
 #[test]
 fn a_saved_commit_keeps_a_cluster_alive() {
-    zoo(100, &["run", "swarm", "--seed", "401", "--sut", "raft-0.7-no-saved-commit"]);
-    zoo(0, &["run", "swarm", "--seed", "401", "--sut", "raft-0.7"]);
+    zoo(100, &["run", &case("saved-commit"), "--sut", "raft-0.7-no-saved-commit"]);
+    zoo(0, &["replay", &case("saved-commit")]);
 }

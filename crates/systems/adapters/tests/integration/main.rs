@@ -3,3 +3,4 @@
 mod alone;
 mod found;
 mod openraft;
+mod settings;

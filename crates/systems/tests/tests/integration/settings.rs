@@ -30,7 +30,8 @@ fn unsupported_settings_are_reported_and_removed_from_restarts() {
     let scope = Scope::new(&plan, contract);
 
     let reported = scope.left_out.keys().map(|left| left.what.as_ref());
-    let reported: Vec<_> = reported.filter(|what| !what.starts_with("workload.")).collect();
+    let reported: Vec<_> =
+        reported.filter(|what| what.starts_with("node.") || what.starts_with("restart.")).collect();
     assert_eq!(reported, ["node.pre-vote", "node.segment-bytes", "restart.setup.pre-vote"]);
     let Fault::Restart(restart) = &scope.plan.faults[0].fault else { panic!("not a restart") };
     assert_eq!(restart.setup.0, [("snapshot-every".into(), Value::Int(9))]);

@@ -1,0 +1,58 @@
+//! Every adapter either applies a node setting or reports it as unsupported.
+
+use crate::found::zoo;
+
+/// Runs two seconds of `steady` with additional arguments, and returns the output.
+fn run(exit_code: i32, sut: &str, arguments: &[&str]) -> String {
+    let short =
+        ["--set", "limits.storm=2s", "--set", "cluster.nodes=3", "--set", "cluster.clients=1"];
+    zoo(
+        exit_code,
+        &[&["run", "steady", "--seed", "1", "--sut", sut][..], &short, arguments].concat(),
+    )
+}
+
+fn hash(sut: &str, arguments: &[&str]) -> String {
+    let output = run(0, sut, &[arguments, &["--format", "json"]].concat());
+    let (_, rest) = output.split_once("\"hash\":\"").expect("the result has a hash");
+    rest[..12].to_owned()
+}
+
+#[test]
+fn honored_settings_change_the_run() {
+    const ELECTION: &str = "node.election-ticks=20";
+    const HEARTBEAT: &str = "node.heartbeat-ticks=2";
+    const SNAPSHOTS: &str = "node.snapshot-every=3";
+    let adapters: [(&str, &[&str]); 6] = [
+        ("raft-0.7", &[ELECTION, HEARTBEAT, SNAPSHOTS, "node.pre-vote=false"]),
+        ("openraft-0.9-all", &[ELECTION, HEARTBEAT, SNAPSHOTS]),
+        ("noraft-0.7", &[ELECTION, HEARTBEAT, SNAPSHOTS]),
+        ("raft-io-1.0", &[ELECTION, HEARTBEAT, SNAPSHOTS]),
+        ("little-raft-0.2", &[ELECTION, HEARTBEAT]),
+        ("omnipaxos-0.2", &[ELECTION]),
+    ];
+    for (sut, settings) in adapters {
+        let default = hash(sut, &[]);
+        for setting in settings {
+            assert_ne!(hash(sut, &["--set", setting]), default, "{sut} ignores {setting}");
+        }
+    }
+}
+
+#[test]
+fn unsupported_settings_are_reported_in_text_and_json() {
+    for format in ["human", "json"] {
+        let output = run(0, "noraft-0.7", &["--format", format]);
+        assert!(output.contains("node.pre-vote"), "{output}");
+        let sweep = ["sweep", "single-node", "--seeds", "0..1", "--sut", "noraft-0.7"];
+        let output =
+            zoo(0, &[&sweep[..], &["--set", "limits.storm=2s", "--format", format]].concat());
+        assert!(output.contains("node.pre-vote"), "{output}");
+    }
+}
+
+#[test]
+fn unsupported_setting_in_a_flag_is_an_error() {
+    run(2, "openraft-0.9", &["--set", "node.pre-vote=true"]);
+    run(2, "raft-0.7", &["--set", "node.segment-bytes=4096"]);
+}
