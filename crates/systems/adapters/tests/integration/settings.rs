@@ -13,7 +13,10 @@ fn run(exit_code: i32, sut: &str, arguments: &[&str]) -> String {
 }
 
 fn hash(sut: &str, arguments: &[&str]) -> String {
-    let output = run(0, sut, &[arguments, &["--format", "json"]].concat());
+    // Some libraries use the election timeout only after they lose a leader.
+    let crash =
+        "fault=[{ crash = { at = '700ms', for = '1s', target = 'leader' }, optional = true }]";
+    let output = run(0, sut, &[arguments, &["--set", crash, "--format", "json"]].concat());
     let (_, rest) = output.split_once("\"hash\":\"").expect("the result has a hash");
     rest[..12].to_owned()
 }
