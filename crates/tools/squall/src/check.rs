@@ -1,182 +1,239 @@
-//! `squall check`: judges what was recorded, here or elsewhere, without running anything. And
-//! `squall export`: the same history for others.
+//! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
-mod args;
-mod result;
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::path::Path;
 
-use std::fs::File;
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use squall_report::Commands;
+use squall_scenario::{Expect, is_signature};
+use squall_trace::text::event_line;
 
-use args::ExportFormat;
-pub(crate) use args::{CheckArgs, Effort, ExportArgs};
-pub(crate) use result::CheckResult;
-use squall_checker::{Founding, Judge};
-use squall_history::foreign::{self, Foreign, FormatHints, HISTORY_BYTES_MAX};
-use squall_history::linearizability::{Explained, Limits, explain};
-use squall_history::{History, HistoryBuilder, Outcome};
-use squall_report::export;
-use squall_system::NodeSet;
-use squall_trace::{Event, Verdict};
+use crate::recording::{self, BUFFERED_EVENTS_MAX, REPORT_FILE, TRACE_FILE};
+use crate::scenario::ScenarioSource;
+use crate::{Simulation, SimulationReport, Sut, Violation, seed};
 
-use crate::output::{self, Color, CommandError, Format, Style};
-use crate::{exit, inspect, progress, record, runs, words};
+const SEED_VARIABLE: &str = "SQUALL_SEED";
+pub(crate) const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
+pub(crate) const SCENARIO_VARIABLE: &str = "SQUALL_SCENARIO";
 
-/// Checks, prints the result, and returns the exit code.
-pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
-    let (path, bytes) = read(&args.target)?;
-    let found = parse(&path, &bytes, &args.hints())?;
-    let started = Instant::now();
-    if !args.output.quiet {
-        output::note(&result::banner(&path, &found, color.on_stderr()));
-    }
-    let explained = decide(&found, args.effort);
-    let others = match found.format {
-        foreign::Format::Trace => invariants(&path, &bytes)?,
-        _ => Vec::new(),
-    };
-    let result =
-        CheckResult { path: &path, found: &found, explained, others, wall: started.elapsed() };
-    let text = match args.output.result.format {
-        Format::Human => result.human(color.on_stdout()),
-        Format::Json => result.json(),
-    };
-    output::result(&text)?;
-    Ok(result.exit())
+/// Runs seeds `0..seeds` of a scenario, and panics at the first failure.
+///
+/// This is shorthand for `Simulation::new(sut, scenario).check(0..seeds)`. See
+/// [`Simulation::check`] for the environment variables that it reads.
+///
+/// # Panics
+///
+/// Panics if a seed does not end as the scenario expects, or if the scenario is invalid.
+#[track_caller]
+pub fn test(sut: Sut, scenario: impl Into<ScenarioSource>, seeds: u64) {
+    Simulation::new(sut, scenario).check(0..seeds);
 }
 
-/// Writes a history in another format.
-pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError> {
-    match args.to {
-        ExportFormat::JepsenEdn => export_history(args, foreign::write_jepsen_edn, color),
-        ExportFormat::Porcupine => export_history(args, foreign::write_porcupine_json, color),
-        ExportFormat::History => export_history(args, foreign::write_history_lines, color),
-        ExportFormat::Shiviz => export_events(args, export::shiviz::write, color),
-        ExportFormat::Perfetto => export_events(args, export::perfetto::write, color),
-        ExportFormat::Mermaid => export_events(args, export::mermaid::write, color),
-    }
-}
-
-/// Writes all operations of a trace or a history.
-fn export_history(
-    args: &ExportArgs,
-    write: fn(&History, &mut dyn Write) -> io::Result<()>,
-    color: Color,
-) -> Result<u8, CommandError> {
-    let (path, bytes) = read(&args.target)?;
-    let found = parse(&path, &bytes, &FormatHints { format: args.from, ..FormatHints::default() })?;
-    let count = words::count(found.history.operations.len() as u64, "operation", "operations");
-    written(args, &count, &|out| write(&found.history, out), color)
-}
-
-/// Writes the events of a trace.
-fn export_events(
-    args: &ExportArgs,
-    write: fn(&[Event], &mut dyn Write) -> io::Result<()>,
-    color: Color,
-) -> Result<u8, CommandError> {
-    let events = inspect::read(&runs::trace_of(&args.target)?, color)?;
-    let count = words::count(events.len() as u64, "event", "events");
-    written(args, &count, &|out| write(&events, out), color)
-}
-
-fn written(
-    args: &ExportArgs,
-    count: &str,
-    write: &dyn Fn(&mut dyn Write) -> io::Result<()>,
-    color: Color,
-) -> Result<u8, CommandError> {
-    match &args.out {
-        Some(file) => {
-            runs::write_whole(file, |out| write(out))?;
-            let label = output::label("export", Style::Plain, color.on_stderr());
-            output::note(&format!("{label}  {count} to {}", file.display()));
-        }
-        None => {
-            let mut text = Vec::new();
-            write(&mut text)
-                .map_err(|error| CommandError::environment(format!("cannot write: {error}")))?;
-            output::file(&String::from_utf8_lossy(&text))?;
+impl Simulation {
+    /// Runs a range of seeds, and panics at the first one that does not end as the scenario expects.
+    ///
+    /// The panic message explains the violation and ends with a command that reproduces it. The
+    /// trace and an HTML report are saved in the [artifact directory](Self::artifact_dir).
+    ///
+    /// Environment variables override the test:
+    ///
+    /// | Variable | Effect |
+    /// |---|---|
+    /// | `SQUALL_SEED=17` | runs only seed 17 |
+    /// | `SQUALL_SEEDS=1000` | runs 1,000 seeds, starting at `SQUALL_SEED` or `seeds.start` |
+    /// | `SQUALL_SCENARIO=swarm` | runs a different scenario |
+    ///
+    /// # Panics
+    ///
+    /// Panics if a seed is inconclusive or fails in a way that the scenario's `[expect]` table does
+    /// not allow, or if no seed produces a failure that the table requires. Also panics if `seeds`
+    /// is empty, or if the scenario or an environment variable is invalid.
+    #[track_caller]
+    pub fn check(&self, seeds: Range<u64>) {
+        let selection = Selection::new(seeds, |name| std::env::var(name).ok());
+        if let Err(message) = selection.and_then(|selection| self.check_selection(&selection)) {
+            panic!("{message}");
         }
     }
-    Ok(exit::PASS)
-}
 
-/// The file that is meant, and what it holds. `-` is stdin.
-pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
-    let mut bytes = Vec::new();
-    let path = if target == "-" { PathBuf::from("-") } else { runs::trace_of(target)? };
-    let unreadable =
-        |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
-    let limit = HISTORY_BYTES_MAX + 1;
-    if target == "-" {
-        std::io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
-    } else {
-        let file = File::open(&path).map_err(unreadable)?;
-        file.take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
+    fn check_selection(&self, selection: &Selection) -> Result<(), String> {
+        let mut simulation = self.clone();
+        if let Some(name) = &selection.scenario {
+            simulation.source = name.as_str().into();
+        }
+        let scenario = simulation.scenario().map_err(|error| error.to_string())?;
+        let mut missing = match &scenario.expect {
+            Expect::Pass => Vec::new(),
+            Expect::Fail { signatures, .. } => signatures.clone(),
+        };
+        for seed in (0..selection.count).map_while(|n| selection.first.checked_add(n)) {
+            let report = simulation.run_scenario(&scenario, seed);
+            let found: Vec<String> = report.violations().iter().map(Violation::signature).collect();
+            if !report.passed() && !found.iter().any(|found| scenario.expect.allows(found)) {
+                return Err(self.failure_message(&report, &selection.command(seed)));
+            }
+            missing.retain(|pattern| !found.iter().any(|found| is_signature(pattern, found)));
+        }
+        missing.first().map_or(Ok(()), |signature| {
+            Err(format!(
+                "scenario `{}` expects a failure with {signature}, but none of the {} seeds had one",
+                scenario.name, selection.count
+            ))
+        })
     }
-    if bytes.len() as u64 > HISTORY_BYTES_MAX {
-        let max = HISTORY_BYTES_MAX >> 20;
-        return Err(CommandError::bad_input(format!(
-            "{} is larger than {max} MiB",
-            path.display()
-        )));
+
+    fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
+        let mut message = format!("{report}\n\n");
+        if !report.replay(|_| {}) {
+            message += &describe_nondeterminism(report);
+        } else if let Some(explanation) = report.explain() {
+            for line in explanation.lines() {
+                let _ = writeln!(message, "  {line}");
+            }
+            let directory = self.artifact_dir.join(recording::run_id(report.hash()));
+            match self.save(report, &directory, reproduce) {
+                Ok(paths) => message += &format!("\n{paths}"),
+                Err(error) => {
+                    let directory = directory.display();
+                    message += &format!("\n  cannot save the trace in {directory}: {error}\n");
+                }
+            }
+        }
+        message + "  reproduce  " + reproduce
     }
-    let mark = bytes.len() - foreign::without_mark(&bytes).len();
-    bytes.drain(..mark);
-    Ok((path, bytes))
-}
 
-/// The history that a file holds.
-pub(crate) fn parse(
-    path: &Path,
-    bytes: &[u8],
-    hints: &FormatHints,
-) -> Result<Foreign, CommandError> {
-    squall_trace::recorded::read_history(bytes, hints)
-        .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))
-}
+    /// Saves the trace and the HTML report, and returns the message lines that refer to them.
+    fn save(
+        &self,
+        report: &SimulationReport,
+        directory: &Path,
+        reproduce: &str,
+    ) -> io::Result<String> {
+        // Cargo runs tests in the package directory, which may not be the user's working directory.
+        let directory = std::path::absolute(directory)?;
+        fs::create_dir_all(&directory)?;
+        let path = directory.join(format!("{TRACE_FILE}.zst"));
+        let mut encoder = squall_trace::compressed(File::create(&path)?)?;
+        report.write_trace(&mut encoder)?;
+        encoder.finish()?;
 
-/// Decides within a time and so much memory.
-pub(crate) fn decide(found: &Foreign, effort: Effort) -> Explained {
-    decide_unless(&AtomicBool::new(false), found, effort)
-}
-
-/// As [`decide`], but gives up when `stop` becomes true.
-pub(crate) fn decide_unless(stop: &AtomicBool, found: &Foreign, effort: Effort) -> Explained {
-    let history = &found.history;
-    if !history.operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { .. })) {
-        return Explained::Unknown("no operation succeeded: nothing was checked".to_owned());
+        let trace = shell_quote(&path.to_string_lossy());
+        // Any Squall binary can inspect a trace, but shrinking needs one that contains the system.
+        let inspect = format!("{} inspect {trace}", self.sut.command().unwrap_or("squall"));
+        let mut lines = format!("  trace      {trace}\n");
+        if report.event_count() <= BUFFERED_EVENTS_MAX {
+            let path = directory.join(REPORT_FILE);
+            let commands = Commands { reproduce: reproduce.to_owned(), inspect: inspect.clone() };
+            report.write_html_with_commands(commands, File::create(&path)?)?;
+            lines += &format!("  report     {}\n", shell_quote(&path.to_string_lossy()));
+        }
+        lines += &format!("  inspect    {inspect} --why\n");
+        if let Some(command) = self.sut.command() {
+            lines += &format!("  shrink     {command} shrink {trace}\n");
+        }
+        Ok(lines)
     }
-    let started = Instant::now();
-    let limits = Limits { bytes_max: effort.check_memory, ..Limits::new(u64::MAX) };
-    explain(history, limits, &mut |done, all| {
-        progress::CHECKED.note(done, all);
-        started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
-    })
 }
 
-/// The violations of invariants in a trace.
-fn invariants(path: &Path, bytes: &[u8]) -> Result<Vec<squall_history::Violation>, CommandError> {
-    let reader = squall_trace::reader(bytes).map_err(CommandError::bad_input)?;
-    let cluster = record::plan(path, reader.header())?.scenario.cluster;
-    let voters = NodeSet::first(cluster.nodes);
-    let members = NodeSet::first(cluster.nodes + cluster.learners);
-    let founding = Founding { voters, learners: members.difference(voters) };
-    let mut judge = Judge::new(founding);
-    let mut builder = HistoryBuilder::new();
-    for line in reader {
-        if let Some(event) = line.map_err(CommandError::bad_input)?.event {
-            judge.observe(&event);
-            squall_trace::recorded::observe(&mut builder, &event);
+/// Runs a seed twice more, and shows the first event at which the two runs differ.
+fn describe_nondeterminism(report: &SimulationReport) -> String {
+    let [first, second] = [(); 2].map(|()| {
+        let mut events = Vec::new();
+        report.replay(|event| events.push(event.clone()));
+        events
+    });
+    let mut text = "  The system is nondeterministic: a second run of this seed had different \
+                    events.\n  Check for real clocks, unseeded randomness and hash map iteration.\n"
+        .to_owned();
+    if let Some((first, second)) = first.iter().zip(&second).find(|(a, b)| a != b) {
+        let (first, second) = (event_line(first), event_line(second));
+        text += &format!("\n  one run    {first}\n  another    {second}\n");
+    }
+    text
+}
+
+/// Quotes an argument for a POSIX shell, unless it is safe as it is.
+fn shell_quote(argument: &str) -> String {
+    if argument.chars().all(|c| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c)) {
+        return argument.to_owned();
+    }
+    format!("'{}'", argument.replace('\'', r"'\''"))
+}
+
+/// The seeds and scenario of a test, after applying the environment variables.
+#[derive(Debug, PartialEq, Eq)]
+struct Selection {
+    /// A scenario that replaces the test's own.
+    scenario: Option<String>,
+    first: u64,
+    count: u64,
+}
+
+impl Selection {
+    fn new(seeds: Range<u64>, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        if seeds.is_empty() {
+            return Err(format!(
+                "the seed range {seeds:?} is empty; a test needs at least one seed"
+            ));
+        }
+        let scenario = variable(SCENARIO_VARIABLE).filter(|name| !name.is_empty());
+        let (mut first, mut count) = (seeds.start, seeds.end - seeds.start);
+        if let Some(text) = variable(SEED_VARIABLE) {
+            let seed = seed::parse(&text).map_err(|error| format!("{SEED_VARIABLE}: {error}"))?;
+            (first, count) = (seed.value, 1);
+        }
+        if let Some(text) = variable(SEEDS_VARIABLE) {
+            count = text.parse().ok().filter(|count| *count > 0).ok_or_else(|| {
+                format!("{SEEDS_VARIABLE}: expected a positive number of seeds, found `{text}`")
+            })?;
+        }
+        Ok(Selection { scenario, first, count })
+    }
+
+    /// Returns the shell command that reruns one seed of the current test.
+    fn command(&self, seed: u64) -> String {
+        let mut command = format!("{SEED_VARIABLE}={seed} cargo test");
+        if let Some(scenario) = &self.scenario {
+            command = format!("{SCENARIO_VARIABLE}={} {command}", shell_quote(scenario));
+        }
+        // The test harness names each thread after its test, unless it runs single-threaded.
+        match std::thread::current().name() {
+            None | Some("main") => command,
+            Some(test) => format!("{command} {test}"),
         }
     }
-    Ok(match judge.finish(&builder.finish(), Limits::new(1)) {
-        Verdict::Fail(violations) => {
-            violations.into_iter().filter(|v| v.check != "linearizable").collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn select(variables: &[(&str, &str)]) -> Result<Selection, String> {
+        Selection::new(5..25, |name| {
+            variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
+        })
+    }
+
+    #[test]
+    fn environment_overrides_seeds_and_scenario() {
+        let seeds = |first, count| Ok(Selection { scenario: None, first, count });
+        assert_eq!(select(&[]), seeds(5, 20));
+        assert_eq!(select(&[(SEED_VARIABLE, "0x11")]), seeds(17, 1));
+        assert_eq!(select(&[(SEEDS_VARIABLE, "3")]), seeds(5, 3));
+        assert_eq!(select(&[(SEED_VARIABLE, "17"), (SEEDS_VARIABLE, "3")]), seeds(17, 3));
+        let command = select(&[(SCENARIO_VARIABLE, "my file")]).unwrap().command(7);
+        assert!(command.starts_with("SQUALL_SCENARIO='my file' SQUALL_SEED=7 cargo test"));
+    }
+
+    #[test]
+    fn invalid_variable_is_named_in_the_error() {
+        for (name, value) in [(SEED_VARIABLE, "soon"), (SEEDS_VARIABLE, "0"), (SEEDS_VARIABLE, "x")]
+        {
+            let message = select(&[(name, value)]).unwrap_err();
+            assert!(message.starts_with(&format!("{name}: ")), "{message}");
+            assert!(message.contains(&format!("`{value}`")), "{message}");
         }
-        _ => Vec::new(),
-    })
+    }
 }

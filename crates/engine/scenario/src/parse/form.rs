@@ -44,7 +44,9 @@ impl<T: Setting> Form<T> for Kind {
     fn write(&self, value: &T) -> Option<Json> {
         match (self, value.value()) {
             (Kind::Chance, parts) => Some(write_ppm(Ppm::of(parts)).into()),
-            (Kind::Duration(_), Plain::Int(nanos)) => Some(write_duration(nanos).into()),
+            (Kind::Duration(_), Plain::Int(nanos)) | (_, Plain::Duration(nanos)) => {
+                Some(write_duration(nanos).into())
+            }
             (_, Plain::Int(number)) => Some(number.into()),
             (_, Plain::Flag(flag)) => Some(flag.into()),
             (_, Plain::Bound(bound)) => bound.map(Json::from),
@@ -218,7 +220,7 @@ macro_rules! section {
                     about: concat!($($doc),+).trim_ascii(),
                     kind: $form,
                     if_changed: !stringify!($($changed)?).is_empty(),
-                    get: |options| options.$field,
+                    get: |options| Clone::clone(&options.$field),
                     set: |options, value| options.$field = value,
                 } as &dyn $crate::parse::form::Entry<$name>),+] }.to_vec()
             }

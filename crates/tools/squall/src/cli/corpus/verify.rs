@@ -1,0 +1,168 @@
+//! `squall corpus verify`: does every case end as it expects, does every golden trace replay?
+//!
+//! A case holds if its verdict does, even if its events have changed: the node may change, but not
+//! its promises. A golden trace holds only if its events are the same.
+
+use std::path::Path;
+use std::time::Instant;
+
+use clap::Args as ClapArgs;
+use serde_json::json;
+
+use super::{Entry, entries};
+use crate::cli::args::FormatArgs;
+use crate::cli::case::{self, CaseOutcome};
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::{exit, program, progress, replay, words};
+
+/// Everything that is kept is run.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusVerifyArgs {
+    #[command(flatten)]
+    pub(crate) result: FormatArgs,
+    /// Print only the cases that do not hold, and the sum.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+/// The result of one file.
+struct VerifiedFile {
+    path: String,
+    /// What it must do.
+    expect: String,
+    outcome: CaseOutcome,
+    /// What it did, if that is not the same.
+    now: String,
+    /// For people, after the rest.
+    note: String,
+}
+
+/// Runs all cases, replays all golden traces; the exit code is the worst of theirs.
+pub(crate) fn verify(
+    args: &CorpusVerifyArgs,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let started = Instant::now();
+    let entries = entries(directory)?;
+    if entries.is_empty() {
+        let message = format!("error: nothing is kept in {}", directory.display());
+        return Err(CommandError { code: exit::NOTHING, message });
+    }
+    let mut outcomes = Vec::new();
+    for (done, entry) in entries.iter().enumerate() {
+        progress::VERIFIED.note(done as u64, entries.len() as u64);
+        let verified = match entry {
+            Entry::Case(path) => of_case(path, color)?,
+            Entry::Trace(path) => of_trace(path)?,
+        };
+        outcomes.push(verified.outcome);
+        let text = match args.result.format {
+            Format::Human if args.quiet && verified.outcome == CaseOutcome::Held => continue,
+            Format::Human => human(&verified, color.on_stdout()),
+            Format::Json => json_line(&verified),
+        };
+        output::result(&text)?;
+    }
+    let code = worst(&outcomes);
+    let held = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::Held).count();
+    let text = match args.result.format {
+        Format::Human => format!(
+            "{}  {held} of {} held in {}\n",
+            output::label("corpus", Style::Plain, color.on_stdout()),
+            words::count(outcomes.len() as u64, "file", "files"),
+            words::wall(started.elapsed()),
+        ),
+        Format::Json => {
+            let line = json!({ "type": "corpus_end", "files": outcomes.len(), "held": held, "exit": code });
+            format!("{line}\n")
+        }
+    };
+    output::result(&text)?;
+    Ok(code)
+}
+
+fn of_case(path: &Path, color: Color) -> Result<VerifiedFile, CommandError> {
+    let case = case::load(path, &[], color)?;
+    let (outcome, report) = case::run(&case)?;
+    Ok(VerifiedFile {
+        path: path.display().to_string(),
+        expect: case::expectation(&case.expect),
+        outcome,
+        now: case::ending(&report),
+        note: case::moved(&case, &report),
+    })
+}
+
+fn of_trace(path: &Path) -> Result<VerifiedFile, CommandError> {
+    let (code, now) = replay::again(path)?;
+    let outcome = match code {
+        exit::GONE => CaseOutcome::Gone,
+        exit::NONDETERMINISM => CaseOutcome::Differs,
+        _ => CaseOutcome::Held,
+    };
+    let expect = "the recorded events".to_owned();
+    Ok(VerifiedFile { path: path.display().to_string(), expect, outcome, now, note: String::new() })
+}
+
+/// The exit code that counts when several apply.
+fn worst(outcomes: &[CaseOutcome]) -> u8 {
+    let order = [
+        CaseOutcome::Differs,
+        CaseOutcome::Failed,
+        CaseOutcome::Gone,
+        CaseOutcome::Unknown,
+        CaseOutcome::Held,
+    ];
+    let worst = order.into_iter().find(|outcome| outcomes.contains(outcome));
+    worst.map_or(exit::PASS, CaseOutcome::exit)
+}
+
+fn human(verified: &VerifiedFile, color: bool) -> String {
+    let VerifiedFile { path, expect, outcome, now, note } = verified;
+    let (label, style, what) = match outcome {
+        CaseOutcome::Held => ("held", Style::Good, format!("{expect}{note}")),
+        CaseOutcome::Gone => {
+            ("GONE", Style::Open, format!("expected {expect}, and it is {now}{note}"))
+        }
+        CaseOutcome::Failed => {
+            ("FAIL", Style::Bad, format!("expected {expect}, and it is {now}{note}"))
+        }
+        CaseOutcome::Unknown => {
+            ("UNKNOWN", Style::Open, format!("expected {expect}, and the verdict is unknown"))
+        }
+        CaseOutcome::Differs => ("NONDET", Style::Bad, format!("expected {expect}; other events")),
+    };
+    let mut text = format!("{}  {path}  {what}\n", output::label(label, style, color));
+    if *outcome != CaseOutcome::Held {
+        let command = program::command();
+        text.push_str(&format!("          {command} replay {}\n", words::quoted(path)));
+    }
+    text
+}
+
+fn json_line(verified: &VerifiedFile) -> String {
+    let line = json!({
+        "type": "verified",
+        "path": verified.path,
+        "expect": verified.expect,
+        "now": verified.now,
+        "outcome": verified.outcome.name(),
+    });
+    format!("{line}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_worst_outcome_counts() {
+        use CaseOutcome::{Differs, Failed, Gone, Held, Unknown};
+        assert_eq!(worst(&[Held, Gone, Unknown]), exit::GONE);
+        assert_eq!(worst(&[Gone, Failed, Held]), exit::FAIL);
+        assert_eq!(worst(&[Failed, Differs]), exit::NONDETERMINISM);
+        assert_eq!(worst(&[Held, Unknown]), exit::UNKNOWN);
+        assert_eq!(worst(&[Held]), exit::PASS);
+    }
+}
