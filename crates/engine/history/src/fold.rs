@@ -1,20 +1,41 @@
-//! Which operations of a long history are decided, so that they can be dropped?
+//! Discards the verified beginning of a history, so that long runs need only bounded memory.
 //!
-//! A put or a delete gives its key a value, whatever the key held. So the operations on a key can be
-//! *cut* at such a write. All of them are linearizable if
+//! A completed put or delete determines a key's value regardless of what came before. The key's
+//! other operations can therefore be split into a set *before* that write and a set *after* it. The
+//! full history of the key is linearizable if
 //!
-//! 1. no operation after the cut returned before an operation before the cut was invoked,
-//! 2. those before the cut are linearizable, and
-//! 3. those after the cut are linearizable, with the write as the first one.
+//! 1. no operation after the split (including the write) returned before an operation before the
+//!    split was invoked;
+//! 2. the operations before the split are linearizable; and
+//! 3. the operations after the split are linearizable with the write first, which also requires
+//!    that none of them returned before the write was invoked.
 //!
-//! A fold checks 1 and 2, and drops what is before the cut. The write stays, as if it had returned before
-//! everything else: then the usual check of what remains decides 3.
+//! To see why, concatenate the two linearizations. Condition 1 ensures that the result respects
+//! real-time order, and the write makes the second half independent of the first.
 //!
-//! **Invariant:** if what remains is linearizable, the whole history is. The reverse does not hold: an
-//! operation of unknown outcome may be dropped and take effect later. Only the whole history can show a
-//! violation.
+//! [`HistoryBuilder::prune`](crate::HistoryBuilder::prune) checks all three conditions for the
+//! operations so far, and drops those before the split. It keeps the write, but moves it to the
+//! very start of the history. An ordinary check of the remaining history then covers condition 3,
+//! including operations that are added later.
 //!
-//! Not done here: a key that no put and no delete writes, such as an object, is never cut.
+//! # Example
+//!
+//! ```text
+//! |- put 1 -|  |-- get 1 --|
+//!                   |-- put 2 --|  |- get 2 -|
+//! ```
+//!
+//! With the split at `put 2`, both `put 1` and `get 1` are dropped, and `put 2; get 2` remains.
+//! Because `get 1` overlaps the write, its side is guessed from the log indexes. A wrong guess can
+//! only make a condition fail, and then an earlier write is tried.
+//!
+//! # Limitations
+//!
+//! If the pruned history is linearizable, so is the full history. The converse doesn't hold: a
+//! dropped operation with an unknown outcome may take effect later. A violation in a pruned history
+//! must therefore be confirmed on the full one.
+//!
+//! Keys without a put or delete, such as objects, are never pruned.
 
 use std::collections::BTreeMap;
 
@@ -23,14 +44,15 @@ use squall_system::{Change, Key};
 use crate::linearizability::{Decision, Limits, decide};
 use crate::{History, Operation, Outcome};
 
-/// How many writes of a key are tried as the place of its cut, the newest first.
+/// The number of writes per key to try as the split point, starting with the newest.
 const TRIES_MAX: usize = 3;
 
-/// The places in the order of events that the write at a cut gets for its invocation and its return.
+/// The sequence numbers that the write at a split gets for its invocation and return.
 const FIRST: (u64, u64) = (0, 1);
 
-/// Cuts each key at a write that returned before the event `horizon`, and drops what is before. No open
-/// operation was invoked before `horizon`. `decided` gets the dropped operations of each key.
+/// Splits each key's history at a write that returned before sequence number `horizon`, and passes
+/// the dropped operations to `on_pruned`. No operation that is still open may have been invoked
+/// before `horizon`.
 pub(crate) fn fold(
     operations: &mut Vec<Operation>,
     horizon: u64,
@@ -58,13 +80,14 @@ pub(crate) fn fold(
     operations.append(&mut remaining);
 }
 
-/// Whether the operation certainly happened, and does not depend on what its key held.
+/// Returns whether the operation is a completed put or delete.
 fn overwrites(operation: &Operation) -> bool {
     matches!((operation.op.change(), &operation.outcome), (Change::Set(_), Outcome::Ok { .. }))
         && operation.op.expect().is_none()
 }
 
-/// What is before `write`, and the rest; `None` if the three conditions do not hold so far.
+/// Splits `operations` into the histories before and after `write`. Returns `None` unless all three
+/// conditions in the module documentation hold.
 fn cut(operations: &[&Operation], write: &Operation, limits: Limits) -> Option<[History; 2]> {
     let others = operations.iter().copied().filter(|other| other.id != write.id).cloned();
     let (before, mut after): (Vec<_>, Vec<_>) = others.partition(|other| is_before(other, write));
@@ -78,7 +101,7 @@ fn cut(operations: &[&Operation], write: &Operation, limits: Limits) -> Option<[
     parts.iter().all(|part| decide(part, limits) == Decision::Yes).then_some(parts)
 }
 
-/// Guesses whether an operation took effect before `write`. A wrong guess cannot make a history pass.
+/// Guesses whether `operation` took effect before `write`. A wrong guess can't hide a violation.
 fn is_before(operation: &Operation, write: &Operation) -> bool {
     match (&operation.outcome, &write.outcome) {
         _ if operation.invoked_seq > write.returned_seq => false,

@@ -1,17 +1,21 @@
-//! Histories that others recorded: how they are distinguished, read, and written.
+//! Reads and writes history files in Squall, Jepsen and Porcupine formats.
 //!
-//! | format | what it is |
+//! [`read`] parses a file, and uses [`detect`] to identify its format unless the caller specifies
+//! one.
+//!
+//! | Format | Content |
 //! |---|---|
-//! | [`Format::Trace`] | a trace of this project |
-//! | [`Format::History`] | the operations of a trace alone, one line of JSON each |
-//! | [`Format::JepsenEdn`] | Jepsen's history: maps in EDN, in a vector, a list, or one a line |
-//! | [`Format::JepsenText`] | `history.txt` of Jepsen's store: an operation a line |
-//! | [`Format::JepsenLog`] | `jepsen.log`, of today or as in Porcupine's etcd tests |
-//! | [`Format::PorcupineKv`] | Porcupine's own key-value tests: an EDN map a line |
-//! | [`Format::PorcupineJson`] | an array of Porcupine's operations |
+//! | [`HistoryFormat::Trace`] | A Squall trace (detected here, but parsed by `squall-trace`) |
+//! | [`HistoryFormat::History`] | Only the operation events of a trace, as JSON lines |
+//! | [`HistoryFormat::JepsenEdn`] | Jepsen's `history.edn`: EDN maps, optionally in a vector or list |
+//! | [`HistoryFormat::JepsenText`] | Jepsen's `history.txt`: one event per line |
+//! | [`HistoryFormat::JepsenLog`] | `jepsen.log`, including the old layout in Porcupine's etcd tests |
+//! | [`HistoryFormat::PorcupineKv`] | Porcupine's key-value tests: one EDN map per line |
+//! | [`HistoryFormat::PorcupineJson`] | A JSON array of Porcupine operations |
 //!
-//! Where a format has no times, an event's time is its place. A process that invokes while an
-//! earlier operation of it is open, or returns from none, is refused with the line.
+//! If a file has no timestamps, each event's position serves as its time; see
+//! [`UNTIMED`](crate::UNTIMED). In Jepsen's formats, a process may have only one operation open at
+//! a time.
 
 mod edn;
 mod events;
@@ -39,76 +43,77 @@ use squall_system::named;
 
 use crate::operation::History;
 
-/// The most bytes of a history that are read.
+/// The maximum size of a history file that callers should load: 1 GiB.
 pub const HISTORY_BYTES_MAX: u64 = 1 << 30;
 
 named! {
-    /// The kind of a file with a history in it.
+    /// The format of a file that contains a history.
     pub enum Format {
-        /// A trace of this project.
+        /// A Squall trace.
         Trace = "trace",
-        /// The operations of a trace alone.
+        /// Squall's history format: the operation events of a trace, as JSON lines.
         History = "history",
-        /// Jepsen's EDN.
+        /// Jepsen's `history.edn`.
         JepsenEdn = "jepsen-edn",
-        /// Jepsen's operations, one a line.
+        /// Jepsen's `history.txt`.
         JepsenText = "jepsen-txt",
-        /// Jepsen's log.
+        /// Jepsen's `jepsen.log`.
         JepsenLog = "jepsen-log",
-        /// Porcupine's key-value tests.
+        /// The EDN lines of Porcupine's key-value tests.
         PorcupineKv = "porcupine-kv",
-        /// Porcupine's operations in JSON.
+        /// A JSON array of Porcupine operations.
         PorcupineJson = "porcupine",
     }
 }
 
 impl Format {
-    /// Whether its operations may name a key, or be all of one object.
+    /// Returns whether this format allows histories of a single object, whose operations have no
+    /// keys.
     #[must_use]
     pub fn may_lack_keys(self) -> bool {
         matches!(self, Format::JepsenEdn | Format::JepsenText | Format::JepsenLog)
     }
 }
 
-/// What is known of a file beforehand; what is not is found out.
+/// Overrides for the properties that [`read`] otherwise infers from a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FormatHints {
-    /// Its format.
+    /// The file's format.
     pub format: Option<Format>,
-    /// Its model; operations that the model does not have are refused.
+    /// The data model. Operations that it doesn't support are rejected.
     pub model: Option<Model>,
-    /// What every key holds at first, as the format writes it.
+    /// The initial value of every key.
     pub initial: Option<String>,
-    /// Whether operations name a key, in formats in which they need not.
+    /// Whether operations have keys, for formats in which keys are optional.
     pub keyed: Option<bool>,
 }
 
-/// A history, and what was found out about it.
+/// A history that was read from a file, with the properties inferred from that file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Foreign {
-    /// What the clients saw.
+    /// The parsed history.
     pub history: History,
     /// The format of the file.
     pub format: Format,
-    /// The model.
+    /// The data model that the operations belong to.
     pub model: Model,
-    /// Whether the events have times; if not, a time is the number of an event.
+    /// Whether the events have timestamps. If not, times are event positions.
     pub timed: bool,
-    /// Whether operations name a key; if not, all are of one object.
+    /// Whether the operations have keys. If not, they all apply to a single object.
     pub keyed: bool,
 }
 
-/// What is wrong with a history, and where.
+/// An error in a history file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryProblem {
-    /// The line, from 1; 0 for the whole file.
+    /// The line number, starting at 1, or 0 if the error applies to the whole file.
     pub line: u64,
-    /// What is wrong, and what was expected.
+    /// A description of the error.
     pub message: String,
 }
 
 impl HistoryProblem {
-    /// A problem in a line; 0 for the whole file.
+    /// Creates an error at `line`. Use 0 for an error that applies to the whole file.
     pub fn new(line: u64, message: impl Into<String>) -> Self {
         HistoryProblem { line, message: message.into() }
     }
@@ -125,11 +130,12 @@ impl fmt::Display for HistoryProblem {
 
 impl std::error::Error for HistoryProblem {}
 
-/// Tells the format of a file by its content.
+/// Detects the format of a history file from its first few kilobytes.
 ///
 /// # Errors
 ///
-/// If it is none of those that are known; what it is instead, where that is known.
+/// Returns an error if the format isn't supported. For common mistakes, such as a gzip file or a
+/// scenario, the message names the file type and suggests what to do.
 pub fn detect(bytes: &[u8]) -> Result<Format, HistoryProblem> {
     const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     let bytes = without_mark(bytes);
@@ -177,11 +183,12 @@ pub fn detect(bytes: &[u8]) -> Result<Format, HistoryProblem> {
     ))
 }
 
-/// Reads a history. A trace holds more than one: the `trace` crate reads it.
+/// Parses a history file in any format except [`HistoryFormat::Trace`], which `squall-trace` reads.
 ///
 /// # Errors
 ///
-/// The first thing that is wrong, with its line.
+/// Returns the first error in the file, with its line number, or an error if the file contradicts
+/// `hints`.
 pub fn read(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let bytes = without_mark(bytes);
     let format = match hints.format {
@@ -203,12 +210,12 @@ pub fn read(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem
 }
 
 impl Foreign {
-    /// The history, if it is what the caller says it is.
+    /// Checks that the history is consistent with `hints`, and returns it unchanged.
     ///
     /// # Errors
     ///
-    /// An operation that the model does not have, or keys where there should be none, and the other
-    /// way round.
+    /// Returns an error if the model doesn't support one of the operations, or if `hints.keyed`
+    /// contradicts the file.
     pub fn checked(self, hints: &FormatHints) -> Result<Self, HistoryProblem> {
         let model = hints.model.unwrap_or(self.model);
         if let Some(operation) = self.history.operations.iter().find(|o| !model.has(&o.op)) {
@@ -227,7 +234,7 @@ impl Foreign {
     }
 }
 
-/// The bytes without the mark by which some editors say that a text is UTF-8.
+/// Strips a leading UTF-8 byte order mark, if there is one.
 #[must_use]
 pub fn without_mark(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)

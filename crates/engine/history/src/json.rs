@@ -1,4 +1,8 @@
-//! JSON objects with keys in the order of writing, and their fields when read back.
+//! Helpers for writing JSON objects with a fixed key order, and for reading their fields back.
+//!
+//! Traces and histories share these helpers. Code that serializes an event writes to a
+//! [`FieldSink`], so the same code can produce JSON text with an [`ObjectWriter`] or feed the trace
+//! hash. [`JsonFields`] reads the values back, with errors that name the field.
 
 mod fields;
 
@@ -9,26 +13,28 @@ use squall_system::NodeSet;
 
 pub use fields::{Fields, bytes, hash_digits, nodes, wrong};
 
-/// Takes fields: an object of JSON writes them, the hash of a run takes their numbers alone. Items
-/// of a list have no keys.
+/// A consumer of an object's fields, such as a JSON writer or a hasher.
+///
+/// Inside a list, pass an empty string as the key.
 pub trait Sink: Sized {
-    /// A value: `text` is how it is written, and `words` are the numbers that distinguish it from
-    /// others. Without numbers, the value repeats another field for the reader.
+    /// Writes a value in two representations: `text` is its JSON, and `words` identifies it for
+    /// hashing. A field that is derived from other fields passes no words.
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, words: [u64; N]);
 
-    /// A string.
+    /// Writes a string.
     fn text(&mut self, key: &str, value: &str);
 
-    /// Bytes: a string if they are UTF-8, else `{"hex":"..."}`.
+    /// Writes bytes as a string if they are valid UTF-8, and as `{"hex":"..."}` otherwise.
     fn bytes(&mut self, key: &str, value: &[u8]);
 
-    /// Notes that a field is left out.
+    /// Records that an optional field is omitted. This produces no JSON, but lets a hasher tell
+    /// which field is missing.
     fn absent(&mut self);
 
-    /// A nested object.
+    /// Writes a nested object, whose fields are written by `fields`.
     fn object(&mut self, key: &str, fields: impl FnOnce(&mut Self));
 
-    /// A list, of which `item` writes one.
+    /// Writes an array, calling `item` for each element.
     fn list<T>(
         &mut self,
         key: &str,
@@ -36,55 +42,55 @@ pub trait Sink: Sized {
         item: impl FnMut(&mut Self, T),
     );
 
-    /// An unsigned integer.
+    /// Writes an unsigned integer.
     #[inline]
     fn number(&mut self, key: &str, value: u64) {
         self.value(key, value, [value]);
     }
 
-    /// An unsigned integer, left out if it is zero.
+    /// Writes an unsigned integer, or omits the field if it is zero.
     #[inline]
     fn nonzero(&mut self, key: &str, value: u64) {
         if value == 0 { self.absent() } else { self.number(key, value) }
     }
 
-    /// `true` or `false`.
+    /// Writes a boolean.
     #[inline]
     fn flag(&mut self, key: &str, value: bool) {
         self.value(key, value, [value.into()]);
     }
 
-    /// A name that needs no escapes, and the numbers in it.
+    /// Writes `name` as a string without escaping it. `words` identifies the name for hashing.
     #[inline]
     fn name<const N: usize>(&mut self, key: &str, name: impl fmt::Display, words: [u64; N]) {
         self.value(key, format_args!("\"{name}\""), words);
     }
 
-    /// A node: `n1`.
+    /// Writes a node id, such as `"n1"`.
     #[inline]
     fn node(&mut self, key: &str, node: u64) {
         self.name(key, format_args!("n{node}"), [node]);
     }
 
-    /// A fault: `f1`.
+    /// Writes a fault id, such as `"f1"`.
     #[inline]
     fn fault(&mut self, key: &str, fault: u32) {
         self.name(key, format_args!("f{fault}"), [fault.into()]);
     }
 
-    /// A set of nodes, as a list.
+    /// Writes a set of nodes as an array, such as `["n1","n3"]`.
     #[inline]
     fn nodes(&mut self, key: &str, nodes: NodeSet) {
         self.value(key, Names(nodes), [nodes.bits()]);
     }
 
-    /// A hash, as 16 hex digits.
+    /// Writes a number as a string of 16 hex digits.
     #[inline]
     fn hex(&mut self, key: &str, value: u64) {
         self.name(key, format_args!("{value:016x}"), [value]);
     }
 
-    /// Bytes, or `null`.
+    /// Writes bytes, or `null` if `value` is `None`.
     fn optional_bytes(&mut self, key: &str, value: Option<&Bytes>) {
         match value {
             Some(value) => self.bytes(key, value),
@@ -92,13 +98,13 @@ pub trait Sink: Sized {
         }
     }
 
-    /// `null`.
+    /// Writes `null`.
     fn null(&mut self, key: &str) {
         self.value(key, "null", [u64::MAX]);
     }
 }
 
-/// `["n1","n3"]`.
+/// Displays a set of nodes as a JSON array.
 struct Names(NodeSet);
 
 impl fmt::Display for Names {
@@ -111,26 +117,26 @@ impl fmt::Display for Names {
     }
 }
 
-/// An object that is being written at the end of a text.
+/// Appends a JSON object to a string, one field at a time.
 pub struct Object<'a> {
     out: &'a mut String,
     empty: bool,
 }
 
 impl<'a> Object<'a> {
-    /// Opens an object.
+    /// Starts an object at the end of `out`.
     pub fn open(out: &'a mut String) -> Self {
         out.push('{');
         Object { out, empty: true }
     }
 
-    /// Closes the object.
+    /// Writes the closing brace.
     pub fn close(self) {
         self.out.push('}');
     }
 
-    /// Begins a field and returns the text, to which the caller adds the value. In a list the key is
-    /// empty.
+    /// Starts a field and returns the buffer, to which the caller must append the value. An empty
+    /// `key` starts an array element.
     pub fn key(&mut self, key: &str) -> &mut String {
         if !self.empty {
             self.out.push(',');
@@ -189,7 +195,7 @@ impl Sink for Object<'_> {
     }
 }
 
-/// A string with its quotes.
+/// Appends `text` to `out` as a quoted and escaped JSON string.
 pub fn quote(out: &mut String, text: &str) {
     out.push('"');
     for c in text.chars() {

@@ -1,14 +1,46 @@
-//! What clients saw, and whether one store can explain it.
+//! Client histories, and a linearizability checker for them.
 //!
-//! * [`operation`]: operations with the interval in which each took effect, or may have.
-//! * [`foreign`]: histories that others recorded, and ours for them.
-//! * [`linearizability`]: the judgement, with a counterexample in words (*Herlihy and Wing 1990*).
-//! * [`fold`]: what a long history can drop, because it is decided.
-//! * [`violation`]: how a check is declared, and what it reports when a promise was broken.
-//! * [`synthetic`]: histories of a simulated store, for tests and benches.
-//! * [`json`], [`line`](mod@line): how operations are written, here and in traces.
+//! A [`History`] records the operations that clients performed on a system: when each was invoked,
+//! when it returned, and with what [`Outcome`]. This crate decides whether a single, correct copy
+//! of the data could have produced those results. It knows nothing about Raft or the simulator, and
+//! uses no clock, files or threads, so it treats simulated and real histories alike.
 //!
-//! **Invariant:** no Raft, no clock, no file, no thread. A history is the same whatever recorded it.
+//! # Example
+//!
+//! A client reads a key after a write has completed, but doesn't see the write:
+//!
+//! ```
+//! use squall_history::{HistoryBuilder, Linearizable, OpId, Outcome, linearizable};
+//! use squall_system::{Op, Output, ReadPath};
+//!
+//! let ok = |output| Outcome::Ok { output, path: ReadPath::Log, index: 0 };
+//! let (put, get) = (OpId { client: 1, number: 1 }, OpId { client: 2, number: 1 });
+//!
+//! // The last two arguments are the event's sequence number and its time in nanoseconds.
+//! let mut builder = HistoryBuilder::new();
+//! builder.invoke(put, &Op::Put { key: "x".into(), value: "1".into() }, 1, 1_000);
+//! builder.end(put, &ok(Output::Done), 2, 2_000);
+//! builder.invoke(get, &Op::Get { key: "x".into() }, 3, 3_000);
+//! builder.end(get, &ok(Output::Value(None)), 4, 4_000);
+//!
+//! let Linearizable::No(violation) = linearizable(&builder.finish(), 100_000) else {
+//!     panic!("the read is stale");
+//! };
+//! assert_eq!(violation.signature(), "linearizable/stale-read");
+//! ```
+//!
+//! # Modules
+//!
+//! A history comes from one of three sources:
+//!
+//! * [`HistoryBuilder`] assembles it from live events, and can [`prune`] it to bound memory in long
+//!   runs.
+//! * [`formats`] reads and writes Jepsen, Porcupine and Squall history files.
+//! * [`synthetic`] generates histories for tests and benchmarks.
+//!
+//! [`linearizability`] checks the history, and reports a failure as a [`Violation`]. The
+//! [`violation`] module is shared by all of Squall's checks, and [`json`] and [`line`](mod@line)
+//! provide the JSON encoding that histories share with traces.
 
 pub mod fold;
 pub mod foreign;

@@ -1,5 +1,4 @@
-//! Operations and how they end, as fields of a line of JSON and back. Histories and traces have
-//! them in common.
+//! The JSON encoding of operations and their outcomes, shared by history files and traces.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -8,17 +7,17 @@ use squall_system::{Op, OpKind, Output, ReadPath};
 use crate::json::{Fields, Sink};
 use crate::operation::{OpId, Outcome};
 
-/// Writes which operation a line is about.
+/// Writes an operation id as the `op` field.
 pub fn write_id(line: &mut impl Sink, id: OpId) {
     line.name("op", id, [id.client, id.number]);
 }
 
-/// Reads which operation a line is about.
+/// Reads an operation id from the `op` field.
 pub fn parse_id(line: Fields<'_>) -> Result<OpId, String> {
     line.parsed("op", "an operation like \"c2.5\"", parse_op_id)
 }
 
-/// Writes an operation: its function, its key, and what goes in.
+/// Writes a request as the fields `f` and `key`, plus `expect` and `in` where they apply.
 pub fn write_op(line: &mut impl Sink, op: &Op) {
     line.text("f", op.name());
     line.bytes("key", op.key());
@@ -30,7 +29,8 @@ pub fn write_op(line: &mut impl Sink, op: &Op) {
     }
 }
 
-/// Reads an operation; `None` if it is one that this build does not know.
+/// Reads a request that [`write_op`] wrote. Returns `Ok(None)` if `f` names an unknown kind of
+/// operation.
 pub fn parse_op(line: Fields<'_>) -> Result<Option<Op>, String> {
     let kind = OpKind::named(line.text("f")?);
     let key = line.bytes("key")?.into();
@@ -43,7 +43,8 @@ pub fn parse_op(line: Fields<'_>) -> Result<Option<Op>, String> {
     Ok(Some(kind.op(key, expect, value)))
 }
 
-/// Writes how an operation ended. Without `out`, it is done and answers nothing.
+/// Writes an outcome: `out`, `serve` and `index` for a success, or `err` otherwise. `out` is
+/// omitted if the operation returns no value.
 pub fn write_outcome(line: &mut impl Sink, outcome: &Outcome) {
     match outcome {
         Outcome::Ok { output, path, index } => {
@@ -59,7 +60,7 @@ pub fn write_outcome(line: &mut impl Sink, outcome: &Outcome) {
     }
 }
 
-/// Reads how an operation ended, after a kind of `op.` and `name`.
+/// Reads the outcome of an `op.ok`, `op.fail` or `op.info` event. `name` is the part after `op.`.
 pub fn parse_outcome(name: &str, line: Fields<'_>) -> Result<Outcome, String> {
     if name != "ok" {
         let why = line.text("err")?.to_owned().into();
@@ -75,20 +76,21 @@ pub fn parse_outcome(name: &str, line: Fields<'_>) -> Result<Outcome, String> {
     Ok(Outcome::Ok { output, path, index: line.number_or_zero("index")? })
 }
 
-/// `n12` is 12, if the tag is `n`. The number is written in the one way in which we write it.
+/// Parses `tag` followed by a canonical decimal number. For example, `"n12"` with tag `'n'` yields
+/// 12.
 #[must_use]
 pub fn parse_tagged(text: &str, tag: char) -> Option<u64> {
     plain_number(text.strip_prefix(tag)?)
 }
 
-/// `c2.5`.
+/// Parses an operation id such as `c2.5`.
 #[must_use]
 pub fn parse_op_id(text: &str) -> Option<OpId> {
     let (client, number) = text.split_once('.')?;
     Some(OpId { client: parse_tagged(client, 'c')?, number: plain_number(number)? })
 }
 
-/// A number as we write it: without a sign and without leading zeros.
+/// Parses a decimal number that has no sign and no leading zeros.
 #[must_use]
 pub fn plain_number(text: &str) -> Option<u64> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,4 +1,4 @@
-//! What the clients saw: operations with the interval in which each took effect, or may have.
+//! The types that make up a history.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,80 +9,83 @@ use squall_system::{Nanos, Op, Output, ReadPath, RequestId, Value};
 use crate::fold::fold;
 use crate::linearizability::Limits;
 
-/// The bit of a time that is none: without it, the time is the place of an event in a history whose
-/// events have no times.
+/// A flag bit that marks a time as an event position instead of a timestamp. It is set on all times
+/// of a history that was read from a file without timestamps.
 pub const UNTIMED: u64 = 1 << 63;
 
-/// Names an operation: the number of the operation of its client, from 1 (`c2.5`). Client 0 is
-/// the nemesis, whose operations are administrative.
+/// Identifies a client operation. It is displayed as `c2.5`, meaning the fifth operation of client
+/// 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpId {
-    /// The client.
+    /// The client that issued the operation. In a simulation, client 0 is the nemesis.
     pub client: u64,
-    /// Counts its operations.
+    /// The operation's number among those of its client, starting at 1.
     pub number: u64,
 }
 
 impl OpId {
-    /// The operation of a request. A request id has 24 bits of client, 28 of operation, and 12 of
-    /// attempt.
+    /// Extracts the operation id from a request id. From high to low bits, a request id holds the
+    /// client (24 bits), the operation number (28 bits) and the attempt (12 bits).
     #[must_use]
     pub fn of(request: RequestId) -> OpId {
         OpId { client: request >> 40, number: request >> 12 & 0xfff_ffff }
     }
 }
 
-/// As in `c2.5`.
 impl fmt::Display for OpId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "c{}.{}", self.client, self.number)
     }
 }
 
-/// A short text that the program knows, or that was read from a file.
+/// A short string that is either a constant or was read from a file.
 pub type Word = Cow<'static, str>;
 
-/// How an operation of a client ended (*Jepsen: ok, fail, info*).
+/// The outcome of an operation, as its client saw it. The variants correspond to Jepsen's `:ok`,
+/// `:fail` and `:info`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It happened.
+    /// The operation took effect.
     Ok {
-        /// The answer.
+        /// The result that the client received.
         output: Output,
-        /// How it was served.
+        /// The mechanism that served the operation, such as the log or a lease.
         path: ReadPath,
-        /// At which log index; 0 if it has none.
+        /// The log index at which the operation took effect, or 0 if none was reported.
         index: u64,
     },
-    /// It did not happen and never will.
+    /// The operation didn't take effect and never will. The field gives the reason.
     Failed(Word),
-    /// It may have happened, and may still happen.
+    /// The operation may have taken effect, or may still do so. The field gives the reason, such as
+    /// a timeout.
     Unknown(Word),
 }
 
-/// One operation of one client.
+/// A client operation, with its outcome and the interval during which it was in flight.
+///
+/// The checker orders events by their sequence numbers, not by their times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Its name.
+    /// The operation's id.
     pub id: OpId,
-    /// What was asked.
+    /// The request.
     pub op: Op,
-    /// The place of the invocation in the order of events.
+    /// The sequence number of the invocation.
     pub invoked_seq: u64,
-    /// The virtual time of the invocation.
+    /// The time of the invocation, in nanoseconds. See also [`UNTIMED`].
     pub invoked_at: Nanos,
-    /// The place of the return in the order of events; `u64::MAX` if it never returned or its
-    /// outcome is unknown: it may still take effect.
+    /// The sequence number of the return, or `u64::MAX` if the outcome is unknown.
     pub returned_seq: u64,
-    /// The virtual time of the return, or of the moment in which the client gave up.
+    /// The time at which the operation returned or its client gave up, or `u64::MAX` if neither
+    /// happened.
     pub returned_at: Nanos,
-    /// How it ended.
+    /// The outcome that the client saw.
     pub outcome: Outcome,
 }
 
 impl Operation {
-    /// What the key holds after the operation, if it held `held` before; `None` if the operation
-    /// would have answered something else. An answer that is not `known` can be anything.
+    /// Applies the operation to a key that holds `value`, and returns the new value. If `known` is
+    /// set, returns `None` when the result contradicts the recorded response.
     pub(crate) fn apply(&self, held: Option<&Value>, known: bool) -> Option<Option<Value>> {
         let (after, answer) = self.op.apply(held);
         match &self.outcome {
@@ -92,34 +95,34 @@ impl Operation {
     }
 }
 
-/// The operations of a run, in the order of their invocations.
+/// The operations that clients performed on a system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// What every key holds at first; `None` is the absent key.
+    /// The initial value of every key, or `None` if keys are initially absent.
     pub initial: Option<Value>,
-    /// The operations.
+    /// The operations, in invocation order.
     pub operations: Vec<Operation>,
 }
 
-/// Makes a history of invocations and returns.
+/// Builds a [`History`] from a stream of invocations and returns.
 ///
-/// * An operation that never returns, or whose outcome is unknown, stays open for ever.
-/// * Only clients' operations count; the nemesis' administrative ones are not part of it.
+/// An operation that never returns is recorded with an unknown outcome. The [crate
+/// documentation](crate) has an example.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryBuilder {
     operations: Vec<Operation>,
-    /// Operations without a return so far, and their places in `operations`.
+    /// The operations that haven't ended yet, with their indexes in `operations`.
     open: BTreeMap<OpId, usize>,
 }
 
 impl HistoryBuilder {
-    /// A builder that has seen nothing.
+    /// Creates an empty builder.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An operation begins.
+    /// Records an invocation with sequence number `seq` at time `at`.
     pub fn invoke(&mut self, id: OpId, op: &Op, seq: u64, at: Nanos) {
         self.open.insert(id, self.operations.len());
         self.operations.push(Operation {
@@ -133,7 +136,8 @@ impl HistoryBuilder {
         });
     }
 
-    /// An operation ends, or its client gives up. Passed over if it is not open.
+    /// Records that an operation returned or that its client gave up. Does nothing if the operation
+    /// isn't open.
     pub fn end(&mut self, id: OpId, outcome: &Outcome, seq: u64, at: Nanos) {
         let Some(place) = self.open.remove(&id) else { return };
         let operation = &mut self.operations[place];
@@ -144,26 +148,29 @@ impl HistoryBuilder {
         }
     }
 
-    /// The operations so far on one key, in the order of their invocations. Those still open have
-    /// an unknown outcome.
+    /// Returns the operations on `key`, in invocation order. Open operations have an unknown
+    /// outcome.
     pub fn on_key<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Operation> {
         self.operations.iter().filter(move |operation| operation.op.key() == key)
     }
 
-    /// The operation of this name that returned last or is open.
+    /// Returns the most recently invoked operation with this id.
     #[must_use]
     pub fn find(&self, id: OpId) -> Option<&Operation> {
         self.operations.iter().rev().find(|operation| operation.id == id)
     }
 
-    /// How many operations it holds.
+    /// Returns the number of operations currently held in memory.
     #[must_use]
     pub fn retained(&self) -> usize {
         self.operations.len()
     }
 
-    /// Drops operations that are decided, but none of the `recent` newest ones: see [`crate::fold`].
-    /// `decided` gets those of each key. `limits` is for each part that is checked.
+    /// Drops old operations that are verified as linearizable, as described in [`crate::prune`].
+    ///
+    /// Open operations and the `recent` newest ones are always kept. `on_pruned` receives the
+    /// dropped operations, one key at a time. `limits` applies to each linearizability check
+    /// separately.
     pub fn fold(&mut self, recent: usize, limits: Limits, decided: &mut dyn FnMut(&History)) {
         let first_recent = self.operations.len().saturating_sub(recent);
         let first_kept = self.open.values().copied().fold(first_recent, usize::min);
@@ -174,7 +181,7 @@ impl HistoryBuilder {
         }
     }
 
-    /// The history. Operations still open have an unknown outcome.
+    /// Returns the history. Operations that are still open get an unknown outcome.
     #[must_use]
     pub fn finish(self) -> History {
         History { initial: None, operations: self.operations }

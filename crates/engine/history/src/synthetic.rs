@@ -1,8 +1,8 @@
-//! Histories made to order: linearizable by construction, or with one lie in them.
+//! Generates histories for tests and benchmarks.
 //!
-//! A store that is right answers clients of which each always has one operation open. Who takes
-//! the next step (takes effect, returns) is drawn from a seed; so is whose outcome stays unknown.
-//! Tests and benches share this generator, so that what is measured is what is tested.
+//! [`generate`] simulates clients of a correct key-value store. Each client always has one
+//! operation open, and a seeded generator chooses which operation takes effect or returns next. The
+//! result is linearizable by construction. [`inject`] then falsifies it with a chosen anomaly.
 
 mod lie;
 
@@ -12,18 +12,18 @@ use squall_system::{Op, Output, ReadPath};
 
 pub use lie::{Lie, inject};
 
-/// A generator of numbers that is enough for drawing (*Vigna, splitmix64*).
+/// A small, fast pseudorandom number generator (SplitMix64).
 #[derive(Clone, Debug)]
 pub struct Draw(u64);
 
 impl Draw {
-    /// A generator that starts from a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Draw {
         Draw(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed)
     }
 
-    /// The next 64 bits.
+    /// Returns 64 random bits.
     pub fn bits(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.0;
@@ -32,68 +32,69 @@ impl Draw {
         bits ^ (bits >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a random number in `0..end`. `end` must be positive.
     pub fn below(&mut self, end: u64) -> u64 {
         ((u128::from(self.bits()) * u128::from(end)) >> 64) as u64
     }
 
-    /// True `part` times of a million.
+    /// Returns `true` with a probability of `ppm` parts per million.
     pub fn chance(&mut self, part: u64) -> bool {
         self.below(1_000_000) < part
     }
 }
 
-/// How often each operation is drawn, as weights.
+/// The relative frequencies of the kinds of operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mix {
-    /// Reads.
+    /// The weight of reads.
     pub get: u64,
-    /// Writes.
+    /// The weight of writes.
     pub put: u64,
-    /// Appends.
+    /// The weight of appends.
     pub append: u64,
-    /// Comparisons with what the store held a moment ago.
+    /// The weight of compare-and-swaps. Each expects the value that the key holds when it is
+    /// invoked.
     pub cas: u64,
-    /// Deletions.
+    /// The weight of deletes.
     pub delete: u64,
 }
 
 impl Mix {
-    /// Reads and writes, half and half.
+    /// Equal numbers of reads and writes.
     pub const REGISTER: Mix = Mix { get: 50, put: 50, append: 0, cas: 0, delete: 0 };
-    /// Everything that a key-value store can do.
+    /// A mix of all five key-value operations.
     pub const STORE: Mix = Mix { get: 40, put: 20, append: 15, cas: 15, delete: 10 };
 }
 
-/// What a history is to be like.
+/// The parameters of a generated history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
-    /// How many operations, from 1.
+    /// The total number of operations. Must be positive.
     pub operations: u64,
-    /// How many are open at once, from 1.
+    /// The number of concurrent clients. Must be positive.
     pub clients: u64,
-    /// How many keys, from 1.
+    /// The number of keys. Must be positive.
     pub keys: u64,
-    /// How many different values are written; 0 for a new one in each write.
+    /// The number of distinct values to write, or 0 to make every written value unique.
     pub values: u64,
-    /// How many of a million operations end with an unknown outcome.
+    /// The probability that an operation's outcome is unknown, in parts per million.
     pub unknown: u64,
-    /// What is asked.
+    /// The relative frequencies of the kinds of operation.
     pub mix: Mix,
-    /// The seed.
+    /// The seed for all random choices.
     pub seed: u64,
 }
 
-/// An operation under way.
+/// An operation that is in flight.
 #[derive(Debug)]
 struct Open {
     place: usize,
     output: Option<Output>,
-    /// Whether its outcome stays unknown.
+    /// Whether the client will never learn the outcome.
     unknown: bool,
 }
 
-/// A store and its clients.
+/// A simulated store and the history that its clients have recorded so far.
 struct Stage<'a> {
     shape: &'a Shape,
     draw: Draw,
@@ -104,11 +105,11 @@ struct Stage<'a> {
     seq: u64,
 }
 
-/// Makes a linearizable history.
+/// Generates a linearizable history. The same `shape` always produces the same history.
 ///
 /// # Panics
 ///
-/// If `operations`, `clients` or `keys` is 0.
+/// Panics if `operations`, `clients` or `keys` is 0.
 #[must_use]
 pub fn history(shape: &Shape) -> History {
     assert!(shape.operations > 0 && shape.clients > 0 && shape.keys > 0, "a shape of nothing");
@@ -191,7 +192,8 @@ impl Stage<'_> {
         }
     }
 
-    /// Lets an operation take effect or return. True if it is over.
+    /// Advances an operation by one step: it either takes effect or ends. Returns `true` if it
+    /// ended.
     fn step(&mut self, open: &mut Open) -> bool {
         let operation = &mut self.operations[open.place];
         if open.output.is_none() && !(open.unknown && self.draw.chance(500_000)) {
@@ -216,13 +218,12 @@ fn key_number(key: &[u8]) -> usize {
     key[1..].iter().fold(0, |number, digit| number * 10 + usize::from(digit - b'0'))
 }
 
-/// The numbers from 0 as texts that share one piece of memory.
+/// Zero-padded decimal numbers that share one buffer, so that generating a value doesn't allocate.
 struct Numbers {
     text: Bytes,
 }
 
 impl Numbers {
-    /// Digits of each.
     const WIDTH: usize = 7;
 
     fn up_to(end: u64) -> Numbers {

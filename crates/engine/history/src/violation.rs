@@ -1,32 +1,47 @@
-//! What does a check report when a promise was broken, and how is a check declared?
+//! Declaration of checks, and the [`Violation`] that a failed check reports.
 
 use squall_system::{Nanos, NodeId};
 
 use crate::operation::{OpId, Operation, Outcome, Word};
 
-/// A check: a promise, and the ways to break it. [`check!`](crate::check!) declares one.
+/// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
 pub struct Check {
-    /// Its name (`election-safety`).
+    /// The check's name, such as `election-safety`.
     pub name: &'static str,
-    /// The promise with its source, a sentence without its end.
+    /// The property that the check verifies and its source, as a sentence without a final period.
     pub about: &'static str,
-    /// The kinds of violation, each with its meaning.
+    /// The name and description of each kind of violation.
     pub kinds: &'static [(&'static str, &'static str)],
 }
 
-/// The kinds of violation of a check.
+/// An enum that lists the ways in which a check can fail. Implemented by [`check!`](crate::check!).
 pub trait ViolationKind: Copy {
-    /// The check.
+    /// The check that these kinds belong to.
     const CHECK: Check;
 
-    /// The name of the kind: the second half of the signature.
+    /// Returns the kind's name, which is the second half of a violation's signature.
     fn name(self) -> &'static str;
 }
 
-/// Declares a check: its promise, its name, and an enum with the meaning and the name of each kind
-/// of violation. A check can report nothing else, and the compiler warns of a kind that is never
-/// reported.
+/// Declares a check as an enum with one variant per kind of violation.
+///
+/// The doc comments, which must be single lines, are shown to users as the descriptions of the
+/// check and its kinds. Because a [`Violation`] is created from a variant, the dead-code lint flags
+/// any kind of a private enum that is never reported.
+///
+/// ```
+/// squall_history::check! {
+///     /// at most one leader is elected per term (Raft §5.2)
+///     enum Election: "election-safety" {
+///         /// two nodes became leader in the same term
+///         TwoLeaders = "two-leaders",
+///     }
+/// }
+///
+/// let violation = squall_history::Violation::new(Election::TwoLeaders, "n1 and n2 lead term 3");
+/// assert_eq!(violation.signature(), "election-safety/two-leaders");
+/// ```
 #[macro_export]
 macro_rules! check {
     (
@@ -53,30 +68,30 @@ macro_rules! check {
     };
 }
 
-/// A broken promise.
+/// A failed check, with references to the events that prove the failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Violation {
-    /// The check that found it (`election-safety`).
+    /// The name of the check, such as `election-safety`.
     pub check: Word,
-    /// The kind of violation (`two-leaders-one-term`): with the check, the signature. A place may
-    /// follow it after `#`, as in `panic#log.rs:12`.
+    /// The kind of violation, such as `two-leaders-one-term`. It may be followed by `#` and a
+    /// source location, as in `panic#log.rs:12`.
     pub kind: String,
-    /// What happened, in one sentence with numbers.
+    /// A one-sentence description of what happened.
     pub message: String,
-    /// When the proof was complete, in virtual nanoseconds: at the last of its events.
+    /// The virtual time of the last event in the evidence, in nanoseconds.
     pub at: Nanos,
-    /// The operations concerned.
+    /// The client operations involved.
     pub ops: Vec<OpId>,
-    /// The nodes concerned.
+    /// The nodes involved.
     pub nodes: Vec<NodeId>,
-    /// The indexes of the log concerned.
+    /// The log indexes involved.
     pub indexes: Vec<u64>,
-    /// The `seq` of the events that contradict each other, in order.
+    /// The sequence numbers of the events that prove the violation, in ascending order.
     pub core: Vec<u64>,
 }
 
 impl Violation {
-    /// A violation without a proof yet.
+    /// Creates a violation that has no evidence attached yet.
     pub fn new<K: ViolationKind>(kind: K, message: impl Into<String>) -> Violation {
         Violation {
             check: K::CHECK.name.into(),
@@ -86,7 +101,7 @@ impl Violation {
         }
     }
 
-    /// Adds the place of the violation to its kind, unless it is empty.
+    /// Appends `#` and a source location to the kind. Does nothing if the location is empty.
     #[must_use]
     pub fn with_place(mut self, place: &str) -> Violation {
         if !place.is_empty() {
@@ -95,7 +110,8 @@ impl Violation {
         self
     }
 
-    /// Adds nodes, and the events that show what they did. Node 0 is none.
+    /// Adds `(node, sequence number)` pairs as evidence. Use node 0 for an event that belongs to no
+    /// node.
     #[must_use]
     pub fn with_events(mut self, events: &[(NodeId, u64)]) -> Violation {
         self.nodes.extend(events.iter().map(|event| event.0).filter(|node| *node != 0));
@@ -103,7 +119,8 @@ impl Violation {
         self.sorted()
     }
 
-    /// Adds operations, with their invocations and returns, and the indexes at which they took effect.
+    /// Adds operations as evidence, including their invocations, returns and log indexes. Advances
+    /// [`at`](Self::at) to their latest return.
     #[must_use]
     pub fn with_operations(mut self, operations: &[&Operation]) -> Violation {
         self.ops.extend(operations.iter().map(|operation| operation.id));
@@ -126,23 +143,26 @@ impl Violation {
         self
     }
 
-    /// `check/kind`: what failures are grouped by.
+    /// Returns `check/kind`, the string by which failures are grouped.
     #[must_use]
     pub fn signature(&self) -> String {
         format!("{}/{}", self.check, self.kind)
     }
 }
 
-/// A signature without the place that may follow its kind.
+/// Strips the `#` and source location from a signature, if it has them.
 #[must_use]
 pub fn without_place(signature: &str) -> &str {
     signature.split('#').next().unwrap_or(signature)
 }
 
-/// Bytes of a key or value that a message shows whole.
+/// The length in bytes up to which [`display_bytes`] prints a value in full.
 const SHOWN_MAX: usize = 64;
 
-/// A key or value in a message: a long one without its middle, since keys may differ at either end.
+/// Formats a key or value for a message, escaping non-printable bytes.
+///
+/// Values longer than 64 bytes are shortened to their first and last 16 bytes, since similar keys
+/// can differ at either end.
 #[must_use]
 pub fn shown(bytes: &[u8]) -> String {
     if bytes.len() <= SHOWN_MAX {

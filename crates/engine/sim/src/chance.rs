@@ -1,89 +1,111 @@
-//! Where random numbers come from: one seed, and from it one stream for each decider.
+//! Keyed randomness: one seed, and an independent stream for each purpose.
 //!
-//! Draws are keyed, not sequential: a stream is named by what it decides (a link, a disk, a node),
-//! and a position in it by the number of the decision. So a message that is no longer sent on one
-//! link changes no draw on another, and shrinking a schedule keeps the other draws. The generator
-//! is ChaCha8: the name of a stream is its nonce, the position its counter.
+//! With a single sequential generator, any change to a run shifts all later random numbers.
+//! Removing one irrelevant fault from a failing run would then change every later message delay,
+//! and the failure would probably disappear. That would make shrinking ineffective.
+//!
+//! Here, a random number is instead a pure function of the seed, a [`StreamKey`] and a position in
+//! that stream. Each link, disk, node and client has its own key. Links and disks also consume a
+//! fixed number of 64-bit words per operation, whatever the outcome. For example, the third message
+//! from node 1 to node 2 always uses words 8 to 11 of that link's stream, even if the first two
+//! were lost to a partition, and regardless of the traffic on other links.
+//!
+//! ```
+//! use squall_sim::{KeyedRng, StreamKey};
+//!
+//! let rng = KeyedRng::new(7);
+//! let expected = rng.stream(StreamKey::Disk(1)).next_u64();
+//!
+//! // Using another stream doesn't affect this one.
+//! rng.stream(StreamKey::Disk(2)).next_u64();
+//! assert_eq!(rng.stream(StreamKey::Disk(1)).next_u64(), expected);
+//! ```
+//!
+//! This is a counter-based generator in the sense of Salmon et al., "Parallel Random Numbers: As
+//! Easy as 1, 2, 3" (2011). It uses ChaCha8, with the seed as the cipher key, a hash of the stream
+//! key as the nonce, and the position as the counter. Creating a stream and seeking in it take
+//! constant time.
 
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 pub(crate) use squall_system::options::delay::{between, scale};
 use squall_system::{ClientId, Digest, Nanos, NodeId, Random};
 
-/// A million: what probabilities are parts of.
+/// The denominator of all probabilities, which are expressed in parts per million.
 pub const MILLION: u32 = 1_000_000;
 
-/// All random numbers of a run.
+/// The source of all randomness in a run. See the [module documentation](self).
 #[derive(Clone, Debug)]
 pub struct Chance {
     base: ChaCha8Rng,
 }
 
-/// What a stream decides.
+/// Identifies a random stream by its purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamName {
-    /// The fates of the messages of a directed link.
+    /// The delay, loss, duplication and reordering of messages on a directed link.
     Link {
         /// The sending endpoint.
         from: u64,
         /// The receiving endpoint.
         to: u64,
     },
-    /// Which messages of a directed link are damaged, and where.
+    /// The corruption of messages on a directed link.
     Damage {
         /// The sending endpoint.
         from: u64,
         /// The receiving endpoint.
         to: u64,
     },
-    /// The fates of the operations of a node's disk.
+    /// The latencies and outcomes of operations on a node's disk.
     Disk(NodeId),
     /// The details of one crash.
     Crash {
-        /// The node.
+        /// The node that crashes.
         node: NodeId,
-        /// Counts the crashes of the node.
+        /// The number of this crash among the node's crashes.
         number: u64,
     },
-    /// What a node draws for itself between a start and its end.
+    /// A node's own random numbers during one incarnation, for example for election timeouts.
     Node {
-        /// The node.
+        /// The node's id.
         id: NodeId,
-        /// Counts its starts, from 0.
+        /// The number of times that the node has started before.
         incarnation: u64,
     },
-    /// What a client draws.
+    /// The random choices of a client.
     Client(ClientId),
-    /// One kind of random fault, by its number in the scenario.
+    /// The occurrences of one kind of random fault, identified by its number in the scenario.
     Nemesis(u64),
-    /// The strengths of one kind of random fault, drawn before its occurrences.
+    /// The intensity of one kind of random fault, which is sampled before its occurrences.
     Knob(u64),
-    /// What a seed draws of the scenario itself, by the number of the entry.
+    /// The value of one randomized scenario setting, identified by the number of its entry.
     Draw(u64),
-    /// The target of one fault, by the fault's number.
+    /// The target of one fault, identified by the fault's number.
     Target(u64),
-    /// A part of the workload, by its number.
+    /// One component of the workload.
     Workload(u64),
-    /// Whether the order of the log is used to check the clients' history.
+    /// The choice of whether the linearizability check may use the log-order shortcut.
     Witness,
-    /// Anything else.
+    /// Any other purpose.
     Other(u64),
 }
 
-/// One stream of random numbers.
+/// A seekable stream of random 64-bit words.
 #[derive(Clone, Debug)]
 pub struct Stream {
     rng: ChaCha8Rng,
 }
 
 impl Chance {
-    /// The random numbers that follow from a seed.
+    /// Creates the generator for `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Chance { base: ChaCha8Rng::seed_from_u64(seed) }
     }
 
-    /// The stream of this name, at its beginning. Asking twice gives the same numbers twice.
+    /// Returns the stream for a key, positioned at its start. Repeated calls return identical
+    /// streams.
     #[must_use]
     pub fn stream(&self, name: StreamName) -> Stream {
         let mut rng = self.base.clone();
@@ -114,17 +136,17 @@ impl StreamName {
 }
 
 impl Stream {
-    /// The next 64 uniformly distributed bits.
+    /// Returns the next word, which has 64 uniformly distributed bits.
     #[inline]
     pub fn next_u64(&mut self) -> u64 {
         self.rng.next_u64()
     }
 
-    /// A number in `0..bound`. Takes one word.
+    /// Returns a random number in `0..bound`. Consumes one word.
     ///
     /// # Panics
     ///
-    /// If `bound` is 0.
+    /// Panics if `bound` is 0.
     #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "there is no number below 0");
@@ -133,22 +155,21 @@ impl Stream {
         number
     }
 
-    /// True with a probability of `ppm` parts per million: never for 0, always for a million.
-    /// Takes one word.
+    /// Returns `true` with a probability of `ppm` parts per million. Consumes one word.
     ///
     /// # Panics
     ///
-    /// If `ppm` is above a million.
+    /// Panics if `ppm` exceeds one million.
     #[inline]
     pub fn chance(&mut self, ppm: u32) -> bool {
         hits((self.next_u64() >> 32) as u32, ppm)
     }
 
-    /// A duration in `min..=max`. Takes one word.
+    /// Returns a random duration in `min..=max`. Consumes one word.
     ///
     /// # Panics
     ///
-    /// If `min` is above `max`.
+    /// Panics if `min` exceeds `max`.
     #[inline]
     pub fn between(&mut self, min: Nanos, max: Nanos) -> Nanos {
         let duration = between(self.next_u64(), min, max);
@@ -156,27 +177,27 @@ impl Stream {
         duration
     }
 
-    /// One of these. Takes one word.
+    /// Returns a random element of `from`. Consumes one word.
     ///
     /// # Panics
     ///
-    /// If there are none.
+    /// Panics if `from` is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         assert!(!from.is_empty(), "nothing to choose from");
         &from[self.below(from.len() as u64) as usize]
     }
 
-    /// Goes to a position, in 64-bit words from the beginning of the stream. Below 2^63.
+    /// Moves to `position`, measured in 64-bit words from the start of the stream.
     ///
     /// # Panics
     ///
-    /// If `position` is not below 2^63.
+    /// Panics if `position` is 2^63 or more.
     pub fn seek(&mut self, position: u64) {
         assert!(position < 1 << 63, "position {position} is beyond the stream");
-        // The generator counts 32-bit words.
+        // ChaCha counts positions in 32-bit words.
         let target = u128::from(position) * 2;
         match target.checked_sub(self.rng.get_word_pos()) {
-            // To set the position computes 64 of them again.
+            // `set_word_pos` regenerates a 64-word buffer, so skipping a few words is cheaper.
             Some(ahead @ ..=16) => (0..ahead).for_each(|_| _ = self.rng.next_u32()),
             _ => self.rng.set_word_pos(target),
         }
@@ -193,15 +214,15 @@ impl Random for Stream {
     }
 }
 
-/// Whether 32 random bits fall into `ppm` parts per million.
+/// Converts 32 random bits into an event with a probability of `ppm` parts per million.
 #[inline]
 pub(crate) fn hits(bits: u32, ppm: u32) -> bool {
     assert!(ppm <= MILLION, "{ppm} parts per million");
     (u64::from(bits) * u64::from(MILLION)) >> 32 < u64::from(ppm)
 }
 
-/// A bijection that scatters its argument (*Steele, Lea, Flood 2014, splitmix64*): many small
-/// draws from one word, where a stream would cost too much.
+/// The SplitMix64 mixing function (Steele, Lea and Flood, 2014). It derives further random values
+/// from one word without consuming more of a stream.
 #[inline]
 pub(crate) fn mix(value: u64) -> u64 {
     let mut bits = value.wrapping_add(0x9e37_79b9_7f4a_7c15);

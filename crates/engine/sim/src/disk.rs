@@ -1,16 +1,43 @@
-//! Where an unsynced write vanishes.
+//! A simulated disk and file system with realistic crash behavior.
 //!
-//! A disk holds what the operating system shows (the page cache) and, for every change that is
-//! not durable yet, how to undo it. A sync forgets the undo information; a loss of power undoes
-//! every change and applies a random part of them again, in their order. A killed process loses
-//! nothing. The model is POSIX at its least generous:
+//! # Crash model
 //!
-//! * the content of a file is durable after a sync of the file, its name after a sync of the
-//!   directory, and neither implies the other;
-//! * unsynced changes reach the disk in any subset, a write perhaps in part, by sectors;
-//! * a gap before a surviving write reads as zeros.
+//! Writes go to a page cache, where reads see them immediately. They survive a process crash, but a
+//! power failure may lose them unless they have been synced. The model makes very few guarantees,
+//! so that code which is correct here doesn't depend on a particular file system (Pillai et al.,
+//! "All File Systems Are Not Created Equal", 2014):
 //!
-//! [`fault`] lists what else a disk does wrong; `Disk::decide` (`operations`) decides when.
+//! * Syncing a file makes its content durable. Syncing a directory makes the creations, renames and
+//!   removals in it durable. Neither implies the other.
+//! * Any subset of the unsynced changes may survive a power failure. A later write can survive
+//!   while an earlier one is lost.
+//! * A write may be *torn*, so that only some of its sectors survive. A single sector is atomic,
+//!   and so is a rename.
+//! * A gap in front of a surviving write reads as zeros.
+//!
+//! Unless a fault is injected, content that was synced under a name that was synced always
+//! survives. [`fault`] lists the faults.
+//!
+//! For example, with 4-byte sectors, suppose that a durable file holds `old.` and `AAAABBBB` is
+//! appended without a sync. A power failure can leave four results:
+//!
+//! | Surviving sectors | Content |
+//! |---|---|
+//! | none | `old.` |
+//! | first | `old.AAAA` |
+//! | second | `old.\0\0\0\0BBBB` |
+//! | both | `old.AAAABBBB` |
+//!
+//! # Implementation
+//!
+//! The disk stores only the cached state of each file, plus an undo record for every unsynced
+//! change. A sync discards the undo records. A power failure undoes all changes from newest to
+//! oldest, which recovers the durable state, and then reapplies the survivors in their original
+//! order. The extra memory and the work per file are proportional to the unsynced data.
+//!
+//! Whether a change will survive is determined by random words that are sampled when the change is
+//! made. Every operation consumes the same number of words, so the outcome of one never shifts the
+//! randomness of the next. [`Disk::power_loss_with`] enumerates outcomes instead of sampling them.
 
 mod calls;
 mod change;
@@ -42,19 +69,17 @@ use names::{InodeId, Names};
 pub use options::{DiskOptions, Loss};
 pub use shared::SharedDisk;
 
-/// The largest file, in bytes. A write beyond it returns [`DiskError::Full`].
+/// The maximum size of a file, in bytes. A write beyond it fails with [`DiskError::Full`].
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Where in a disk's stream the words for latencies begin. Those for fates begin at 0.
+/// The position in a disk's random stream at which the words for latencies start. The words for
+/// operation outcomes start at 0.
 const LATENCIES: u64 = 1 << 40;
 
-/// And those for readings.
+/// The position in a disk's random stream at which the words for read errors start.
 const READINGS: u64 = 1 << 41;
 
-/// The disk of one node.
-///
-/// * Every operation takes the same number of words from the disk's stream, whatever its fate.
-/// * What was synced, under a name that was synced, is there after a loss of power.
+/// The disk of one node. The [module documentation](self) describes its crash model.
 #[derive(Clone, Debug)]
 pub struct Disk {
     options: DiskOptions,
@@ -62,34 +87,33 @@ pub struct Disk {
     inodes: Vec<Option<Inode>>,
     free: Vec<InodeId>,
     dirty_bytes: u64,
-    /// Bytes of all files.
+    /// The total size of all files, in bytes.
     used: u64,
-    /// What goes wrong when no fault is on.
+    /// The baseline fault rates from `options`.
     own_rates: Rates,
-    /// The faults that are on.
     faults: Vec<ActiveFault>,
-    /// What goes wrong now: the disk's own rates and those of the faults.
+    /// The maximum of the baseline rates and those of all active faults.
     rates: Rates,
-    /// Bytes that all files may hold now.
+    /// The current capacity, in bytes.
     limit: u64,
-    /// The faults since the last [`Disk::take_injected`].
+    /// The faults that have fired since the last call to [`Disk::take_injected`].
     injected: Vec<InjectedFault>,
     lost_silently: bool,
-    /// The file that the last operation was about: most are about the same one.
+    /// The most recently used file, cached because consecutive operations usually share a path.
     recent: Option<(FilePath, InodeId)>,
     latencies: Stream,
     fates: Stream,
     readings: Stream,
-    /// What the node was answered before it happens.
+    /// Synchronous calls whose results the node already has, but which haven't been performed yet.
     calls: Calls,
 }
 
 impl Disk {
-    /// An empty disk.
+    /// Creates an empty disk for `node`.
     ///
     /// # Panics
     ///
-    /// If an option is out of its range.
+    /// Panics if the sector size is 0 or a probability exceeds one million.
     #[must_use]
     pub fn new(options: DiskOptions, node: NodeId, chance: &Chance) -> Self {
         assert!(options.sector_bytes > 0, "a sector of no bytes");
@@ -121,11 +145,12 @@ impl Disk {
         }
     }
 
-    /// How long an operation takes, in nanoseconds. Asked once per operation.
+    /// Samples the duration of a file operation, in nanoseconds. Call this exactly once per
+    /// operation, because it consumes a random word.
     ///
     /// # Panics
     ///
-    /// If the effect is about no file.
+    /// Panics if `effect` is not a file operation.
     pub fn latency<M>(&mut self, effect: &Effect<M>) -> Nanos {
         assert!(effect.is_disk(), "{} is not about a file", effect.name());
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
@@ -141,7 +166,8 @@ impl Disk {
         latency + self.options.stall_for.draw(mix(word))
     }
 
-    /// How long a sync takes for the bytes that it makes durable.
+    /// Returns the time that a sync needs to write out the file's dirty bytes at the configured
+    /// bandwidth.
     #[inline]
     fn transfer<M>(&self, effect: &Effect<M>) -> Nanos {
         match self.options.bandwidth {
@@ -154,44 +180,50 @@ impl Disk {
         }
     }
 
-    /// Performs a file effect. Returns the bytes that it wrote or made durable.
+    /// Performs a file operation, and returns the number of bytes that it wrote or synced.
     ///
     /// # Errors
     ///
-    /// [`DiskError::NotFound`] if the file to be cut, renamed or synced is not there;
-    /// [`DiskError::Full`] beyond [`FILE_BYTES_MAX`] and where the disk is full, what fits being
-    /// written; [`DiskError::Io`] if a fault strikes.
+    /// * [`DiskError::NotFound`] if the file to truncate, rename or sync doesn't exist.
+    /// * [`DiskError::Full`] if the disk is full, in which case the part that fits is written, or
+    ///   if the file would exceed [`FILE_BYTES_MAX`].
+    /// * [`DiskError::Io`] if an injected fault fires.
     ///
     /// # Panics
     ///
-    /// If the effect is about no file, or renames from one directory to another.
+    /// Panics if `effect` is not a file operation, or is a rename across directories.
     #[inline]
     pub fn perform<M>(&mut self, effect: &Effect<M>) -> Result<u64, DiskError> {
         self.operate(effect, false)
     }
 
-    /// Performs a random part of a file effect, because the node crashes inside it: a write puts a
-    /// prefix into the cache, a sync makes some changes durable, everything else happens or not.
-    /// Returns the bytes written or made durable. To be followed by [`Disk::power_loss`], unless
-    /// the crash is a kill.
+    /// Performs part of a file operation, as if the node crashed in the middle of it. Returns the
+    /// number of bytes written or synced.
+    ///
+    /// A write puts a random prefix into the cache, a sync makes a random subset of the changes
+    /// durable, and any other operation either happens or doesn't. To simulate a power failure
+    /// instead of a killed process, call [`Disk::power_loss`] afterward.
     ///
     /// # Panics
     ///
-    /// As [`Disk::perform`].
+    /// Panics in the same cases as [`Disk::perform`].
     pub fn perform_inside<M>(&mut self, effect: &Effect<M>) -> u64 {
-        // An operation that would have failed has not done anything.
+        // The node never sees the error, and the failed operation had no effect.
         self.operate(effect, true).unwrap_or(0)
     }
 
-    /// Cuts the power: each change that is not durable survives, is torn or vanishes.
+    /// Simulates a power failure, in which each unsynced change randomly survives, is torn or is
+    /// lost.
     pub fn power_loss(&mut self) -> Loss {
         let options = self.options;
         self.lose_power(Survivors::Drawn(&options))
     }
 
-    /// Cuts the power with one of the outcomes that it can have, counted from 0. [`Loss::outcomes`] says
-    /// how many there are: each change survives or vanishes; of a write to several sectors, the first or
-    /// the second half may also survive alone.
+    /// Simulates a power failure with a chosen outcome, so that callers can enumerate the outcomes.
+    ///
+    /// Each unsynced change either survives or is lost. A write that spans several sectors may also
+    /// keep only its first or second half. In outcome 0 nothing survives, and
+    /// [`PowerLossReport::outcomes`] gives the number of outcomes.
     pub fn power_loss_with(&mut self, outcome: u64) -> Loss {
         self.lose_power(Survivors::outcome(outcome))
     }
@@ -202,7 +234,8 @@ impl Disk {
         self.forget_calls();
         self.lose_copy();
         self.names.power_loss(&mut survivors, &mut loss);
-        // The file of the last operation comes last, so that its newest change decides last.
+        // Process the most recently used file last, so that its newest change is the most
+        // significant digit of the outcome number.
         let recent = self.recent.as_ref().map_or(usize::MAX, |(_, id)| *id as usize);
         let (last, others): (Vec<_>, Vec<_>) =
             self.inodes.iter_mut().enumerate().partition(|(id, _)| *id == recent);
@@ -221,7 +254,7 @@ impl Disk {
         loss
     }
 
-    /// Gives the disk the random words of another seed, from its next operation on.
+    /// Switches to the random streams of another seed for all future operations.
     pub fn reseed(&mut self, node: NodeId, chance: &Chance) {
         let fates = chance.stream(StreamName::Disk(node));
         (self.latencies, self.readings) = (fates.clone(), fates.clone());
@@ -230,7 +263,7 @@ impl Disk {
         self.fates = fates;
     }
 
-    /// Bytes that were written and are not known to be durable.
+    /// Returns the number of bytes that have been written but not synced.
     #[must_use]
     pub fn dirty_bytes(&self) -> u64 {
         self.dirty_bytes
@@ -249,7 +282,7 @@ impl Disk {
         Some(id)
     }
 
-    /// Names, files and sums fit together. Takes time in proportion to the files.
+    /// Asserts that names, inodes and byte counts are consistent. This scans every file.
     fn assert_files(&self) {
         let files = || self.inodes.iter().flatten();
         let used: u64 = files().map(|inode| inode.content().len() as u64).sum();

@@ -1,19 +1,41 @@
-//! The world: virtual time, keyed chance, a network and disks. It knows bytes and times, not
-//! Raft.
+//! The building blocks of a deterministic simulation: virtual time, seeded randomness, a network
+//! and disks.
 //!
-//! The testbed asks: the queue for what is due, the network for the fate of a message, a disk for
-//! what a loss of power leaves. Nothing here calls back, waits, prints or fails. A wrong use
-//! panics, because it is a mistake of the testbed.
+//! These components deal only in bytes and times, and know nothing about Raft. They are passive.
+//! The caller (`squall-testbed`) owns the event loop, asks the network or a disk for the outcome of
+//! an operation, and schedules the consequences itself.
 //!
-//! * [`queue`]: where time comes from.
-//! * [`chance`]: where random numbers come from.
-//! * [`network`], [`partition`]: where a message is lost, duplicated, delayed or cut off.
-//! * [`disk`]: where an unsynced write vanishes.
+//! * [`EventQueue`] orders scheduled events and provides the virtual clock.
+//! * [`KeyedRng`] derives an independent random stream for each purpose from a single seed.
+//! * [`Network`] decides whether a message is delayed, lost, duplicated or corrupted. [`partition`]
+//!   computes the links to cut for common partition shapes.
+//! * [`Disk`] models a file system with a page cache, power failures and I/O faults.
 //!
-//! **Invariant:** the random words of a message depend on its link and number alone, those of a
-//! file operation on its disk and number. Removing a fault changes no other draw.
+//! # Example
 //!
-//! **Invariant:** no wall clock, no thread, no float, no map without order.
+//! ```
+//! use squall_sim::{EventQueue, KeyedRng, Network, NetworkOptions};
+//!
+//! let mut network = Network::new(NetworkOptions::default(), &KeyedRng::new(42));
+//! let mut queue = EventQueue::default();
+//!
+//! // Node 1 sends 100 bytes to node 2. The network only decides when they arrive.
+//! let sent = network.send(queue.now(), 1, 2, 100);
+//! let arrival = sent.outcome.arrival.expect("the default network loses nothing");
+//! queue.push(arrival, "ping");
+//!
+//! assert_eq!(queue.pop(), Some((arrival, "ping")));
+//! assert_eq!(queue.now(), arrival);
+//! ```
+//!
+//! # Determinism
+//!
+//! The same seed and the same calls always produce the same results. The crate uses no wall clock,
+//! threads, floating-point numbers or unordered maps. In addition, the random numbers for a message
+//! depend only on its link and its position on that link, and those for a file operation only on
+//! its disk and its position there. [`rng`] explains why this matters.
+//!
+//! Misusing the API is a bug in the caller, and causes a panic.
 
 pub mod chance;
 pub mod disk;

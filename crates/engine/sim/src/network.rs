@@ -1,11 +1,25 @@
-//! Where a message is lost, duplicated, damaged, held back or cut off.
+//! A simulated network that delays, loses, duplicates, reorders and corrupts messages.
 //!
-//! The network moves no message: it returns the [`Fate`] of one, and the testbed puts the message
-//! into the queue. Each directed link has its own stream and takes the same four words for every
-//! message, whatever its fate: no other link and no fault can change the words of the n-th
-//! message. Damage, which most runs never see, has a stream of its own.
+//! The network doesn't carry messages. [`Network::send`] returns a [`MessageOutcome`], and the
+//! caller schedules the delivery, applies any corruption and enforces mailbox limits. A message
+//! goes through these stages:
 //!
-//! **Not done here:** the damaged bytes themselves, mailboxes.
+//! 1. If bandwidth is limited, it waits for the earlier messages on its link. It is dropped if the
+//!    wait would exceed [`BACKLOG_MAX`].
+//! 2. It is dropped if the link is partitioned, or at random.
+//! 3. It gets a random delay, and possibly a duplicate with a delay of its own.
+//! 4. If the link is clogged, it is held until the clog ends.
+//! 5. On an in-order link, it arrives after all earlier messages. On other links, it may be held
+//!    back so that later ones overtake it.
+//! 6. It may be marked for corruption.
+//!
+//! Each directed link has its own random stream, and consumes exactly four words per message,
+//! whatever the outcome. Faults and other links therefore can't change the random numbers of a
+//! link's n-th message. Corruption uses a separate stream, which is only evaluated if corruption is
+//! enabled.
+//!
+//! Partitions, clogs and changes to link conditions are each tagged with a fault number. Faults can
+//! overlap, and removing one leaves the others in place.
 
 mod clogs;
 mod cuts;
@@ -24,61 +38,59 @@ pub use link::{BACKLOG_MAX, Fate, LossCause, damage};
 use link::{Link, MessageDraws};
 pub use options::{BANDWIDTH_MAX, NetworkOptions, Quality};
 
-/// The largest number of an endpoint: nodes are 1 to 63, client `c` is 64 + `c`.
+/// The highest endpoint number. Nodes use 1 to 63, and client `c` uses `64 + c`.
 pub const ENDPOINT_MAX: u64 = (1 << 16) - 1;
 
-/// What the network sees of a message.
+/// The properties of a message that the network needs to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Load {
-    /// Its size.
+    /// The message's size in bytes.
     pub bytes: u32,
-    /// A number for its kind, below [`Load::NO_KIND`]: what it means, the caller knows.
+    /// A caller-defined message type, at most [`MessageInfo::NO_KIND`]. [`MessageScope::kinds`]
+    /// selects messages by this number.
     pub kind: u8,
 }
 
 impl Load {
-    /// Messages that only a change for all kinds concerns.
+    /// The kind of a message that has no specific type.
     pub const NO_KIND: u8 = 63;
 }
 
 impl From<u32> for Load {
-    /// So many bytes, of no kind.
+    /// Describes an untyped message of this size.
     fn from(bytes: u32) -> Self {
         Load { bytes, kind: Load::NO_KIND }
     }
 }
 
-/// The number and the fate of a message that is sent.
+/// The result of [`Network::send`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// Counts the messages of its directed link, from 1.
+    /// The message's number on its directed link, starting at 1.
     pub number: u64,
-    /// Its fate.
+    /// The network's decision about the message.
     pub fate: Fate,
 }
 
-/// All links of a run.
-///
-/// * The random words of a message depend on the seed, its link and its number alone.
-/// * On an in-order link no two messages arrive at the same time.
+/// The directed links between all nodes and clients of a run. See the [module documentation](self).
 #[derive(Clone, Debug)]
 pub struct Network {
     layers: Layers,
     cuts: Cuts,
-    /// Whether a message on a link that is cut gets an arrival all the same.
+    /// Whether the caller holds messages on partitioned links, so that `send` must not drop them.
     holds: bool,
     clogs: Clogs,
-    /// By sender, then by receiver; a link is created by its first message.
+    /// Indexed by sender and then by receiver. A link is created when it is first used.
     links: Vec<Vec<Option<Box<Link>>>>,
     chance: Chance,
 }
 
 impl Network {
-    /// A network that is whole.
+    /// Creates a network with no active faults.
     ///
     /// # Panics
     ///
-    /// If an option is out of its range.
+    /// Panics if the bandwidth is 0 or a probability exceeds one million.
     #[must_use]
     pub fn new(options: NetworkOptions, chance: &Chance) -> Self {
         assert_ne!(options.bandwidth, Some(0), "a link without bandwidth");
@@ -94,21 +106,21 @@ impl Network {
         }
     }
 
-    /// The same network, in which a cut loses nothing: each message gets an arrival as if its link
-    /// were whole, and the host holds it while [`Network::is_cut`].
+    /// Makes [`Network::send`] ignore partitions. The caller is then responsible for holding each
+    /// message until [`Network::partitioned_by`] returns `None`.
     #[must_use]
     pub fn holding(self) -> Self {
         Network { holds: true, ..self }
     }
 
-    /// The fate of a message that is sent at `now`.
+    /// Decides the outcome of a message that is sent at time `now`.
     ///
-    /// A partition may begin while the message is on its way: ask [`Network::is_cut`] again when
-    /// it arrives.
+    /// A partition may start while the message is in flight, so check [`Network::partitioned_by`]
+    /// again when it arrives.
     ///
     /// # Panics
     ///
-    /// If an endpoint is above [`ENDPOINT_MAX`].
+    /// Panics if an endpoint exceeds [`ENDPOINT_MAX`].
     #[inline]
     pub fn send(&mut self, now: Nanos, from: u64, to: u64, load: impl Into<Load>) -> Sent {
         let load = load.into();
@@ -136,69 +148,72 @@ impl Network {
         Sent { number: link.sent, fate }
     }
 
-    /// The fault that cuts the link now; the oldest, if there are several.
+    /// Returns the oldest fault that currently cuts the link from `from` to `to`, if any.
     #[inline]
     #[must_use]
     pub fn is_cut(&self, from: u64, to: u64) -> Option<u32> {
         self.cuts.find(from, to)
     }
 
-    /// Cuts directed links (from, to), in the layer of this fault. Layers overlap freely.
+    /// Cuts the directed `(from, to)` links in `pairs` on behalf of `fault`. A link stays cut until
+    /// every fault that cuts it has been healed.
     ///
     /// # Panics
     ///
-    /// If an endpoint is above [`ENDPOINT_MAX`].
+    /// Panics if an endpoint exceeds [`ENDPOINT_MAX`].
     pub fn cut(&mut self, fault: u32, pairs: impl IntoIterator<Item = (u64, u64)>) {
         self.cuts.add(fault, pairs);
     }
 
-    /// Takes the cuts of this fault away, if there are any; those of other faults stay.
+    /// Removes the partition that `fault` created, if any.
     pub fn heal(&mut self, fault: u32) {
         self.cuts.remove(fault);
     }
 
-    /// Lets directed links (from, to) hold all messages that are sent from now on and release them
-    /// at `end`, in the layer of this fault.
+    /// Clogs the directed `(from, to)` links in `pairs`: messages sent from now on arrive no
+    /// earlier than `end`.
     ///
     /// # Panics
     ///
-    /// If an endpoint is above [`ENDPOINT_MAX`].
+    /// Panics if an endpoint exceeds [`ENDPOINT_MAX`], or if `fault` already has a clog.
     pub fn clog(&mut self, fault: u32, pairs: impl IntoIterator<Item = (u64, u64)>, end: Nanos) {
         self.clogs.add(fault, pairs, end);
     }
 
-    /// Ends the clog of this fault, if there is one. What it held arrives when it was to end.
+    /// Removes the clog that `fault` created, if any. Messages that were already sent keep their
+    /// arrival times.
     pub fn unclog(&mut self, fault: u32) {
         self.clogs.remove(fault);
     }
 
-    /// Changes the quality of links for some messages, in the layer of this fault. Where several
-    /// layers change the same option, the last one set wins.
+    /// Overrides the link conditions for the messages in `scope`, replacing any earlier override by
+    /// `fault`. If several overrides set the same field, the most recent one wins.
     ///
     /// # Panics
     ///
-    /// If an option is out of its range.
+    /// Panics if the bandwidth is 0 or a probability exceeds one million.
     pub fn set_quality(&mut self, fault: u32, scope: &Scope, quality: Quality) {
         assert_valid(&quality);
         self.layers.add(Some(fault), scope, quality);
     }
 
-    /// Gives links a quality of their own for good, below that of all faults.
+    /// Overrides the link conditions for the rest of the run, for example to model distant regions.
+    /// Call this before injecting faults, so that their overrides take precedence.
     ///
     /// # Panics
     ///
-    /// If an option is out of its range.
+    /// Panics if the bandwidth is 0 or a probability exceeds one million.
     pub fn place_quality(&mut self, scope: &Scope, quality: Quality) {
         assert_valid(&quality);
         self.layers.add(None, scope, quality);
     }
 
-    /// Takes the change of quality of this fault away, if there is one.
+    /// Removes the link conditions that `fault` set, if any.
     pub fn clear_quality(&mut self, fault: u32) {
         self.layers.remove(fault);
     }
 
-    /// Takes all cuts, clogs and changes of quality by faults away.
+    /// Removes all partitions, clogs and link conditions that faults created.
     pub fn heal_all(&mut self) {
         self.cuts = Cuts::default();
         self.clogs = Clogs::default();
@@ -229,12 +244,12 @@ impl Network {
         let stream = self.chance.stream(StreamName::Link { from, to });
         let damage = self.chance.stream(StreamName::Damage { from, to });
         let link = Link { stream, damage, sent: 0, free_at: 0, last_arrival: 0 };
-        // A second link would draw the same words again.
+        // Recreating a link would restart its random stream.
         assert!(self.links[row][column].is_none(), "{from} and {to} are connected already");
         self.links[row][column] = Some(Box::new(link));
     }
 
-    /// Gives every link the random words of another seed, from its next message on.
+    /// Switches every link to the random streams of another seed for all future messages.
     pub fn reseed(&mut self, chance: &Chance) {
         self.chance = chance.clone();
         for (from, row) in (0..).zip(&mut self.links) {
@@ -248,7 +263,7 @@ impl Network {
     }
 }
 
-/// A link carries something, and no chance is above certainty.
+/// Asserts that the bandwidth is positive and that no probability exceeds one million.
 fn assert_valid(quality: &Quality) {
     assert_ne!(quality.bandwidth, Some(0), "a link without bandwidth");
     let chances = [quality.loss, quality.duplicate, quality.reorder, quality.corrupt];

@@ -1,18 +1,19 @@
-//! The shapes of a partition, as directed pairs (from, to) of nodes: `to` no longer hears `from`.
+//! Common shapes of network partitions.
 //!
-//! Pure functions: the caller has chosen the nodes. Links of clients are never part of a shape.
+//! Each function returns the directed links to cut, ready for
+//! [`Network::partition`](crate::Network::partition). The caller chooses the nodes, and links to
+//! clients are never included.
 
 use squall_system::{NodeId, NodeSet};
 
-/// A directed link that is cut: the sender, and the receiver that does not hear it.
+/// A directed link, as `(sender, receiver)`.
 pub type Pair = (NodeId, NodeId);
 
-/// Nodes of different groups do not hear each other; a node in no group hears no other,
-/// and no other hears it.
+/// Cuts all links between different groups. A node in `all` that belongs to no group is isolated.
 ///
 /// # Panics
 ///
-/// If two groups share a node.
+/// Panics if two groups share a node.
 #[must_use]
 pub fn groups(groups: &[NodeSet], all: NodeSet) -> Vec<Pair> {
     let mut seen = NodeSet::EMPTY;
@@ -24,57 +25,58 @@ pub fn groups(groups: &[NodeSet], all: NodeSet) -> Vec<Pair> {
     pairs(all, all, |from, to| !together(from, to))
 }
 
-/// One node hears no other, and no other hears it. If it is not one of them, nothing is cut.
+/// Cuts all links to and from `node`. Cuts nothing if `node` isn't in `all`.
 #[must_use]
 pub fn isolate(node: NodeId, all: NodeSet) -> Vec<Pair> {
     pairs(all, all, |from, to| from == node || to == node)
 }
 
-/// No other hears the node, but it hears them.
+/// Cuts all links from `node`, which can still receive messages.
 #[must_use]
 pub fn mute(node: NodeId, all: NodeSet) -> Vec<Pair> {
     pairs(all, all, |from, _| from == node)
 }
 
-/// One node hears no other, but they hear it.
+/// Cuts all links to `node`, which can still send messages.
 #[must_use]
 pub fn deaf(node: NodeId, all: NodeSet) -> Vec<Pair> {
     pairs(all, all, |_, to| to == node)
 }
 
-/// Two nodes do not hear each other; all others hear both.
+/// Cuts both directions between `a` and `b`.
 ///
 /// # Panics
 ///
-/// If the two are one.
+/// Panics if `a` equals `b`.
 #[must_use]
 pub fn pair(a: NodeId, b: NodeId) -> Vec<Pair> {
     assert_ne!(a, b, "a node always hears itself");
     vec![(a, b), (b, a)]
 }
 
-/// One node does not hear one other; all else is heard.
+/// Cuts the single link from `from` to `to`.
 ///
 /// # Panics
 ///
-/// If the two are one.
+/// Panics if `from` equals `to`.
 #[must_use]
 pub fn one_way(from: NodeId, to: NodeId) -> Vec<Pair> {
     assert_ne!(from, to, "a node always hears itself");
     vec![(from, to)]
 }
 
-/// No node of the second set hears one of the first; all else is heard.
+/// Cuts all links from a node in `from` to a node in `to`.
 #[must_use]
 pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<Pair> {
     pairs(from, to, |_, _| true)
 }
 
-/// Two groups that only one node can both hear.
+/// Cuts all links between `left` and `right`, so that only `middle` can communicate with both
+/// sides.
 ///
 /// # Panics
 ///
-/// If the groups share a node, or one of them holds the middle.
+/// Panics if the sides overlap or either contains `middle`.
 #[must_use]
 pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Pair> {
     assert!(left.intersection(right).is_empty(), "{left} and {right} share a node");
@@ -83,13 +85,16 @@ pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Pair> {
     pairs(all, all, |from, to| left.contains(from) != left.contains(to))
 }
 
-/// Each node hears a majority, but no two the same one (*Jepsen, majorities-ring*): a window of
-/// the ring, with the node as near to its middle as can be. With an even window some hear others
-/// that do not hear them. Fewer than three nodes all hear each other.
+/// Cuts links so that each node receives from a different majority, like Jepsen's
+/// `majorities-ring`.
+///
+/// The nodes form a ring in the given order, and each receives from a majority-sized window
+/// centered on itself. With five nodes, that is the node and its two neighbors. If the window size
+/// is even, some links work in only one direction. With fewer than three nodes, nothing is cut.
 ///
 /// # Panics
 ///
-/// If a node is in the ring twice.
+/// Panics if `order` contains a node twice.
 #[must_use]
 pub fn majority_ring(order: &[NodeId]) -> Vec<Pair> {
     let all: NodeSet = order.iter().copied().collect();
@@ -97,7 +102,8 @@ pub fn majority_ring(order: &[NodeId]) -> Vec<Pair> {
     let [count, majority] = [order.len(), all.majority()];
     let mut cut = Vec::new();
     for (position, &to) in order.iter().enumerate() {
-        // The window begins `back` places before the node; all after the window is cut.
+        // The window starts `back` positions before the node. Cut the links from all nodes outside
+        // it.
         let back = majority.saturating_sub(1) / 2;
         for step in majority..count {
             cut.push((order[(position + count - back + step) % count], to));
@@ -127,7 +133,7 @@ mod tests {
         ids.iter().copied().collect()
     }
 
-    /// The nodes that a node hears, itself included.
+    /// Returns the nodes that `node` can receive from, including itself.
     fn heard(node: NodeId, all: NodeSet, cut: &[Pair]) -> NodeSet {
         all.iter().filter(|&from| !cut.contains(&(from, node))).collect()
     }

@@ -1,8 +1,12 @@
-//! Where time comes from: a queue of what is due, and a clock that shows the time of the last item
-//! taken.
+//! The event queue and virtual clock of a simulation.
 //!
-//! The order is total: by time, then by the number of the push. Small keys are ordered, and the
-//! payloads stay where they are. Most keys fit into a wheel; a heap has the others.
+//! Virtual time advances only when an event is popped, and jumps straight to that event's time.
+//! Events with equal times are popped in the order in which they were pushed, so the order is
+//! deterministic.
+//!
+//! Payloads stay in a slab, and only 128-bit keys are sorted. Most events are due soon and go into
+//! a timing wheel, which inserts and removes them in constant time. The rest go into a binary heap,
+//! and `pop` takes the earlier of the two minimums.
 
 mod wheel;
 
@@ -13,13 +17,10 @@ use squall_system::Nanos;
 
 use wheel::Wheel;
 
-/// Bits of a key that name a slot.
+/// The number of bits in a [`Key`] that hold the slab index.
 const SLOT_BITS: u32 = 26;
 
-/// What is due, by virtual time.
-///
-/// * Time never goes back: an item is pushed at [`Queue::now`] or later.
-/// * The order of items does not depend on their payload.
+/// A priority queue of events ordered by virtual time, with ties broken by insertion order.
 #[derive(Clone, Debug)]
 pub struct Queue<T> {
     wheel: Wheel,
@@ -30,8 +31,8 @@ pub struct Queue<T> {
     pushed: u64,
 }
 
-/// Time, number of the push and slot of an item, from the highest bits down: one comparison orders two
-/// items.
+/// An event's time, insertion number and slab index, packed from high to low bits so that one
+/// integer comparison orders two events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key(u128);
 
@@ -51,7 +52,7 @@ impl Key {
     }
 }
 
-/// An empty queue at time 0.
+/// Creates an empty queue with the clock at 0.
 impl<T> Default for Queue<T> {
     fn default() -> Self {
         Queue {
@@ -66,11 +67,12 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Adds an item that is due at `at`.
+    /// Schedules `item` for time `at`, in nanoseconds.
     ///
     /// # Panics
     ///
-    /// If `at` is before [`Queue::now`], 2^26 items wait, or 2^38 were pushed.
+    /// Panics if `at` is earlier than [`EventQueue::now`], if 2^26 events are pending, or after
+    /// 2^38 pushes.
     #[inline]
     pub fn push(&mut self, at: Nanos, item: T) {
         assert!(at >= self.now, "due at {at}, but it is {} already", self.now);
@@ -95,7 +97,7 @@ impl<T> Queue<T> {
         self.pushed += 1;
     }
 
-    /// Takes the next item and moves the clock to its time.
+    /// Removes the earliest event, advances the clock to its time, and returns both.
     #[inline]
     pub fn pop(&mut self) -> Option<(Nanos, T)> {
         let key = match self.wheel.first(self.now) {
@@ -113,14 +115,15 @@ impl<T> Queue<T> {
         Some((key.at(), item))
     }
 
-    /// The time of the last item taken; 0 at first. Nanoseconds.
+    /// Returns the current virtual time in nanoseconds: the time of the last event popped, or 0
+    /// initially.
     #[inline]
     #[must_use]
     pub fn now(&self) -> Nanos {
         self.now
     }
 
-    /// When the next item is due.
+    /// Returns the time of the earliest pending event.
     #[inline]
     #[must_use]
     pub fn peek_at(&self) -> Option<Nanos> {
@@ -128,20 +131,20 @@ impl<T> Queue<T> {
         self.wheel.first(self.now).into_iter().chain(far).min().map(Key::at)
     }
 
-    /// Each slot of the slab is free, or one key leads to it.
+    /// Asserts that the pending events and the free slots add up to the size of the slab.
     #[inline]
     fn assert_slots(&self) {
         let [keys, free, slots] = [self.len(), self.free.len(), self.slots.len()];
         assert!(keys + free == slots, "{keys} items wait, {free} of {slots} slots are free");
     }
 
-    /// How many items wait.
+    /// Returns the number of pending events.
     #[must_use]
     pub fn len(&self) -> usize {
         self.wheel.len() + self.heap.len()
     }
 
-    /// Whether nothing waits.
+    /// Returns `true` if no events are pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -1,38 +1,37 @@
-//! EDN, as far as histories need it: what is where, with its line.
+//! A parser for the subset of EDN (Clojure's data notation) that Jepsen histories use.
 
 use std::fmt;
 
 use super::HistoryProblem;
 
-/// How deep forms may lie within each other.
+/// The nesting limit, which keeps malformed input from overflowing the stack.
 const DEPTH_MAX: usize = 64;
 
-/// A form. Tags are dropped: `#inst "..."` is its string.
+/// An EDN value. Tags are discarded, so `#inst "..."` parses as a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// `nil`.
     Nil,
     /// A string.
     Text(String),
-    /// A keyword, without its colon.
+    /// A keyword, without the leading colon.
     Keyword(String),
-    /// Numbers, booleans, symbols and characters, as they are written.
+    /// A number, boolean, symbol or character, kept as source text.
     Word(String),
-    /// A vector, a list or a set.
+    /// A vector, list or set.
     List(Vec<Form>),
-    /// A map.
+    /// A map, with its entries in source order.
     Map(Vec<(Form, Form)>),
 }
 
 impl Form {
-    /// The value of a keyword in a map.
+    /// Looks up the keyword `key`. Returns `None` if it is missing or `self` isn't a map.
     pub(super) fn get(&self, key: &str) -> Option<&Form> {
         let Form::Map(pairs) = self else { return None };
         let is_it = |(name, _): &&(Form, Form)| matches!(name, Form::Keyword(name) if name == key);
         pairs.iter().find(is_it).map(|(_, value)| value)
     }
 
-    /// The form as text, cut off where it is long.
+    /// Formats the value for an error message, truncated to 60 characters.
     pub(super) fn short(&self) -> String {
         let text = self.to_string();
         match text.char_indices().nth(60) {
@@ -67,7 +66,8 @@ impl fmt::Display for Form {
     }
 }
 
-/// The maps of a history, each with its line: in one vector or list, or one after another.
+/// Parses a sequence of maps, optionally enclosed in a vector or list. Returns each map with its
+/// line number.
 pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
     let mut reader = Reader::new(text);
     let end = match reader.peek()? {
@@ -102,7 +102,7 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
     }
 }
 
-/// Reads forms one by one.
+/// A cursor that parses one EDN value at a time.
 pub(super) struct Reader<'a> {
     rest: &'a str,
     line: u64,
@@ -110,17 +110,16 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the beginning of a text.
     pub(super) fn new(text: &'a str) -> Self {
         Reader { rest: text, line: 1, depth: 0 }
     }
 
-    /// The line at which the reader is.
+    /// Returns the current line number, starting at 1.
     pub(super) fn line(&self) -> u64 {
         self.line
     }
 
-    /// What is not read yet.
+    /// Returns the unparsed input.
     pub(super) fn rest(&self) -> &'a str {
         self.rest
     }
@@ -137,7 +136,8 @@ impl<'a> Reader<'a> {
         Some(next)
     }
 
-    /// Passes over what has no meaning, and looks at what comes.
+    /// Skips whitespace, commas, comments and `#_` forms, and returns the next character without
+    /// consuming it.
     pub(super) fn peek(&mut self) -> Result<Option<char>, HistoryProblem> {
         loop {
             match self.rest.chars().next() {
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over a bracket, if it comes next.
+    /// Consumes `bracket` if it comes next, and returns whether it did.
     pub(super) fn passes(&mut self, bracket: char) -> Result<bool, HistoryProblem> {
         let comes = self.peek()? == Some(bracket);
         if comes {
@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
         Ok(comes)
     }
 
-    /// The next form; `None` at the end and before a closing bracket.
+    /// Parses the next value. Returns `None` at a closing bracket or the end of the input.
     pub(super) fn form(&mut self) -> Result<Option<Form>, HistoryProblem> {
         let Some(next) = self.peek()? else { return Ok(None) };
         if matches!(next, ')' | ']' | '}') {

@@ -1,4 +1,4 @@
-//! From invocations and returns, as others record them, to a history.
+//! Pairs Jepsen-style invocation and completion events into operations.
 
 use std::collections::BTreeMap;
 
@@ -7,33 +7,33 @@ use squall_system::{Op, Output, ReadPath};
 use super::HistoryProblem;
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
-/// What an event says of an operation.
+/// The meaning of an event, corresponding to Jepsen's `:type`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum EventKind {
-    /// It begins.
+    /// The operation starts.
     Invoke(Op),
-    /// It happened; a read got this.
+    /// The operation took effect and returned this output.
     Ok(Output),
-    /// It did not happen.
+    /// The operation definitely didn't take effect.
     Fail,
-    /// It may have happened.
+    /// The outcome is unknown.
     Info,
 }
 
-/// Events on their way into a history.
+/// Builds a history from events, matching completions to invocations by process.
 #[derive(Debug, Default)]
 pub(super) struct Events {
     operations: Vec<Operation>,
-    /// Per process: how many operations it has begun.
+    /// The number of operations that each process has invoked.
     numbers: BTreeMap<u64, u64>,
-    /// Per process: the open operation and its line.
+    /// Each process's open operation, as its index in `operations` and its line number.
     open: BTreeMap<u64, (usize, u64)>,
     seq: u64,
     timed: bool,
 }
 
 impl Events {
-    /// Takes in an event. `at` is its time, if it has one.
+    /// Adds an event. `at` is its timestamp, if it has one.
     pub(super) fn take(
         &mut self,
         line: u64,
@@ -95,12 +95,12 @@ impl Events {
         Ok(())
     }
 
-    /// What a process is doing.
+    /// Returns the open operation of `process`, if it has one.
     pub(super) fn open(&self, process: u64) -> Option<&Op> {
         self.open.get(&process).map(|(place, _)| &self.operations[*place].op)
     }
 
-    /// The history, and whether its events had times.
+    /// Returns the history, and whether any event had a timestamp.
     pub(super) fn finish(self, initial: Option<squall_system::Value>) -> (History, bool) {
         (History { initial, operations: self.operations }, self.timed)
     }

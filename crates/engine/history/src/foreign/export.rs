@@ -1,4 +1,4 @@
-//! Our histories in the formats of others.
+//! Writes histories in Squall's, Jepsen's and Porcupine's formats.
 
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -10,15 +10,15 @@ use super::objects;
 use crate::json::{Object, Sink as _, quote};
 use crate::operation::{History, Operation, Outcome, UNTIMED};
 
-/// An invocation or a return.
+/// The invocation or the completion of an operation.
 #[derive(Clone, Copy)]
 pub(super) struct Endpoint<'a> {
     pub(super) operation: &'a Operation,
     pub(super) returns: bool,
 }
 
-/// Invocations and returns in their order. What is unknown to its client ends after all else that
-/// was known when it gave up; what never returned has no end.
+/// Returns all invocations and completions in order. An operation with an unknown outcome completes
+/// when its client gave up, and has no completion if the client never did.
 pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
     let mut endpoints: Vec<((u64, u64), Endpoint<'_>)> = Vec::new();
     for operation in &history.operations {
@@ -37,7 +37,9 @@ pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
     endpoints.into_iter().map(|(_, endpoint)| endpoint).collect()
 }
 
-/// Where a client gave up: after the last event that is not later, and before its own next call.
+/// Returns the sort key for the completion of an operation with an unknown outcome, which has no
+/// sequence number. It follows the last invocation up to the time when the client gave up, but
+/// precedes that client's next invocation.
 fn given_up(history: &History, operation: &Operation) -> (u64, u64) {
     let at = operation.returned_at;
     let end = history.operations.partition_point(|other| other.invoked_at <= at);
@@ -55,11 +57,11 @@ fn given_up(history: &History, operation: &Operation) -> (u64, u64) {
     }
 }
 
-/// Writes a history as lines of our own.
+/// Writes `history` in Squall's JSON lines format.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let mut line = String::new();
     let mut object = Object::open(&mut line);
@@ -97,12 +99,12 @@ pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result
     Ok(())
 }
 
-/// Writes a history as Jepsen's EDN, one map a line, with `:key`. A read of `nil` found nothing,
-/// which the first line says.
+/// Writes `history` as Jepsen EDN, with one map per line and keys in `:key`. A comment on the first
+/// line tells Squall that a read of `nil` means the key was absent.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{NIL_IS_ABSENCE}")?;
     let mut line = String::new();
@@ -161,7 +163,7 @@ fn optional_edn_text(line: &mut String, value: Option<&Value>) {
     }
 }
 
-/// A string of EDN. What is not UTF-8 is written as escapes of its bytes, in angle brackets.
+/// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
 pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => quote(line, text),
@@ -169,12 +171,14 @@ pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
     }
 }
 
-/// Writes a history as Porcupine's operations in JSON, one a line. What failed did not happen and
-/// is left out; an unknown outcome has an `Output` of null, and returns after everything.
+/// Writes `history` as a JSON array of Porcupine operations, one per line.
+///
+/// Failed operations are omitted. An operation with an unknown outcome gets a null `Output` and
+/// returns after all others.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let last =
         |o: &Operation| if o.returned_seq == u64::MAX { o.invoked_seq } else { o.returned_seq };

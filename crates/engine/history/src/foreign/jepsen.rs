@@ -1,11 +1,11 @@
-//! Jepsen's histories in EDN: maps with `:process`, `:type`, `:f` and `:value`.
+//! Reads Jepsen histories, which consist of EDN maps with `:process`, `:type`, `:f` and `:value`.
 //!
-//! * Keys are in `:key`, or in front of each value as Jepsen's independent checker has it:
-//!   `:value [key value]`; see [`super::keys`] for how the whole file is decided.
-//! * `:fail` did not happen. `:info`, and what never returns, may have.
-//! * A read of `nil` says nothing, as in Knossos, unless the file says that `nil` is absence: see
+//! * A key is given either in `:key` or as `:value [key value]`. [`super::keys`] decides which.
+//! * `:fail` means that the operation didn't take effect. After `:info`, or without a completion,
+//!   the outcome is unknown.
+//! * As in Knossos, a read that returns `nil` matches any value, unless the file starts with
 //!   [`NIL_IS_ABSENCE`].
-//! * A lock is a value that `acquire` and `release` compare and set.
+//! * `:acquire` and `:release` are translated to compare-and-swap operations.
 
 use std::collections::BTreeSet;
 
@@ -17,23 +17,22 @@ use super::events::{EventKind, Events};
 use super::keys::{self, Keys};
 use super::{Foreign, Format, FormatHints, HistoryProblem, Model, lock, objects, other};
 
-/// A comment by which an exported file says that a read of `nil` found nothing.
+/// The comment that marks a file in which a read of `nil` means that the key was absent.
 pub(super) const NIL_IS_ABSENCE: &str = "; squall: nil is absence";
 
-/// How the values of a file are meant.
+/// Translates the maps of one file into events.
 struct Meaning {
-    /// Whether a read of `nil` says that the key is absent.
+    /// Whether a read of `nil` means that the key is absent.
     nil_is_absence: bool,
     keys: Keys,
     model: Option<Model>,
-    /// The model of the objects that are called, if the operations are calls.
+    /// The object's model, if the operations are calls on objects.
     object: Option<&'static dyn squall_system::Model>,
-    /// What was asked, for the guess of the model.
+    /// The kinds of operation seen so far, from which the model is inferred.
     asked: BTreeSet<OpKind>,
     has_locks: bool,
 }
 
-/// Reads a history.
 pub(super) fn read(
     text: &str,
     hints: &FormatHints,
@@ -43,7 +42,7 @@ pub(super) fn read(
     history(&forms(text)?, hints, format, nil_is_absence)
 }
 
-/// The history of maps, each with its line.
+/// Builds a history from parsed maps and their line numbers.
 pub(super) fn history(
     forms: &[(u64, Form)],
     hints: &FormatHints,
@@ -86,7 +85,8 @@ pub(super) fn history(
     Ok(Foreign { history, format, model, timed, keyed: meaning.keys != Keys::One })
 }
 
-/// Errs if the forms are of something else that has a name.
+/// Returns a specific error if the maps are a Jepsen results file or belong to an unsupported
+/// workload.
 fn named(
     forms: &[(u64, Form)],
     object: Option<&dyn squall_system::Model>,
@@ -118,7 +118,7 @@ fn number(form: &Form, name: &str) -> Result<u64, String> {
     }
 }
 
-/// The process; `None` for the nemesis and the like.
+/// Returns the process number, or `None` for a named process such as `:nemesis`.
 fn process(form: &Form) -> Result<Option<u64>, String> {
     match form.get("process") {
         Some(Form::Keyword(_)) => Ok(None),
@@ -131,7 +131,7 @@ fn time(form: &Form) -> Result<Option<u64>, String> {
     form.get("time").map(|time| number(time, ":time")).transpose()
 }
 
-/// What a form is as a value; `None` for `nil`.
+/// Converts an EDN value to bytes, or to `None` if it is `nil`.
 fn value(form: &Form) -> Option<Value> {
     match form {
         Form::Nil => None,
@@ -140,7 +140,8 @@ fn value(form: &Form) -> Option<Value> {
     }
 }
 
-/// Whether the value of an answer can be that of its operation; `nil` can be any.
+/// Returns whether the value in a completion is consistent with the invocation `open`. `nil` always
+/// is.
 fn repeats(open: &Op, inner: &Form) -> bool {
     if *inner == Form::Nil || lock::is_acquire(open) || lock::is_release(open) {
         return true;
@@ -156,7 +157,7 @@ fn repeats(open: &Op, inner: &Form) -> bool {
     }
 }
 
-/// Jepsen's name for a kind of operation.
+/// Returns the `:f` that Jepsen uses for a kind of operation.
 pub(super) fn name_of(kind: OpKind) -> &'static str {
     match kind {
         OpKind::Get => "read",
@@ -165,7 +166,7 @@ pub(super) fn name_of(kind: OpKind) -> &'static str {
     }
 }
 
-/// The kind that Jepsen or we call so.
+/// Parses an `:f`, accepting both Jepsen's and Squall's names.
 fn kind_of(f: &str) -> Option<OpKind> {
     OpKind::ALL.into_iter().find(|kind| f == name_of(*kind) || f == kind.name())
 }
@@ -189,7 +190,8 @@ impl Meaning {
         }
     }
 
-    /// The key and the value of a form; `open` is the key of the operation that it ends.
+    /// Extracts the key and the value from a map. For a completion, `open` is the key of the
+    /// invocation.
     fn parts<'a>(&self, form: &'a Form, open: Option<&Key>) -> Result<(Key, &'a Form), String> {
         let value = form.get("value").unwrap_or(&Form::Nil);
         match (self.keys, value, open) {

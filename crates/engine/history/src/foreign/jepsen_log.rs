@@ -1,8 +1,8 @@
-//! Lines of Jepsen's log, as Porcupine's tests of etcd keep them:
-//! `INFO  jepsen.util - PROCESS :TYPE :F VALUE`. Other logs are read by [`super::jepsen_text`].
+//! Reads the old Jepsen log layout that Porcupine's etcd tests use: `INFO  jepsen.util - PROCESS
+//! :TYPE :F VALUE`. Other layouts are passed to [`super::jepsen_text`].
 //!
-//! One register that holds nothing at first. A cas that fails was executed and found another
-//! value; a read that fails, and all that timed out, is unknown.
+//! These logs describe a single register that is initially absent. A `:fail` of a `:cas` means that
+//! the comparison returned false. Any other `:fail`, and any timeout, is an unknown outcome.
 
 use bytes::Bytes;
 use squall_system::{Op, Output};
@@ -12,12 +12,11 @@ use super::{Foreign, Format, FormatHints, HistoryProblem, Model, jepsen_text};
 
 const PREFIX: &str = "jepsen.util - ";
 
-/// Whether a line is one of Jepsen's log.
+/// Returns whether `line` has the old log layout.
 pub(super) fn is_line(line: &str) -> bool {
     line.starts_with("INFO ") && line.contains(PREFIX)
 }
 
-/// Reads a history.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let first = text.lines().find(|line| !line.trim().is_empty());
     if !first.is_some_and(|line| is_line(line.trim())) {
@@ -45,7 +44,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
     Ok(Foreign { history, format: Format::JepsenLog, model, timed, keyed: false })
 }
 
-/// What a process says; `None` for the nemesis.
+/// Parses a line into a process number and an event. Returns `None` for the nemesis.
 fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String> {
     let rest = line.split_once(PREFIX).map(|(_, rest)| rest);
     let rest = rest.ok_or_else(|| format!("expected `INFO  {PREFIX}...`"))?;

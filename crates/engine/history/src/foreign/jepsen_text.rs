@@ -1,4 +1,4 @@
-//! Jepsen's operations as lines of text: `history.txt` of a store, and the lines of `jepsen.log`.
+//! Reads Jepsen's line-based formats, `history.txt` and `jepsen.log`.
 //!
 //! ```text
 //! 3   :invoke :cas    [0 [1 2]]
@@ -7,29 +7,29 @@
 //! INFO [2017-07-14 07:00:58,463] jepsen worker 3 - jepsen.util 3 :ok :read [0 4]
 //! ```
 //!
-//! * The fields are Jepsen's: process, type, f, value, and perhaps an error. They mean what they
-//!   mean in EDN; see [`super::jepsen`].
-//! * The nemesis is passed over, and so are entries of a log that are no operations, with the
-//!   lines that continue them. Every other line that cannot be read is refused.
-//! * An error may have many lines: those after an operation with an error belong to it, unless they
-//!   begin like an operation.
+//! The fields are the process, type, function, value and an optional error. Each line is converted
+//! to an EDN map and interpreted by [`super::jepsen`].
+//!
+//! Nemesis events and unrelated log entries are skipped, along with their continuation lines. An
+//! operation's error may also continue over several lines, up to the next line that starts like an
+//! operation. Any other line that can't be parsed is an error.
 
 use super::edn::{Form, Reader};
 use super::{Foreign, Format, FormatHints, HistoryProblem, jepsen};
 
 const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];
 const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"];
-/// The names under which Jepsen logs operations.
+/// The names of the loggers that Jepsen prints operations with.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
-/// Whether a line is an operation of `history.txt`.
+/// Returns whether `line` starts with a process and an event type, as in `history.txt`.
 pub(super) fn is_operation(line: &str) -> bool {
     let mut words = line.split_whitespace();
     let (process, kind) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     (is_number(process) || process.starts_with(':')) && TYPES.contains(&kind)
 }
 
-/// Whether a line begins an entry of a log: with a time or a level.
+/// Returns whether `line` starts a log entry, which begins with a date, a time or a log level.
 pub(super) fn is_entry(line: &str) -> bool {
     let first = line.split_whitespace().next().unwrap_or_default();
     let digits = |text: &str| -> String {
@@ -44,17 +44,17 @@ fn is_number(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// What a line is.
+/// The classification of an input line.
 enum Line<'a> {
-    /// An operation, or what should be one.
+    /// The fields of an operation, possibly malformed.
     Operation(&'a str),
-    /// An entry of a log that is none.
+    /// A log entry that isn't an operation.
     Other,
-    /// It continues the line before it.
+    /// A continuation of the previous line.
     Continued,
 }
 
-/// Reads `history.txt`.
+/// Reads a `history.txt`.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let line = |line| match is_operation(line) || begins_like_one(line) {
         true => Line::Operation(line),
@@ -63,7 +63,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
     jepsen::history(&forms(text, line)?, hints, Format::JepsenText, false)
 }
 
-/// Reads a log.
+/// Reads a `jepsen.log`.
 pub(super) fn read_log(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let forms = forms(text, |line| match () {
         () if !is_entry(line) => Line::Continued,
@@ -77,7 +77,7 @@ pub(super) fn read_log(text: &str, hints: &FormatHints) -> Result<Foreign, Histo
     jepsen::history(&forms, hints, Format::JepsenLog, false)
 }
 
-/// What an entry says of an operation, if it does.
+/// Returns the message of a log entry if it describes an operation.
 fn message(entry: &str) -> Option<&str> {
     let logger = LOGGERS.iter().find_map(|logger| {
         let (_, after) = entry.split_once(logger)?;
@@ -88,13 +88,14 @@ fn message(entry: &str) -> Option<&str> {
     (has_type || begins_like_one(message)).then_some(message)
 }
 
-/// Whether a line begins like an operation that is cut or damaged: with a process, then a keyword.
+/// Returns whether `line` could be a truncated or malformed operation: a process number, followed
+/// by a keyword or by nothing.
 fn begins_like_one(line: &str) -> bool {
     let mut words = line.split_whitespace();
     words.next().is_some_and(is_number) && words.next().is_none_or(|word| word.starts_with(':'))
 }
 
-/// The operations as maps, each with its line.
+/// Converts the operations in `text` to EDN maps with line numbers. `line_of` classifies each line.
 fn forms<'a>(
     text: &'a str,
     line_of: impl Fn(&'a str) -> Line<'a>,
@@ -125,7 +126,8 @@ fn expected(found: &str) -> String {
     format!("expected `PROCESS :invoke|:ok|:fail|:info :f VALUE`, found `{found}`")
 }
 
-/// An operation as a map, and whether an error may follow it.
+/// Converts one operation to an EDN map. The flag is set if it has an error text, which may
+/// continue on the next lines.
 fn operation(fields: &str) -> Result<(Form, bool), String> {
     let mut reader = Reader::new(fields);
     let mut next = |name: &str| match reader.form() {
@@ -139,7 +141,7 @@ fn operation(fields: &str) -> Result<(Form, bool), String> {
     let is_nemesis = matches!(process, Form::Keyword(_));
     let value = if ended_badly || is_nemesis { Form::Nil } else { next("value")? };
     let rest = reader.rest();
-    // An error comes after a tab.
+    // A tab separates the value from the error.
     let may_follow = ended_badly || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
     if !may_follow {
         let rest = Form::Word(rest.trim().to_owned()).short();
@@ -147,7 +149,7 @@ fn operation(fields: &str) -> Result<(Form, bool), String> {
     }
     let fields = [("process", process), ("type", kind), ("f", f), ("value", value)];
     let pairs = fields.into_iter().map(|(name, form)| (Form::Keyword(name.to_owned()), form));
-    // Where the value is not read, the error is what comes after the value.
+    // For these events the value wasn't parsed, so `rest` is the value, a tab and the error.
     let has_error = rest.trim().contains('\t');
     Ok((Form::Map(pairs.collect()), (ended_badly || is_nemesis) && has_error))
 }

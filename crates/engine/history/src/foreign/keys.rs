@@ -1,36 +1,35 @@
-//! Where the keys of a file of Jepsen's are: decided once, for the whole file.
+//! Decides whether the operations of a Jepsen history have keys, and where.
 //!
-//! A field `:key` is a key. Without it, Jepsen's independent checker puts the key in front of each
-//! value, `[key value]`, and a history of one object may have vectors as values. What clients
-//! invoke and what reads return shows which it is:
+//! A `:key` field is unambiguous. Without one, `:value [0 1]` could be a write of 1 to key 0, as in
+//! `jepsen.independent`, or a write of a vector to a single register. The question is decided once
+//! for the whole file, from the invocations and the results of reads:
 //!
-//! | what | is of a history |
+//! | Event | Evidence for |
 //! |---|---|
-//! | a read, a delete, an acquire or a release of `[key nil]` | with keys |
-//! | a cas of `[key [from to]]` | with keys |
-//! | any other value, also `nil`, that is no pair of something like a key | of one object |
-//! | a write or an append of `[key value]`, an answer of `[key value]` | of either |
+//! | A read, delete, acquire or release invoked with `[key nil]` | keys |
+//! | A cas of `[key [from to]]` | keys |
+//! | A value, including `nil`, that isn't a pair starting with a scalar | a single object |
+//! | A write, append or read result of `[key value]` | either |
 //!
-//! A vector, a map and `nil` are not like a key. A read that returned `nil` shows nothing. Where
-//! all lines are of either, the history has keys: Jepsen writes such pairs, and a register of
-//! nothing but pairs that are never read is linearizable anyway. Where lines contradict each other,
-//! the file is refused.
+//! Reads that return `nil` are ignored. If all evidence is ambiguous, the history is taken to have
+//! keys, because Jepsen commonly writes such pairs, and a register that is only written is
+//! linearizable anyway. Contradictory evidence is an error.
 
 use super::HistoryProblem;
 use super::edn::Form;
 
-/// Where the key of an operation is.
+/// The location of the keys in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keys {
-    /// There is one object.
+    /// There are no keys; all operations apply to one object.
     One,
-    /// In `:key`.
+    /// The key is in the `:key` field.
     Field,
-    /// In front of the value.
+    /// `:value` is a `[key value]` pair.
     Pair,
 }
 
-/// What one form shows.
+/// The evidence that a single event gives about keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeyPlace {
     One,
@@ -38,7 +37,7 @@ enum KeyPlace {
     Either,
 }
 
-/// Where the keys of a history are. `known` is whether there are any, if the caller knows.
+/// Determines where the keys are. `known` overrides the inference of whether there are any.
 pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys, HistoryProblem> {
     let clients = || forms.iter().filter(|(_, form)| !is_nemesis(form));
     if let Some((line, _)) = clients().find(|(_, form)| form.get("key").is_some()) {

@@ -1,4 +1,4 @@
-//! Our own histories: the lines of a trace that are about operations, and nothing else.
+//! Reads Squall's history format, which consists of the operation events of a trace.
 //!
 //! ```json
 //! {"squall":"history","v":"1.0","initial":null}
@@ -8,8 +8,8 @@
 //! {"k":"op.ok","op":"c2.1","out":"7"}
 //! ```
 //!
-//! The first line may be left out. `t` (nanoseconds), `seq`, `client`, `cause`, `node`, `serve`
-//! and `index` may be there, as in a trace; `op.fail` and `op.info` may have an `err`.
+//! The header line is optional, as are the fields `t` (time in nanoseconds), `serve` and `index`.
+//! Other trace fields, such as `seq`, `node` and `err`, are ignored.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,6 @@ use crate::json::{Fields, bytes as json_bytes};
 use crate::line::{parse_id, parse_op};
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
-/// Reads a history.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let mut initial: Option<Value> = None;
     let mut state = State::default();

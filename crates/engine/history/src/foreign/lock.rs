@@ -1,33 +1,34 @@
-//! A lock as a value that is compared and set: from free to held, and back.
+//! Models a lock as a register that compare-and-swap operations switch between [`FREE`] and
+//! [`HELD`].
 
 use squall_system::{Key, Op};
 
-/// What a free lock holds; a lock begins free.
+/// The value of a free lock, which is also its initial value.
 pub const FREE: &[u8] = b"free";
-/// What a lock holds that a client holds.
+/// The value of a held lock.
 pub const HELD: &[u8] = b"held";
-/// The key of an object in histories without keys.
+/// The key that all operations get in a history that has no keys of its own.
 pub const ONLY_KEY: &[u8] = b"x";
 
-/// The operation that acquires a lock.
+/// Returns the operation that acquires the lock `key`.
 #[must_use]
 pub fn acquire(key: Key) -> Op {
     Op::Cas { key, expect: Some(FREE.into()), value: HELD.into() }
 }
 
-/// The operation that releases a lock.
+/// Returns the operation that releases the lock `key`.
 #[must_use]
 pub fn release(key: Key) -> Op {
     Op::Cas { key, expect: Some(HELD.into()), value: FREE.into() }
 }
 
-/// Whether an operation acquires a lock.
+/// Returns whether `op` acquires a lock.
 #[must_use]
 pub fn is_acquire(op: &Op) -> bool {
     is_change(op, FREE, HELD)
 }
 
-/// Whether an operation releases a lock.
+/// Returns whether `op` releases a lock.
 #[must_use]
 pub fn is_release(op: &Op) -> bool {
     is_change(op, HELD, FREE)

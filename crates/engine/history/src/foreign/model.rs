@@ -1,33 +1,33 @@
-//! The models of histories: what their operations are about.
+//! The data models that a history can be checked against.
 
 use squall_system::{Op, OpKind};
 
 use super::{lock, other};
 use crate::operation::History;
 
-/// What the operations of a history are about.
+/// The data type that a history's operations act on. It determines which operations are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Model {
-    /// One value that is read and written.
+    /// A register with reads and writes.
     Register,
-    /// One value that is read, written, and compared.
+    /// A register with reads, writes and compare-and-swap.
     CasRegister,
-    /// Many keys, each with a value that is read, written, appended to, compared or deleted.
+    /// A key-value store with get, put, append, compare-and-swap and delete.
     Kv,
-    /// A lock that is acquired and released.
+    /// A lock with acquire and release.
     Mutex,
-    /// Objects that are called.
+    /// Objects with their own sequential specification, such as queues or sets.
     Object(&'static dyn squall_system::Model),
 }
 
 impl Model {
-    /// All models that this program knows.
+    /// Returns all available models.
     pub fn all() -> impl Iterator<Item = Model> {
         let store = [Model::Register, Model::CasRegister, Model::Kv, Model::Mutex];
         store.into_iter().chain(squall_system::model::all().map(Model::Object))
     }
 
-    /// Its name.
+    /// Returns the model's name, as used on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -39,14 +39,15 @@ impl Model {
         }
     }
 
-    /// The model of the operations of a store, or of the objects that they call.
+    /// Returns the model of the first object call in `history`, or the key-value model if there is
+    /// none.
     #[must_use]
     pub fn of(history: &History) -> Model {
         let call = history.operations.iter().find_map(|operation| operation.op.call());
         call.map_or(Model::Kv, |call| Model::Object(call.model))
     }
 
-    /// Whether the model has an operation.
+    /// Returns whether `op` is valid in this model.
     #[must_use]
     pub fn has(self, op: &Op) -> bool {
         match self {
@@ -56,7 +57,7 @@ impl Model {
         }
     }
 
-    /// Whether the model has some operation of a kind.
+    /// Returns whether any operation of this kind is valid in this model.
     pub(crate) fn has_kind(self, kind: OpKind) -> bool {
         match self {
             Model::Kv => kind != OpKind::Call,
@@ -67,7 +68,8 @@ impl Model {
         }
     }
 
-    /// One sentence on a model that other checkers have and squall has not, and which one takes it.
+    /// Returns a message that recommends another tool, if `name` is a well-known model that Squall
+    /// doesn't support.
     #[must_use]
     pub fn of_others(name: &str) -> Option<String> {
         other::model(name)

@@ -1,13 +1,13 @@
-//! Jepsen's operations on queues, sets, counters and registers, as calls of their models.
+//! Translates between Jepsen operations and calls on objects.
 //!
-//! | `:f` | model |
+//! | `:f` | Model |
 //! |---|---|
 //! | `:enqueue`, `:dequeue` | queue |
-//! | `:add`, `:remove`, and `:read` of a list | set |
+//! | `:add`, `:remove`, and `:read` of a collection | set |
 //! | `:add`, and `:read` of a number | counter |
-//! | `:txn` of `[[:r x nil] [:w y 2]]` | multi-register, if the caller says so |
+//! | `:txn` with `[[:r x nil] [:w y 2]]` | multi-register (never inferred) |
 //!
-//! A model of the program itself has the names of its calls.
+//! For a custom model, `:f` is the name of the call.
 
 use squall_system::model::{self, READ};
 use squall_system::{Call, Key, Model, Op, Output, Value};
@@ -17,7 +17,7 @@ use super::events::EventKind;
 use super::export::edn_text;
 use crate::operation::{Operation, Outcome};
 
-/// The model that the operations of a file are of, if their names show it.
+/// Infers a queue, set or counter model from the operations in a file.
 pub(super) fn guess(forms: &[(u64, Form)]) -> Option<&'static dyn Model> {
     let names = || forms.iter().filter_map(|(_, form)| name(form));
     let has = |wanted: &str| names().any(|name| name == wanted);
@@ -42,7 +42,7 @@ fn name(form: &Form) -> Option<&str> {
     }
 }
 
-/// The call that a client begins.
+/// Converts an invocation to a call on `model`.
 pub(super) fn invoke(model: &dyn Model, f: &str, key: Key, value: &Form) -> Result<Op, String> {
     let argument = if f == "txn" { steps(value, Part::Invoked)? } else { words(value) };
     let text = Call::text(model, format!("{f} {argument}").trim_end());
@@ -55,7 +55,7 @@ pub(super) fn invoke(model: &dyn Model, f: &str, key: Key, value: &Form) -> Resu
     }
 }
 
-/// What a call answered.
+/// Converts an `:ok` completion to the result of the `open` call.
 pub(super) fn answer(f: &str, value: &Form, open: Option<&Op>) -> Result<EventKind, String> {
     let Some(call) = open.and_then(Op::call) else { return Ok(EventKind::Ok(Output::Done)) };
     if call.kind.name != f {
@@ -68,19 +68,19 @@ pub(super) fn answer(f: &str, value: &Form, open: Option<&Op>) -> Result<EventKi
     Ok(EventKind::Ok(Output::Value((!text.is_empty()).then(|| Value::from(text)))))
 }
 
-/// A value as words with blanks between them.
+/// Flattens an EDN value into the space-separated form that models use for arguments and results.
 fn words(value: &Form) -> String {
     match value {
         Form::Nil => String::new(),
         Form::List(items) => items.iter().map(words).collect::<Vec<_>>().join(" "),
         Form::Keyword(word) | Form::Word(word) => word.clone(),
-        // One value is one word.
+        // Use no-break spaces, so that a single value isn't split into several.
         Form::Text(text) => text.replace(' ', "\u{a0}"),
         Form::Map(_) => value.to_string().replace(' ', "\u{a0}"),
     }
 }
 
-/// Writes the value of a call, or of its answer, so that it is read back.
+/// Appends a call's argument as EDN, or its result if `returns` is set and it has one.
 pub(super) fn write(line: &mut String, call: Call<'_>, operation: &Operation, returns: bool) {
     let answer = match &operation.outcome {
         Outcome::Ok { output: Output::Value(answer), .. } if returns => {
@@ -108,7 +108,8 @@ pub(super) fn write(line: &mut String, call: Call<'_>, operation: &Operation, re
     }
 }
 
-/// Writes `x y=2` as `[[:r "x" nil] [:w "y" "2"]]`, with what was read if that is known.
+/// Appends a transaction such as `x y=2` as `[[:r "x" nil] [:w "y" "2"]]`, filling in the values
+/// read from `response`.
 fn write_steps(line: &mut String, argument: &str, answer: Option<&str>) {
     let mut seen = answer.unwrap_or_default().split(' ').map(|pair| pair.split_once('='));
     line.push('[');
@@ -130,16 +131,16 @@ fn write_steps(line: &mut String, argument: &str, answer: Option<&str>) {
     line.push(']');
 }
 
-/// Which side of a transaction is wanted.
+/// Selects the request or the response of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
-    /// `x y=2`: x is read, y is written.
+    /// The request. `x y=2` reads `x` and writes 2 to `y`.
     Invoked,
-    /// `x=1`: what was read.
+    /// The response. `x=1` means that the read of `x` returned 1.
     Returned,
 }
 
-/// A transaction on registers: `[[:r x 1] [:w y 2]]`.
+/// Converts a transaction such as `[[:r x 1] [:w y 2]]` to the multi-register model's notation.
 fn steps(value: &Form, part: Part) -> Result<String, String> {
     let wrong = || format!("`:txn` is of [[:r x nil] [:w y 2]], found {}", value.short());
     let Form::List(steps) = value else { return Err(wrong()) };

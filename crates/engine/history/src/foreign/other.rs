@@ -1,20 +1,21 @@
-//! What is no history of single objects: named in one sentence, with what can be done with it.
+//! Recognizes input that Squall can't check, so that the error can name it and suggest an
+//! alternative.
 
 use super::edn::Form;
 
-/// A kind of history that is not judged here.
+/// A Jepsen workload that Squall doesn't support.
 struct Workload {
-    /// What its operations work on.
+    /// A plural noun for the data that the workload operates on.
     objects: &'static str,
-    /// The tool that judges it.
+    /// The tool to recommend instead.
     judge: &'static str,
-    /// Its operations, as Jepsen's tests name them.
+    /// The workload's `:f` values in Jepsen histories.
     operations: &'static [&'static str],
-    /// The names of its models.
+    /// The model names that other checkers use for the workload.
     models: &'static [&'static str],
 }
 
-/// Also takes histories whose operations have no name of their own.
+/// Also used for histories whose values look like transactions, whatever their `:f` is.
 const TRANSACTIONS: Workload = Workload {
     objects: "transactions",
     judge: ELLE,
@@ -24,10 +25,10 @@ const TRANSACTIONS: Workload = Workload {
 
 const ELLE: &str = "elle-cli";
 
-/// No tool has a model for these.
+/// The recommendation for workloads that no tool has a built-in model for.
 const OWN_MODEL: &str = "Porcupine, with a model of your own,";
 
-/// Each operation and each model is in one row only.
+/// No operation or model name may appear in more than one entry.
 const WORKLOADS: [Workload; 6] = [
     TRANSACTIONS,
     Workload {
@@ -57,7 +58,7 @@ const WORKLOADS: [Workload; 6] = [
     Workload { objects: "semaphores", judge: OWN_MODEL, operations: &[], models: &["semaphore"] },
 ];
 
-/// Binary files, by their first bytes.
+/// Magic numbers of common binary formats, each with a description and advice.
 const BINARY: [(&[u8], &str); 9] = [
     (&[0x1f, 0x8b], "gzip: `gunzip -c FILE | squall check -` reads what is in it"),
     (b"PK\x03\x04", "a zip archive: `unzip -p FILE NAME | squall check -` reads a history in it"),
@@ -70,7 +71,7 @@ const BINARY: [(&[u8], &str); 9] = [
     (b"%PDF", "a PDF: check the history of which it is"),
 ];
 
-/// What a binary file is, and what can be done with it.
+/// Returns an error message if `bytes` is binary data.
 pub(super) fn binary(bytes: &[u8]) -> Option<String> {
     let known = BINARY.iter().find(|(magic, _)| bytes.starts_with(magic));
     if let Some((_, what)) = known {
@@ -79,7 +80,7 @@ pub(super) fn binary(bytes: &[u8]) -> Option<String> {
     let head = &bytes[..bytes.len().min(4096)];
     let is_text = match std::str::from_utf8(head) {
         Ok(text) => !text.contains('\0'),
-        // The head may end within a character.
+        // The first 4096 bytes may end in the middle of a character.
         Err(error) => error.error_len().is_none() && !head.contains(&0),
     };
     (!is_text).then(|| {
@@ -89,7 +90,7 @@ pub(super) fn binary(bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// What a text is that is no history, and what can be done with it.
+/// Returns an error message if `head` is the start of an XML, HTML or TOML document.
 pub(super) fn text(head: &str) -> Option<&'static str> {
     let lower = head.trim_start().to_ascii_lowercase();
     if lower.starts_with('<') {
@@ -112,7 +113,7 @@ pub(super) fn text(head: &str) -> Option<&'static str> {
     None
 }
 
-/// Whether a text begins like TOML: with a section or a field.
+/// Returns whether the first line that isn't a comment is a TOML table header or key-value pair.
 fn is_toml(head: &str) -> bool {
     let first = head.lines().map(str::trim).find(|l| !l.is_empty() && !l.starts_with('#'));
     let is_name = |text: &str| {
@@ -126,7 +127,8 @@ fn is_toml(head: &str) -> bool {
     })
 }
 
-/// What a line of JSON is that is no operation of ours. `kind` is its field `type`.
+/// Returns the error message for a JSON object that isn't an operation. `kind` is its `type` field,
+/// and `has` tests for other fields.
 pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
     if has("process") {
         return "this is a history in JSON, as elle-cli reads it: write it in EDN, or let elle-cli \
@@ -139,7 +141,7 @@ pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
     )
 }
 
-/// The sentence for an operation that belongs to another workload.
+/// Returns an error message if the operation `f` belongs to an unsupported workload.
 pub(super) fn operation(f: &str, value: Option<&Form>) -> Option<String> {
     let named = WORKLOADS.iter().find(|workload| workload.operations.contains(&f));
     let workload = named.or_else(|| is_transaction(value).then_some(&TRANSACTIONS))?;
@@ -150,7 +152,7 @@ pub(super) fn operation(f: &str, value: Option<&Form>) -> Option<String> {
     ))
 }
 
-/// Whether a value is a list of small operations, such as `[[:r 1 nil] [:append 1 2]]`.
+/// Returns whether `value` is a list of micro-operations, such as `[[:r 1 nil] [:append 1 2]]`.
 fn is_transaction(value: Option<&Form>) -> bool {
     let Some(Form::List(items)) = value else { return false };
     let Some(Form::List(first)) = items.first() else { return false };
@@ -158,14 +160,14 @@ fn is_transaction(value: Option<&Form>) -> bool {
     matches!(word.as_str(), "r" | "w" | "append")
 }
 
-/// The sentence for a model that others have, and squall has not.
+/// Returns an error message if `name` is a model that only other checkers support.
 pub(super) fn model(name: &str) -> Option<String> {
     let workload = WORKLOADS.iter().find(|workload| workload.models.contains(&name))?;
     let Workload { objects, judge, .. } = workload;
     Some(format!("{objects} are not judged here; {judge} takes them"))
 }
 
-/// Whether a form is Jepsen's results and no history.
+/// Returns whether `form` looks like the content of Jepsen's `results.edn`.
 pub(super) fn is_results(form: &Form) -> bool {
     form.get("valid?").is_some() && form.get("process").is_none()
 }

@@ -1,13 +1,15 @@
-//! Porcupine's operations in JSON, with the names of its own fields:
+//! Reads a JSON array of Porcupine operations.
 //!
 //! ```json
 //! [{"ClientId":1,"Input":{"Op":"put","Key":"x","Value":"7"},"Call":10,"Output":{},"Return":20}]
 //! ```
 //!
-//! `Op` is get, put, delete, cas (with `Expect`, null for absence) or append. `Output` holds the
-//! `Value` that a get found, null for absence, or whether a cas has `Swapped`; an `Output` of null
-//! is an unknown outcome, and `Return` then means nothing. An operation without both never
-//! returned.
+//! `Op` is `get`, `put`, `delete`, `append` or `cas`. A `cas` also has `Expect`, which is null for
+//! an absent key. `Output` holds the `Value` that a `get` returned (null for an absent key), or
+//! `Swapped` for a `cas`.
+//!
+//! If `Output` is null, the outcome is unknown and `Return` is ignored. An operation that has
+//! neither field never returned.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +21,6 @@ use super::{Foreign, Format, FormatHints, HistoryProblem, Model, other};
 use crate::json::{Fields, bytes as json_bytes};
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
-/// Reads a history.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let array: Vec<Map<String, Json>> = serde_json::from_str(text).map_err(|error| {
         let message = format!("column {}: this is not an array of operations", error.column());
@@ -46,7 +47,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
     Ok(Foreign { history, format: Format::PorcupineJson, model, timed: false, keyed: true })
 }
 
-/// The line on which an item of the outermost array begins.
+/// Returns the line on which element `pos` of the top-level array starts.
 fn line_of(text: &str, place: usize) -> u64 {
     let (mut line, mut depth, mut items) = (1, 0u32, 0);
     let (mut quoted, mut escaped) = (false, false);
@@ -136,7 +137,8 @@ fn output(op: &Op, output: Fields<'_>) -> Result<Output, String> {
     })
 }
 
-/// Numbers events by their times; of equal times calls come first, for those that touch overlap.
+/// Sorts the operations and assigns sequence numbers and ids. At equal times, invocations precede
+/// returns, so intervals that touch count as concurrent.
 fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations.sort_by_key(|operation| operation.invoked_at);
     let mut endpoints: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);

@@ -1,4 +1,5 @@
-//! Histories in formats that are only read: what tests and benches need of them.
+//! Lossy writers for formats that Squall otherwise only reads. They generate input for tests and
+//! benchmarks.
 
 use std::io::{self, Write};
 
@@ -7,12 +8,12 @@ use squall_system::{Op, Output};
 use super::export::{edn_text, endpoints};
 use crate::operation::{History, Outcome};
 
-/// Writes what a cas-register can do as lines of Jepsen's log. Operations that it cannot do are
-/// left out; so are keys.
+/// Writes the reads, writes and compare-and-swaps of `history` as a Jepsen log of a single
+/// register. Keys and other operations are omitted.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write_jepsen_log(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let number = |value: &[u8]| String::from_utf8_lossy(value).parse::<i64>().unwrap_or(0);
     for endpoint in endpoints(history) {
@@ -41,11 +42,12 @@ pub fn write_jepsen_log(history: &History, out: &mut dyn Write) -> io::Result<()
     Ok(())
 }
 
-/// Writes gets, puts and appends as Porcupine's key-value lines. Other operations are left out.
+/// Writes the gets, puts and appends of `history` in the format of Porcupine's key-value tests.
+/// Other operations are omitted.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write_porcupine_kv(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let mut line = String::new();
     for endpoint in endpoints(history) {

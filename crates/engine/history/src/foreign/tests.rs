@@ -1,4 +1,4 @@
-//! Files that are no history of single objects: each is named in a sentence, none is judged.
+//! Tests for format detection, and for the errors that describe unsupported input.
 
 use super::{Format, FormatHints, Model, detect, read};
 use crate::linearizability::{Decision, Limits};
@@ -84,7 +84,7 @@ fn what_is_not_text_is_named_with_the_way_to_read_it() {
     for (bytes, what) in cases {
         let problem = refused(bytes);
         assert!(problem.contains(what), "{bytes:?}: {problem}");
-        // A format that somebody names does not hide what the file is.
+        // An explicit format must not make binary input acceptable.
         let hints = FormatHints { format: Some(Format::JepsenEdn), ..FormatHints::default() };
         assert!(read(bytes, &hints).is_err(), "{bytes:?}");
     }
@@ -147,7 +147,8 @@ fn a_model_and_its_operations_are_sent_to_the_same_tool() {
     }
 }
 
-/// What a file in EDN is judged to be, and how it ends.
+/// Builds an EDN history from `operations`. Returns the name of its model, and whether it is
+/// linearizable.
 fn judged(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'static str, bool) {
     let lines = operations.iter().map(|(process, kind, f, value)| {
         format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")

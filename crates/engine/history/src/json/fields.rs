@@ -1,11 +1,9 @@
-//! The fields of an object that was read, and values with a form of their own.
-
 use serde_json::{Map, Value};
 use squall_system::NodeSet;
 
 use crate::line::parse_tagged;
 
-/// Exactly `digits` hex digits, as a number.
+/// Parses a number that consists of exactly `digits` lowercase hex digits.
 pub fn hash_digits(text: &str, digits: usize) -> Option<u64> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
     if text.len() != digits || !plain {
@@ -14,57 +12,61 @@ pub fn hash_digits(text: &str, digits: usize) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
-/// The fields of an object that was read. Errors name the field.
+/// Typed access to the fields of a parsed JSON object.
+///
+/// Methods that return a `Result` fail if the field is missing or has the wrong type. The error is
+/// a message that names the field.
 #[derive(Clone, Copy)]
 pub struct Fields<'a>(pub &'a Map<String, Value>);
 
 impl<'a> Fields<'a> {
-    /// The field, if it is present.
+    /// Returns the field `key`, if it is present.
     pub fn get(self, key: &str) -> Option<&'a Value> {
         self.0.get(key)
     }
 
-    /// The field.
+    /// Returns the field `key`, which must be present.
     pub fn need(self, key: &str) -> Result<&'a Value, String> {
         self.get(key).ok_or_else(|| format!("field `{key}` is missing"))
     }
 
-    /// An unsigned integer.
+    /// Reads an unsigned integer.
     pub fn number(self, key: &str) -> Result<u64, String> {
         let value = self.need(key)?;
         value.as_u64().ok_or_else(|| wrong(key, "an unsigned integer", value))
     }
 
-    /// An unsigned integer; 0 if it is absent.
+    /// Reads an unsigned integer, or returns 0 if the field is missing.
     pub fn number_or_zero(self, key: &str) -> Result<u64, String> {
         if self.get(key).is_some() { self.number(key) } else { Ok(0) }
     }
 
-    /// An unsigned integer of 32 bits.
+    /// Reads an unsigned integer that fits in 32 bits.
     pub fn small(self, key: &str) -> Result<u32, String> {
         let value = self.number(key)?;
         u32::try_from(value).map_err(|_| format!("field `{key}` must be below 2^32"))
     }
 
-    /// `true` or `false`.
+    /// Reads a boolean.
     pub fn flag(self, key: &str) -> Result<bool, String> {
         let value = self.need(key)?;
         value.as_bool().ok_or_else(|| wrong(key, "true or false", value))
     }
 
-    /// A string.
+    /// Reads a string.
     pub fn text(self, key: &str) -> Result<&'a str, String> {
         let value = self.need(key)?;
         value.as_str().ok_or_else(|| wrong(key, "a string", value))
     }
 
-    /// An array.
+    /// Reads an array.
     pub fn list(self, key: &str) -> Result<&'a [Value], String> {
         let value = self.need(key)?;
         value.as_array().map(Vec::as_slice).ok_or_else(|| wrong(key, "an array", value))
     }
 
-    /// An array of items that `parse` reads; `what` names them in errors.
+    /// Reads an array and converts each element with `parse`. Errors describe the expected value as
+    /// `what`.
     pub fn each<T>(
         self,
         key: &str,
@@ -75,7 +77,7 @@ impl<'a> Fields<'a> {
         self.list(key)?.iter().map(item).collect()
     }
 
-    /// A string that `parse` reads; `what` names it in errors.
+    /// Reads a string and converts it with `parse`. Errors describe the expected value as `what`.
     pub fn parsed<T>(
         self,
         key: &str,
@@ -86,44 +88,44 @@ impl<'a> Fields<'a> {
         value.as_str().and_then(parse).ok_or_else(|| wrong(key, what, value))
     }
 
-    /// A node.
+    /// Reads a node id, such as `"n1"`.
     pub fn node(self, key: &str) -> Result<u64, String> {
         self.parsed(key, "a node like \"n1\"", |text| parse_tagged(text, 'n'))
     }
 
-    /// A fault.
+    /// Reads a fault id, such as `"f1"`.
     pub fn fault(self, key: &str) -> Result<u32, String> {
         self.parsed(key, "a fault like \"f1\"", |text| {
             parse_tagged(text, 'f').and_then(|number| u32::try_from(number).ok())
         })
     }
 
-    /// A set of nodes.
+    /// Reads an array of node ids.
     pub fn nodes(self, key: &str) -> Result<NodeSet, String> {
         let value = self.need(key)?;
         nodes(value).ok_or_else(|| wrong(key, "an array of nodes n1 to n63", value))
     }
 
-    /// A hash of 16 hex digits.
+    /// Reads a string of 16 hex digits as a number.
     pub fn hex(self, key: &str) -> Result<u64, String> {
         self.parsed(key, "16 hex digits", |text| hash_digits(text, 16))
     }
 
-    /// Bytes, as [`super::Sink::bytes`] writes them.
+    /// Reads bytes in the encoding of [`FieldSink::bytes`].
     pub fn bytes(self, key: &str) -> Result<Vec<u8>, String> {
         let value = self.need(key)?;
         bytes(value).ok_or_else(|| wrong(key, "a string or {\"hex\":\"...\"}", value))
     }
 }
 
-/// A set of nodes, as [`super::Sink::nodes`] writes it.
+/// Parses a set of nodes in the encoding of [`FieldSink::nodes`].
 pub fn nodes(value: &Value) -> Option<NodeSet> {
     let node = |value: &Value| parse_tagged(value.as_str()?, 'n');
     let ids = value.as_array()?.iter();
     ids.map(|id| node(id).filter(|id| (1..=NodeSet::MAX).contains(id))).collect()
 }
 
-/// Bytes, as [`super::Sink::bytes`] writes them.
+/// Parses bytes in the encoding of [`FieldSink::bytes`].
 pub fn bytes(value: &Value) -> Option<Vec<u8>> {
     if let Some(text) = value.as_str() {
         return Some(text.as_bytes().to_vec());
@@ -139,7 +141,8 @@ pub fn bytes(value: &Value) -> Option<Vec<u8>> {
         .collect()
 }
 
-/// Describes a field that has a wrong value.
+/// Formats the error for a field `key` that should be `what` but is `value`. Long values are
+/// truncated.
 pub fn wrong(key: &str, what: &str, value: &Value) -> String {
     let mut found = value.to_string();
     if found.len() > 60 {

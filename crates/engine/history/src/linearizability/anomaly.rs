@@ -1,10 +1,20 @@
-//! What a part of a history that cannot be explained is called, and what contradicts its last
-//! answer: without that one the rest could be explained.
+//! Classifies a violation, and finds the operations that contradict the failing response.
 //!
-//! Two operations contradict each other if one saw or left another value before the other was
-//! invoked, and no operation can have made the value of the other in between (see
-//! [`origin::since`]). A claim of two operations is made only if they do: it is a proof of its own,
-//! whatever the part is. That there is no order at all has been found before.
+//! The input is a minimized subhistory that is already known to be non-linearizable, so nothing
+//! here affects the verdict. The goal is a [`Claim`] that a reader can verify by hand. For a
+//! response that observed a value `v`, the following explanations are tried in order:
+//!
+//! 1. No operation can have produced `v` in time: it was never written, written too late, or
+//!    written only by a failed operation.
+//! 2. `v` contains a suffix more often than that suffix was appended.
+//! 3. Two compare-and-swaps both replaced the same occurrence of `v`.
+//! 4. An earlier operation wrote or observed a different value, and `v` can't have been written
+//!    again in between (see [`write_bound`]).
+//! 5. A concurrent operation observed a different value, and neither value can have been written
+//!    after the other was observed.
+//!
+//! Locks, and compare-and-swaps that returned false, have their own rules. If no rule applies, the
+//! claim is [`Claim::NoOrder`].
 
 mod unwritten;
 
@@ -22,13 +32,13 @@ use super::shrink::{Part, contains};
 use super::words::Vocabulary;
 use crate::{Operation, Outcome, Violation};
 
-/// How many operations a violation lists: those that the sentence names, and the latest others, if
-/// a part could not be made small.
+/// The maximum number of operations that a violation lists. Witnesses come first, followed by the
+/// most recent other operations.
 const OPS_MAX: usize = 64;
-/// How many operations are suspected of being the origin of a value.
+/// The maximum number of candidates to examine for one explanation.
 const SUSPECTS_MAX: usize = 64;
 
-/// The violation that a part of a history shows, by its claim.
+/// Builds the violation that reports `claim` about the last response of `part`.
 pub(super) fn violation(part: &Part<'_>, claim: &Claim, words: Vocabulary) -> Violation {
     let last = part.last();
     let mut operations: Vec<&Operation> = claim.witnesses();
@@ -44,7 +54,7 @@ pub(super) fn violation(part: &Part<'_>, claim: &Claim, words: Vocabulary) -> Vi
     found
 }
 
-/// What contradicts the last answer of a part. `all` are all operations on its key.
+/// Determines what contradicts the last response of `part`. `all` holds every operation on the key.
 pub(super) fn claim(part: &Part<'_>, all: &[&Operation]) -> Claim {
     let last = part.last();
     let found = match (Vocabulary::of(part.initial, all), observed(last)) {
@@ -58,7 +68,8 @@ pub(super) fn claim(part: &Part<'_>, all: &[&Operation]) -> Claim {
     })
 }
 
-/// A cas that found another value, though what it expected was there.
+/// Diagnoses a compare-and-swap that returned false although the key must have held the expected
+/// value.
 fn unchanged(last: &Operation, part: &Part<'_>, all: &[&Operation]) -> Option<Claim> {
     let expected = expected_by(&last.op)?;
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
@@ -95,7 +106,8 @@ fn of_store(
     )
 }
 
-/// Two swaps of one value that was there once.
+/// Diagnoses two successful compare-and-swaps of a value that can't have been restored between
+/// them.
 fn both_swapped(
     last: &Operation,
     seen: Content<'_>,
@@ -113,7 +125,8 @@ fn both_swapped(
     Some(Claim::BothSwapped { other: (*other).clone(), since })
 }
 
-/// A value that was replaced before it was seen.
+/// Diagnoses the observation of an overwritten value, and chooses the most specific kind of anomaly
+/// for it.
 fn replaced(
     last: &Operation,
     seen: Content<'_>,
@@ -145,7 +158,7 @@ fn replaced(
         let is_swap = matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true), .. });
         is_swap || matches!(o.outcome, Outcome::Ok { output: Output::Done, .. })
     };
-    // What a window contradicts was written before it begins.
+    // A window lacks the writes that precede it, so search the full history.
     let known = if part.start == 0 { &part.operations } else { all };
     let newer = latest(known, &writes);
     if let Some(newer) = newer {
@@ -158,8 +171,8 @@ fn replaced(
     }
 }
 
-/// A value that was replaced before it was seen, as far as the part goes: it is a history of its
-/// own that has no order, and others in the whole one may have made the value again.
+/// Like [`replaced`], but considers only the writers in `part`. The subhistory is non-linearizable
+/// by itself, even if other operations in the full history write the value again.
 fn replaced_in_part(
     last: &Operation,
     seen: Content<'_>,
@@ -167,7 +180,7 @@ fn replaced_in_part(
     all: &[&Operation],
 ) -> Option<Claim> {
     let since = since(last, seen, part.initial, &part.operations);
-    // It is not known how often a key held a value before a window begins.
+    // A window doesn't show how often the value was written before it starts.
     let is_once = since.is_once && part.start == 0;
     if since.seer.is_some() && !is_once {
         return None;
@@ -188,8 +201,8 @@ fn replaced_in_part(
     Some(Claim::Replaced { by: by.clone(), since: seer.cloned(), kind })
 }
 
-/// An operation that saw another value at the same time, though no operation made either value
-/// since.
+/// Diagnoses two operations that observed different values, although all writes of those values had
+/// already taken effect.
 fn beside(
     last: &Operation,
     part: &Part<'_>,
@@ -210,9 +223,11 @@ fn beside(
     })
 }
 
-/// The operation that saw that a value had been replaced, if it is back for good: every operation
-/// that looks after the answer sees it too. `witness` is one of the part; another one does if an
-/// operation looks at all.
+/// Checks whether an overwritten value has returned permanently, meaning that every later
+/// observation sees it too. If so, returns an operation that observed a different value in between.
+///
+/// `witness`, which comes from the subhistory, is preferred. Other operations are considered only
+/// if at least one later observation confirms the value.
 fn came_back(
     last: &Operation,
     seen: Content<'_>,
@@ -244,8 +259,11 @@ fn came_back(
     latest.copied().cloned()
 }
 
-/// Whether a write that completed has left no trace: no operation sees it, and the first two that
-/// look after it, or the last of several, see what was there before it.
+/// Returns whether the completed write `newer` appears to be lost, as opposed to missed by one
+/// stale read.
+///
+/// No operation may have observed it. Unless it is an append, at least two observations must also
+/// follow it, and either the first two or the last one must have returned the old value `seen`.
 fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if all.iter().any(|o| observed(o).is_some_and(|value| shows(newer, value))) {
         return false;
@@ -266,7 +284,7 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     looks.iter().take_while(|o| observed(o) == Some(seen)).count() >= 2
 }
 
-/// Whether a value shows that a write took effect.
+/// Returns whether the observed value `seen` is evidence that `write` took effect.
 fn shows(write: &Operation, seen: Content<'_>) -> bool {
     match (write.op.change(), seen) {
         (Change::Append(end), seen) => seen.is_some_and(|bytes| contains(bytes, end)),

@@ -1,13 +1,10 @@
-//! Appends as a relation between the values that matter, found backwards from what was seen. An
-//! append with only one possible effect becomes a plain swap or write.
-
 use super::model::{Action, JUNK, Model, State, Values};
 
-/// A value, a suffix, and what appending makes of them.
+/// An append transition, as `(state before, suffix, state after)`.
 pub(super) type Edge = (State, u32, State);
 
-/// Finds, backwards from what matters, the values that appends could have made it of, and adds
-/// them. The longest results come first.
+/// Finds the append edges by stripping known suffixes from observed values, and interns the
+/// resulting prefixes as further states. Edges with the longest results come first.
 pub(super) fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
     let count = values.suffixes.len() as u32;
     let mut lengths: Vec<usize> =
@@ -37,21 +34,20 @@ pub(super) fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
     edges
 }
 
-/// How a state can be reached.
+/// The ways in which a state can be reached.
 #[derive(Clone, Debug, Default)]
 struct Origin {
-    /// Writes, swaps and the beginning.
+    /// The number of writes and swaps that produce the state, plus one if it is the initial state.
     direct: u32,
-    /// Places of edges to it.
+    /// Indexes of the append edges that lead to the state.
     edges: Vec<u32>,
 }
 
-/// Drops the edges that nothing leads to, and turns appends into swaps and writes where there is
-/// no choice:
+/// Removes unreachable edges, and rewrites the appends that have only one possible effect:
 ///
-/// * an append that can make no value that matters is a write of one that does not;
-/// * an append that alone can have made a value that an operation must have seen, of one other
-///   value alone, is a swap of these two.
+/// * An append without any edge becomes a write of [`UNOBSERVED`].
+/// * An append becomes a swap if its suffix is unique and has a single edge, and that edge is the
+///   only way to reach a state that the key must have held.
 pub(super) fn settle_appends(
     model: &mut Model,
     edges: &mut Vec<Edge>,
@@ -97,7 +93,7 @@ pub(super) fn settle_appends(
     edges.retain(|&(_, suffix, _)| !settled[suffix as usize]);
 }
 
-/// Keeps the edges whose first state can be reached.
+/// Removes the edges whose source state is unreachable, and returns the origins of every state.
 fn drop_dead(model: &Model, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin> {
     let mut origins = vec![Origin::default(); states];
     origins[model.initial as usize].direct += 1;
@@ -126,8 +122,8 @@ fn drop_dead(model: &Model, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin>
     origins
 }
 
-/// The states that the key must have held at some time: an operation saw them, or the only way to
-/// one that an operation saw leads through them.
+/// Marks the states that the key must have held: those that completed operations observed or
+/// swapped, and those on the only path to such a state.
 fn must_be_seen(model: &Model, edges: &[Edge], origins: &[Origin]) -> Vec<bool> {
     let mut seen = vec![false; origins.len()];
     let mut work: Vec<State> = Vec::new();

@@ -1,7 +1,7 @@
-//! What a violation states: an answer, and the operations that contradict it.
+//! The kinds of linearizability violation, and the messages that describe them.
 //!
-//! A sentence is printed from a claim alone, and a claim is made only if what it names cannot be
-//! explained: see [`super::anomaly`] and [`super::lock`].
+//! A message is generated from a [`Claim`] alone, so tests can verify the claim against the history
+//! instead of parsing text.
 
 use squall_system::{Output, Value};
 
@@ -9,97 +9,98 @@ use super::origin::observed;
 use super::words::{Vocabulary, id, text, time};
 use crate::{Operation, Outcome, check};
 
-/// How many operations a sentence names.
+/// The maximum number of operations that a message lists by name.
 const NAMED_MAX: usize = 6;
 
 check! {
-    /// clients saw one store, each operation at one moment (Herlihy and Wing 1990)
+    /// each operation appears to take effect atomically while in flight (Herlihy and Wing 1990)
     pub enum Kind: "linearizable" {
-        /// a read saw a value that had been replaced before it was invoked
+        /// a read returned a value that had been overwritten before the read was invoked
         StaleRead = "stale-read",
-        /// a write completed and left no trace, or two operations replaced the same value
+        /// an acknowledged write was lost, or two compare-and-swaps replaced the same value
         LostUpdate = "lost-update",
-        /// an answer holds a value that no client had written
+        /// an operation observed a value that no client had written
         ValueNeverWritten = "value-never-written",
-        /// an answer holds the value of a write that failed
+        /// an operation observed the value of a write that failed
         DirtyRead = "dirty-read",
-        /// a value that was seen to be replaced is there again
+        /// a value reappeared after clients had seen it overwritten
         ValueCameBack = "value-came-back",
-        /// a client saw a newer value, and then an older one
+        /// a client read a newer value and then an older one
         NonMonotonicReads = "non-monotonic-reads",
-        /// an append shows more often than it was asked for
+        /// an append was applied more often than it was requested
         DuplicateApplication = "duplicate-application",
         /// a lock was acquired while another client held it
         TwoHolders = "two-holders",
         /// a lock was released while no client held it
         NotHeld = "not-held",
-        /// no order of the operations explains their answers
+        /// no sequential order of the operations produces the recorded responses
         NotLinearizable = "not-linearizable",
     }
 }
 
-/// What contradicts the last answer of a part.
+/// The reason why the failing response of a [`Counterexample`](super::Counterexample) is
+/// impossible.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// No operation can have made what it saw.
+    /// No operation can have produced the observed value.
     NeverWritten,
-    /// What it saw cannot be made without this write, which was invoked later.
+    /// The observed value depends on this write, which was invoked after the response.
     NotYetWritten(Operation),
-    /// What it saw cannot be made without this write, which failed.
+    /// The observed value depends on this write, which failed.
     Failed(Operation),
-    /// What it saw holds a value more often than these appended it.
+    /// The observed value contains a suffix more often than it was appended.
     Repeated {
-        /// All that append the value and did not fail.
+        /// All appends of the suffix that were invoked before the response and didn't fail.
         appends: Vec<Operation>,
-        /// How often at least the value was appended, to make what was seen.
+        /// The minimum number of appends needed to produce the observed value.
         times: usize,
     },
-    /// Both took the same value away, and no operation can have made it again in between.
+    /// Two compare-and-swaps replaced the same value, which can't have been restored between them.
     BothSwapped {
-        /// The other one.
+        /// The other compare-and-swap.
         other: Operation,
-        /// The operation that saw the value so early that no operation can have made it later, if
-        /// that matters.
+        /// An earlier observation that proves the value had already been written, if the write's
+        /// own return doesn't prove that.
         since: Option<Operation>,
     },
-    /// It saw what was replaced before, and no operation can have made it again in between: none at
-    /// all, or none of the part.
+    /// The observed value had been overwritten, and no operation of the counterexample can have
+    /// restored it.
     Replaced {
-        /// An operation that completed before, and left or saw another value.
+        /// An operation that completed earlier, and wrote or observed a different value.
         by: Operation,
-        /// The operation that saw the value so early that no operation can have made it later, if
-        /// that matters.
+        /// An earlier observation that proves the value had already been written, if the write's
+        /// own return doesn't prove that.
         since: Option<Operation>,
-        /// [`Kind::StaleRead`], [`Kind::LostUpdate`], [`Kind::ValueCameBack`] or
-        /// [`Kind::NonMonotonicReads`].
+        /// The kind of anomaly: [`AnomalyKind::StaleRead`], [`AnomalyKind::LostUpdate`],
+        /// [`AnomalyKind::ValueCameBack`] or [`AnomalyKind::NonMonotonicReads`].
         kind: Kind,
     },
-    /// Another saw another value at the same time, and no operation can have made the value of the
-    /// one after the other.
+    /// A concurrent operation observed a different value, and no write can have taken effect
+    /// between the two observations.
     Beside {
-        /// The other one.
+        /// The operation that observed the other value.
         other: Operation,
-        /// The operation that saw the values so early that no operation can have made them later,
-        /// if that matters.
+        /// Earlier observations that prove the two values had already been written, where the
+        /// writes' own returns don't prove that.
         since: Vec<Operation>,
     },
-    /// It found another value than it expected, but the expected one was there: since this
-    /// operation left or saw it, or from the beginning. No operation can have changed it.
+    /// A compare-and-swap returned false although the key held the expected value. The field is the
+    /// operation that wrote or observed that value, or `None` if it is the initial value.
     Unchanged(Option<Operation>),
-    /// It acquired a lock that another client held.
+    /// A lock was acquired while the client that made this acquisition still held it.
     Held(Operation),
-    /// It released a lock that no client held: in no order of the others, or because this one had
-    /// released it, and no operation can have acquired it in between.
+    /// A free lock was released. The field is an earlier release that no acquisition can have
+    /// followed, if there is one.
     NotHeld(Option<Operation>),
-    /// No order with these explains it.
+    /// No order of these operations explains the response, and no more specific claim applies.
     NoOrder(Vec<Operation>),
-    /// No order explains what an object answered. The longest one without it leaves the object with
-    /// this.
+    /// No order of the calls on an object explains the response. The field is the object's state
+    /// after the longest partial linearization.
     NotInOrder(Option<Value>),
 }
 
 impl Claim {
-    /// The name of what is claimed.
+    /// Returns the kind of anomaly, which becomes part of the violation's signature.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self {
@@ -117,8 +118,8 @@ impl Claim {
         }
     }
 
-    /// The operations that the claim rests on, without the answer itself: those that the sentence
-    /// names, and the one that saw a value early.
+    /// Returns the operations that support the claim, excluding the failing operation itself. The
+    /// list is empty if there are too many for the message to name.
     #[must_use]
     pub fn witnesses(&self) -> Vec<&Operation> {
         match self {
@@ -142,12 +143,12 @@ impl Claim {
         }
     }
 
-    /// The sentence about the answer of `last`, without its end.
+    /// Formats the message about the failing operation `last`, without a final period.
     pub(super) fn sentence(&self, last: &Operation, words: Vocabulary) -> String {
         format!("{}{}", words.describe(last), self.against(last, words))
     }
 
-    /// What contradicts the answer, after the words for the answer itself.
+    /// Formats the second half of the message, which states the contradiction.
     fn against(&self, last: &Operation, words: Vocabulary) -> String {
         let whose = |one: &Operation| format!("{}'s {}", id(one.id), words.asked(one));
         match self {

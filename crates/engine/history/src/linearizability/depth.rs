@@ -1,17 +1,39 @@
-//! The search in the depth: one order after another, until one explains every answer or none is
-//! left (*Wing and Gong 1993; Lowe 2017, with the memory of configurations*).
+//! The depth-first search: builds one linearization at a time, and backtracks when it gets stuck.
 //!
-//! It complements the frontier of [`super::search`]: it needs no slot for an open operation, and it
-//! finds an order of a correct history where the frontier has too many beginnings to carry along.
-//! What keeps it short, each without loss of an order:
+//! This is the algorithm of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), with
+//! the memoization of Lowe ("Testing for Linearizability", 2017). At every point the linearized
+//! operations form a valid prefix of a linearization. An operation can extend that prefix if it was
+//! invoked before the earliest return among the remaining completed operations, and if the current
+//! state satisfies its precondition. The search succeeds when no completed operation remains, and
+//! fails only after exhausting all choices.
 //!
-//! * An operation that changes nothing takes effect as soon as the key holds what it needs.
-//! * Of operations that do the same, the one that returns first goes first; unknown ones are
-//!   counted ([`optional`]).
-//! * An operation of unknown outcome takes effect only if the next one sees what it left.
-//! * A configuration is left if one was tried that could do as much ([`visited`]).
+//! # Example
 //!
-//! "No" is said only when every order was tried.
+//! ```text
+//! A: |------ put 1 ------|
+//! B:    |------- put 2 -------|
+//! C:                             |- get 1 -|
+//! ```
+//!
+//! A returns first, so the search tries A and then B. That leaves state 2, which doesn't satisfy C.
+//! It backtracks and tries B and then A, after which C succeeds.
+//!
+//! # Pruning
+//!
+//! None of these rules can eliminate the last valid linearization:
+//!
+//! * Reads and mismatches are linearized as soon as the state satisfies them. They don't change the
+//!   state, so waiting has no benefit.
+//! * Of several operations with the same action, the one with the earliest deadline is used first,
+//!   which leaves the most freedom.
+//! * An optional operation is linearized only if the next operation can observe its result.
+//!   Otherwise, omitting it is just as good.
+//! * A configuration is skipped if a visited one dominates it (see [`visited`]).
+//!
+//! The worst case is exponential in the number of concurrent operations, and memory grows with the
+//! number of configurations visited. Unlike the frontier search, this search has no limit on open
+//! operations and can stop at the first linearization that it finds. It is therefore the better
+//! choice for correct histories with many unknown outcomes.
 
 mod choices;
 mod optional;
@@ -26,71 +48,71 @@ use super::effort::{SearchResult, Watch};
 use super::model::{Action, Model, State, Step};
 use super::search::Bounds;
 
-/// What a configuration costs beside the operations that are looked at in it.
+/// The fixed cost of visiting a configuration, in addition to one unit per operation examined.
 const CONFIGURATION_COST: u64 = 16;
 
-/// How much is tried between two calls of the watch.
+/// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 20;
 
-/// The operation that is to take effect next.
+/// A candidate for the next operation in the linearization.
 #[derive(Clone, Copy, Debug)]
 enum Choice {
-    /// A completed one: its place among the steps.
+    /// A completed operation, identified by its index in [`KeyModel::steps`].
     Required(u32),
-    /// One of unknown outcome: its group.
+    /// The next unused optional operation in the group with this index.
     Optional(u32),
 }
 
-/// What was before a choice.
+/// The search state before a choice, saved for backtracking.
 #[derive(Clone, Copy, Debug)]
 struct Undo {
-    /// How many completed operations had taken effect.
+    /// The number of completed operations that had been linearized.
     taken: usize,
     state: State,
     is_owed: bool,
     now: u32,
     key: u128,
-    /// The group of the operation that was chosen.
+    /// The group of the chosen operation, if it was optional.
     group: Option<u32>,
 }
 
-/// A configuration on the way from the beginning to the present one.
+/// A level of the backtracking stack.
 #[derive(Debug)]
 struct Frame {
     before: Undo,
-    /// Where its choices begin.
+    /// The index of this frame's first candidate in [`DepthFirstSearch::choices`].
     choices: usize,
-    /// The choice that is tried next.
+    /// The index of the next candidate to try.
     next: usize,
 }
 
-/// The search through the orders of one key's operations.
+/// A resumable depth-first search over the operations on one key.
 #[derive(Debug)]
 pub(super) struct Depth<'a> {
     model: &'a Model,
     pending: Pending,
     optional: Optional,
-    /// What the key holds.
+    /// The key's value after the linearized operations.
     state: State,
-    /// Whether an operation of unknown outcome left that state, and nothing has seen it yet.
+    /// Whether an optional operation produced `state` and nothing has observed it yet. While this
+    /// is set, unconditional writes are not tried.
     is_owed: bool,
-    /// The first return that is left.
+    /// The position of the earliest return among the operations in `pending`.
     now: u32,
-    /// The completed operations that took effect, in order.
+    /// The completed operations that have been linearized, in order.
     taken: Vec<u32>,
-    /// The sum of their keys.
+    /// The XOR of the hashes of the operations in `taken`, which doesn't depend on their order.
     key: u128,
     frames: Vec<Frame>,
     choices: Vec<Choice>,
     visited: Visited,
     counts: Vec<u16>,
-    /// What was spent on the present slice.
+    /// The work done in the current turn.
     cost: u64,
     has_begun: bool,
 }
 
 impl<'a> Depth<'a> {
-    /// A search that has tried nothing.
     pub(super) fn new(model: &'a Model) -> Depth<'a> {
         let optional = Optional::new(model);
         let width = if optional.is_compared { optional.groups.len() } else { 0 };
@@ -112,7 +134,8 @@ impl<'a> Depth<'a> {
         }
     }
 
-    /// Bytes that it takes, or will take when the next configuration is kept.
+    /// Returns the memory in use, plus any that recording the next configuration would allocate, in
+    /// bytes.
     pub(super) fn bytes(&self) -> u64 {
         let frames = self.frames.capacity() * size_of::<Frame>();
         let rest = self.choices.capacity() * size_of::<Choice>() + self.taken.capacity() * 4;
@@ -120,7 +143,7 @@ impl<'a> Depth<'a> {
         self.visited.bytes() + (frames + rest + list) as u64
     }
 
-    /// Goes on until the bounds are reached. `None` if it can go on from there.
+    /// Continues the search within `bounds`. Returns `None` if the turn ended without a result.
     pub(super) fn run(&mut self, bounds: Bounds, watch: &mut Watch<'_>) -> Option<SearchResult> {
         self.cost = 0;
         let mut reported = 0;
@@ -161,7 +184,7 @@ impl<'a> Depth<'a> {
         Some(SearchResult::No)
     }
 
-    /// What was spent since [`Depth::run`] began.
+    /// Returns the work done by the most recent call to [`DepthFirstSearch::run`].
     pub(super) fn cost(&self) -> u64 {
         self.cost
     }
@@ -171,7 +194,7 @@ impl<'a> Depth<'a> {
         Undo { taken: self.taken.len(), state, is_owed, now, key, group }
     }
 
-    /// Lets an operation take effect.
+    /// Linearizes the chosen operation, and returns the information needed to undo that.
     fn choose(&mut self, choice: Choice) -> Undo {
         match choice {
             Choice::Required(step) => {
@@ -193,7 +216,7 @@ impl<'a> Depth<'a> {
         }
     }
 
-    /// Undoes a choice and what followed from it.
+    /// Undoes a choice, along with the reads and mismatches that were linearized after it.
     fn back_to(&mut self, before: Undo) {
         while self.taken.len() > before.taken {
             let step = self.taken.pop().expect("there are more than before");
@@ -214,7 +237,8 @@ impl<'a> Depth<'a> {
         self.key ^= mix(u64::from(step));
     }
 
-    /// A configuration was reached. It becomes a frame, or is left at once if it is needless.
+    /// Enters the configuration that results from a choice. Pushes a frame if it is new, and
+    /// backtracks otherwise. Returns a result only if the linearization is complete.
     fn arrive(&mut self, before: Undo) -> Option<SearchResult> {
         self.settle();
         if self.pending.is_empty() {
@@ -232,7 +256,8 @@ impl<'a> Depth<'a> {
         None
     }
 
-    /// Lets everything take effect that changes nothing, and finds the first return that is left.
+    /// Linearizes every eligible read and mismatch that the current state satisfies, and updates
+    /// `now`.
     fn settle(&mut self) {
         let mut last = None;
         while let Some(place) = self.pending.after(last) {
@@ -256,7 +281,7 @@ impl<'a> Depth<'a> {
         }
     }
 
-    /// Whether nothing was tried that could do as much as the present configuration.
+    /// Records the current configuration. Returns `false` if a visited one dominates it.
     fn is_new(&mut self) -> bool {
         let mut key =
             self.key ^ mix(u64::from(self.state) << 1 | u64::from(self.is_owed) | 1 << 62);
@@ -264,7 +289,7 @@ impl<'a> Depth<'a> {
             let used = self.optional.used(group);
             if self.optional.is_compared {
                 let action = self.optional.groups[group as usize].action;
-                // What is of no use any more need not be saved.
+                // The count of an obsolete group must not distinguish configurations.
                 self.counts[group as usize] = if self.is_dead(action) { 0 } else { used as u16 };
             } else {
                 key ^= mix(u64::from(group) << 32 | u64::from(used) | 1 << 63);
@@ -274,7 +299,7 @@ impl<'a> Depth<'a> {
     }
 }
 
-/// A 128-bit key of a number: two rounds of a bijection of 64 bits (*Steele et al. 2014*).
+/// Hashes a number to 128 bits with two rounds of SplitMix64 (Steele, Lea and Flood, 2014).
 fn mix(number: u64) -> u128 {
     let round = |number: u64| {
         let mut bits = number.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -1,42 +1,47 @@
-//! Two searches that share one budget: each decides what the other cannot.
+//! Decides a single key by combining the zone test with the two searches.
 //!
-//! The frontier goes first. For as long as its second half of a turn explains about as many
-//! endpoints as the first, it goes on alone. Where it gets slower and slower, the search in the
-//! depth gets a turn as long, and so on in turns, each twice as long as the one before: whichever
-//! is quicker decides, at no more than about four times its own cost. A search that needs more
-//! memory than there is, or more slots, drops out, and the other goes on alone.
+//! The zone test runs first. If it can't decide, the two searches take turns, because each is fast
+//! on histories on which the other is hopeless. The frontier search copes well with many concurrent
+//! clients, and the depth-first search with many unknown outcomes on a few values.
+//!
+//! The frontier search goes first, and keeps running alone as long as it makes steady progress.
+//! When the second half of its turn covers less than half as many endpoints as the first half, the
+//! depth-first search gets a turn of the same length. Turns double in length, so while the searches
+//! alternate, the total work stays within a small factor (about four) of what the faster one needs
+//! alone. A search that runs out of memory or slots drops out, and the other continues.
 
 use super::Method;
 use super::depth::Depth;
 use super::model::Model;
 use super::search::{Bounds, Search};
 
-/// The answer for one key.
+/// The result of searching for a linearization of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SearchResult {
-    /// It can be explained.
+    /// A linearization exists.
     Yes,
-    /// It cannot.
+    /// No linearization exists.
     No,
-    /// The budget was spent.
+    /// The configuration budget ran out.
     Spent,
-    /// More memory was needed than there is.
+    /// The memory limit was reached.
     Full,
-    /// More operations were open at once than a frontier has slots for.
+    /// More operations were open at once than the frontier search can track.
     TooOpen,
-    /// The watch ended it.
+    /// The progress callback cancelled the search.
     Stopped,
 }
 
-/// Is called now and then with how many endpoints of how many are explained; false ends the search.
+/// Progress callback, called periodically with the number of history events processed and the
+/// total. Return `false` to cancel the search.
 pub(super) type Watch<'a> = dyn FnMut(u64, u64) -> bool + 'a;
 
-/// What may still be spent.
+/// The resources that remain for checking a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Budget {
-    /// Configurations that may be tried.
+    /// The number of configurations that may still be explored.
     pub(super) configurations: u64,
-    /// Bytes that may be held at once.
+    /// The memory limit, in bytes.
     pub(super) bytes: u64,
 }
 
@@ -46,11 +51,12 @@ impl Budget {
     }
 }
 
-/// The first turn: so much, and so much more for each endpoint.
+/// The first turn lasts `FIRST_TURN` configurations, plus `FIRST_TURN_PER_ENDPOINT` per endpoint.
 const FIRST_TURN: u64 = 50_000;
 const FIRST_TURN_PER_ENDPOINT: u64 = 128;
 
-/// Judges one key by the searches of a method. Takes what it tries from `budget`.
+/// Runs the searches that `method` enables in alternating turns, and charges their work to
+/// `budget`.
 pub(super) fn search(
     model: &Model,
     budget: &mut Budget,
@@ -94,12 +100,12 @@ pub(super) fn search(
     SearchResult::Spent
 }
 
-/// Gives the frontier a turn. Says whether it was about as quick in its second half as in its
-/// first.
+/// Runs the frontier search for one turn. Returns whether its progress was steady, meaning that the
+/// second half of the turn covered at least half as many endpoints as the first.
 ///
 /// # Errors
 ///
-/// The answer, if there is one.
+/// Returns the search's result if it finished or gave up during the turn.
 fn take_turn(
     search: &mut Search<'_>,
     turn: u64,

@@ -1,38 +1,47 @@
-//! Configurations: how far an order of the operations has come, and which make others needless
-//! (*Lowe 2017, just-in-time linearization*).
+//! Configurations of the frontier search, and the dominance relation between them.
 //!
-//! Of every open operation a configuration says one of three things: it has taken effect, it has
-//! not, or *either way*: it may be taken as having done so unseen, in front of a write that hid
-//! it, and may as well still do so. An operation of unknown outcome is "either way" from the start.
+//! A configuration summarizes a partial linearization. It records the key's state, and one of three
+//! statuses for every open operation:
+//!
+//! * *done*: the operation has been linearized;
+//! * *not done*: it must still be linearized before it returns;
+//! * *either*: both are possible.
+//!
+//! The third status lets one configuration stand for many. Suppose that `put 1`, `put 2` and
+//! `put 3` are open, and `put 3` is linearized. Each of the other two may have taken effect just
+//! before it, where nobody could see it, or may take effect later. Marking both as *either*
+//! replaces four configurations with one. An optional operation is *either* from its invocation,
+//! because it doesn't have to take effect at all.
 
 use super::model::{JUNK, State};
 
-/// A set of slots, one for each open operation.
+/// A bit set of slots. Each open operation occupies one slot.
 pub(super) type Slots = u128;
 
-/// How many operations can be open at once.
+/// The number of open operations that the frontier search can track at once.
 pub(super) const SLOTS_MAX: u32 = Slots::BITS;
 
-/// One way in which the operations so far can have taken effect.
-///
-/// * `done` and `either` have no slot in common.
+/// A summary of one way to linearize the history so far. `done` and `either` are disjoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Configuration {
-    /// What the key holds.
+    /// The key's value after the linearized operations.
     pub(super) state: State,
-    /// The open operations that have taken effect.
+    /// The open operations that have been linearized.
     pub(super) done: Slots,
-    /// The open operations that can be seen either way.
+    /// The open operations that may be treated as linearized or not, whichever is needed later.
     pub(super) either: Slots,
-    /// How many of the operations took effect that have no slot because all they could do is make
-    /// the key hold a value that no operation sees.
+    /// The number of operations taken from the pool, which holds optional writes of unobserved
+    /// values.
     pub(super) spent: u32,
 }
 
 impl Configuration {
-    /// Whether everything that can follow `other` can follow this one too. `pure` are the slots of
-    /// operations that change nothing; `junk_is_worst` says that no answer depends on the absence
-    /// of a value any more.
+    /// Returns whether every continuation of `other` is also a continuation of `self`.
+    ///
+    /// `pure` holds the slots of operations that don't change the state; having linearized one of
+    /// these is never a disadvantage. `no_mismatch_left` means that no remaining response requires
+    /// the key to differ from some value. In that case any state is at least as good as
+    /// [`UNOBSERVED`], and the pool is irrelevant.
     pub(super) fn covers(&self, other: &Configuration, pure: Slots, junk_is_worst: bool) -> bool {
         let state_covers = self.state == other.state || junk_is_worst && other.state == JUNK;
         let spares = self.spent <= other.spent || junk_is_worst;
@@ -44,16 +53,17 @@ impl Configuration {
     }
 }
 
-/// A set of configurations none of which covers another.
+/// A set of configurations in which none dominates another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frontier {
     list: Vec<Configuration>,
-    /// How many configurations were offered, and how often two were compared.
+    /// The work done on this set: one unit per insertion attempt, plus one per 16 comparisons.
     pub(super) cost: u64,
 }
 
 impl Frontier {
-    /// Adds a configuration, unless one that is there covers it. Says whether it was added.
+    /// Adds `new` and removes the configurations that it dominates. Returns `false`, without
+    /// changing the set, if an existing configuration dominates `new`.
     pub(super) fn add(&mut self, new: Configuration, pure: Slots, junk_is_worst: bool) -> bool {
         self.cost += 1 + self.list.len() as u64 / 16;
         if self.list.iter().any(|old| old.covers(&new, pure, junk_is_worst)) {
@@ -64,22 +74,20 @@ impl Frontier {
         true
     }
 
-    /// Bytes that it takes.
+    /// Returns the allocated memory in bytes.
     pub(super) fn bytes(&self) -> u64 {
         (self.list.capacity() * size_of::<Configuration>()) as u64
     }
 
-    /// Takes one out.
     pub(super) fn pop(&mut self) -> Option<Configuration> {
         self.list.pop()
     }
 
-    /// The configurations.
     pub(super) fn list(&self) -> &[Configuration] {
         &self.list
     }
 
-    /// The configurations, to be changed.
+    /// Returns the configurations for modification, without dominance checks.
     pub(super) fn list_mut(&mut self) -> &mut Vec<Configuration> {
         &mut self.list
     }

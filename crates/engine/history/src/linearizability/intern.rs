@@ -1,39 +1,39 @@
-//! Byte strings as small numbers, in the order in which they were first met.
+//! Interning of byte strings as consecutive integers.
 //!
-//! Maps of the standard library with an order of their own are not part of a program that must
-//! give the same answer twice, and ordered ones are too slow here: a history of a million
-//! operations has a million values.
+//! A history can contain millions of values, so this is on the hot path of the zone test.
+//! `BTreeMap` is too slow for it, and the workspace avoids `HashMap` because its randomized order
+//! is a source of nondeterminism. This table uses open addressing with double hashing and a fixed
+//! hash function.
 
-/// The mark of an empty slot.
 const EMPTY: u32 = 0;
 
-/// Numbers for byte strings, each within a space of its own; `None` is the absent value.
+/// Assigns ids to `(space, value)` pairs in order of first appearance. A space is a namespace, such
+/// as one key's values. A value of `None` represents an absent key.
 #[derive(Debug, Default)]
 pub(super) struct Interner<'a> {
-    /// A power of two of slots. The low bits of each are the number plus one. The bits that no number
-    /// needs are a part of the hash.
+    /// The hash table; its length is a power of two. An occupied slot holds `id + 1` in its low
+    /// bits, and a hash tag in the remaining bits that avoids most string comparisons.
     slots: Vec<u32>,
     list: Vec<(u32, Option<&'a [u8]>)>,
 }
 
 impl<'a> Interner<'a> {
-    /// An interner with room for so many.
+    /// Creates an interner that can hold `count` values without growing.
     pub(super) fn with_capacity(count: usize) -> Self {
         let slots = vec![EMPTY; (2 * count).next_power_of_two().max(16)];
         Interner { slots, list: Vec::with_capacity(count) }
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// The string of a number.
+    /// Returns the value with the given id.
     pub(super) fn get(&self, number: u32) -> Option<&'a [u8]> {
         self.list[number as usize].1
     }
 
-    /// The number of a string, a new one if it has none.
+    /// Returns the id of `value` in `space`, assigning a new one if necessary.
     pub(super) fn add(&mut self, space: u32, value: Option<&'a [u8]>) -> u32 {
         if self.list.len() * 2 >= self.slots.len() {
             self.grow();
@@ -49,7 +49,7 @@ impl<'a> Interner<'a> {
         }
     }
 
-    /// The number of a string, if it has one.
+    /// Returns the id of `value` in `space`, if it has one.
     pub(super) fn find(&self, space: u32, value: Option<&[u8]>) -> Option<u32> {
         if self.slots.is_empty() {
             return None;
@@ -57,8 +57,11 @@ impl<'a> Interner<'a> {
         self.look(space, value).ok()
     }
 
-    /// The number, or where it would go. The first space to have a string has it where the string
-    /// alone says; the others have it where the space says too.
+    /// Returns the id of `value`, or the free slot where it belongs.
+    ///
+    /// The first space to contain a value stores it under the hash of the value alone, which
+    /// preserves the locality described at [`Hash::pos`]. Other spaces mix their number into the
+    /// hash.
     #[inline(always)]
     fn look(&self, space: u32, value: Option<&[u8]>) -> Result<u32, Free> {
         let hash = hash(value);
@@ -102,28 +105,28 @@ impl<'a> Interner<'a> {
     }
 }
 
-/// Where a new number goes, and what marks it there.
+/// A free slot, and the hash tag to store in it.
 #[derive(Clone, Copy, Debug)]
 struct Free {
     slot: usize,
     tag: u32,
 }
 
-/// The hash of a string.
+/// The probe sequence and tag of a value.
 #[derive(Clone, Copy, Debug)]
 struct Hash {
-    /// Where to look first. Strings that differ in their last two bytes only are near each other:
-    /// those that are written one after the other often do, and then share lines of the cache.
+    /// The first slot to probe. Values that differ only in their last two bytes get nearby slots.
+    /// Workloads often write consecutive numbers, and their lookups then share cache lines.
     place: u64,
-    /// How far it is to the next place; odd, so that every slot is reached. Strings that are near each
-    /// other have the same step, and so stay near each other.
+    /// The distance between probes. It is odd, so that every slot is reachable, and it ignores the
+    /// last two bytes, so that neighbors remain neighbors.
     step: u64,
-    /// Tells strings apart, by its upper half.
+    /// The upper half of this word is the tag that is stored in the slot.
     tag: u64,
 }
 
 impl Hash {
-    /// The same string in another space.
+    /// Derives the hash of the same value in another space.
     fn within(self, space: u32) -> Hash {
         let tag = mix(self.tag, u64::from(space));
         Hash { place: tag >> 16, step: tag | 1, tag }
@@ -137,7 +140,8 @@ fn mix(hash: u64, word: u64) -> u64 {
     hash ^ hash >> 29
 }
 
-/// A hash that is quick for short strings. Strings that collide on purpose only take longer.
+/// Hashes a value. The function is fast for short strings and isn't collision-resistant; collisions
+/// only cost time.
 #[inline(always)]
 fn hash(value: Option<&[u8]>) -> Hash {
     let Some(value) = value else {
@@ -154,7 +158,7 @@ fn hash(value: Option<&[u8]>) -> Hash {
         hash = mix(hash, u64::from_le_bytes(*word));
     }
     hash = mix(hash, short_word(rest));
-    // Decimal numbers follow each other without gaps.
+    // Map consecutive decimal numbers to consecutive slots.
     let near = last[0] * 10 + last[1];
     let place = (hash.wrapping_mul(FACTOR) >> 20).wrapping_add(near);
     Hash {
@@ -164,7 +168,7 @@ fn hash(value: Option<&[u8]>) -> Hash {
     }
 }
 
-/// Fewer than eight bytes as one word.
+/// Packs fewer than eight bytes into a word.
 #[inline]
 fn short_word(bytes: &[u8]) -> u64 {
     let half = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes));

@@ -1,56 +1,57 @@
-//! How much may be spent on an answer, and by which method it is looked for.
+//! Resource limits for a check, and the types through which the searches report against them.
 
-/// How an answer is looked for.
+/// Selects the algorithms that a check may use. Variants other than `All` exist for tests and
+/// benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Zones where they can decide, the search elsewhere.
+    /// The zone test where it applies, and both searches otherwise.
     Both,
-    /// Zones alone.
+    /// Only the zone test. Keys that it can't decide are reported as unknown.
     Zones,
-    /// Both searches.
+    /// Both searches, without the zone test.
     Search,
-    /// The frontier alone ([`super::search`]).
+    /// Only the frontier search.
     Frontier,
-    /// The search in the depth alone ([`super::depth`]).
+    /// Only the depth-first search.
     Depth,
 }
 
 impl Method {
-    /// Whether zones are asked.
     pub(super) fn has_zones(self) -> bool {
         matches!(self, Method::Both | Method::Zones)
     }
 
-    /// Whether the frontier is asked.
     pub(super) fn has_frontier(self) -> bool {
         matches!(self, Method::Both | Method::Search | Method::Frontier)
     }
 
-    /// Whether the search in the depth is asked.
     pub(super) fn has_depth(self) -> bool {
         matches!(self, Method::Both | Method::Search | Method::Depth)
     }
 }
 
-/// The memory that the searches may hold by default: 1 GiB.
+/// The default memory limit of the searches: 1 GiB.
 pub const BYTES_MAX: u64 = 1 << 30;
 
-/// How much may be spent on an answer, and how it is looked for.
+/// Resource limits and algorithm options for a linearizability check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// How many configurations are tried, all keys together.
+    /// The maximum number of search configurations to explore, summed over all keys.
     pub configurations_max: u64,
-    /// How many bytes the searches may hold at once.
+    /// The maximum memory that the searches may use at once, in bytes.
     pub bytes_max: u64,
-    /// By which method.
+    /// The algorithms to use.
     pub method: Method,
-    /// Whether the order of the log may be taken as a witness: it can only answer "yes", and
-    /// sooner. Some runs should be judged without it, so that it hides nothing.
+    /// Whether to try the order of the Raft log as a linearization before searching.
+    ///
+    /// This shortcut can only confirm a history, never refute it. Disable it in some runs, so that
+    /// a bug in the shortcut can't hide violations.
     pub witness: bool,
 }
 
 impl Limits {
-    /// All methods, no witness, no more than [`BYTES_MAX`].
+    /// Creates limits that allow `configurations_max` configurations and [`DEFAULT_MEMORY_LIMIT`]
+    /// bytes. All algorithms are enabled, and the log-order shortcut is disabled.
     #[must_use]
     pub fn new(configurations_max: u64) -> Limits {
         Limits { configurations_max, bytes_max: BYTES_MAX, method: Method::Both, witness: false }

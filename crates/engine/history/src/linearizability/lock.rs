@@ -1,14 +1,13 @@
-//! What is wrong with a lock: two clients hold it, or one releases it that does not hold it.
-
 use super::claim::Claim;
 use super::origin::{failed, swapped_from};
 use crate::Operation;
 use crate::foreign::lock::{is_acquire, is_release};
 
-/// How many of the latest holders are looked at.
+/// The number of recent acquisitions to consider when looking for a lock's holder.
 const HOLDERS_MAX: usize = 64;
 
-/// What contradicts the last answer of a history of a lock. `known` are those that may be named.
+/// Diagnoses an impossible acquire or release of a lock. `known` holds the operations of the
+/// counterexample, and `all` holds every operation on the lock.
 pub(super) fn claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Option<Claim> {
     swapped_from(last)?;
     let is_same = |o: &&&Operation| {
@@ -18,7 +17,7 @@ pub(super) fn claim(last: &Operation, known: &[&Operation], all: &[&Operation]) 
             && is_acquire(&o.op) == is_acquire(&last.op)
     };
     let changes_back = |o: &&&Operation| !failed(o) && is_acquire(&o.op) != is_acquire(&last.op);
-    // Until here an operation can have changed it back in time.
+    // Find the latest return of an opposite operation that could have preceded `last`.
     let back = all.iter().filter(changes_back).filter(|o| o.invoked_seq < last.returned_seq);
     let until = back.map(|o| o.returned_seq).max();
     let is_sure = |other: &&Operation| {
@@ -35,7 +34,7 @@ pub(super) fn claim(last: &Operation, known: &[&Operation], all: &[&Operation]) 
     if let Some(holder) = latest(&sure) {
         return Some(Claim::Held(holder));
     }
-    // The operation that acquired it last, and did not try to release it since.
+    // Fall back to the most recent holder whose own client hasn't tried to release the lock.
     let keeps = |holder: &&Operation| {
         let mine = |o: &&&Operation| o.id.client == holder.id.client && !failed(o);
         let later = |o: &&&Operation| {

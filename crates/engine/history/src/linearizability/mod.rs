@@ -1,17 +1,43 @@
-//! Whether the clients saw one store (*Herlihy and Wing 1990*).
+//! Checks histories for linearizability, and explains violations.
 //!
-//! A history is linearizable if its operations can be put into one order that respects which
-//! returned before which was invoked, and in which each answer is right. Keys are judged one by
-//! one: linearizability is local (*theorem 1*).
+//! A history is *linearizable* if its operations can be arranged in a sequence, called a
+//! *linearization*, such that
 //!
-//! * [`model`]: what an order can depend on. [`search`] and [`depth`]: whether there is one;
-//!   [`effort`] shares the budget between them.
-//! * [`objects`]: the same for keys that name an object which clients call.
-//! * [`shrink`], [`window`]: a small part of the history for which there is none. [`anomaly`],
-//!   [`lock`]: what contradicts its last answer. [`claim`], [`words`]: the sentence about it.
+//! 1. an operation that returned before another was invoked comes first, and
+//! 2. executing the sequence on a single copy of the data produces the recorded responses.
 //!
-//! An operation of unknown outcome may take effect at any time after its invocation, or never. A
-//! failed one did not happen.
+//! A failed operation is ignored. An operation with an unknown outcome is *optional*: it may take
+//! effect at any time after its invocation, or never. Linearizability is compositional, so each key
+//! is checked separately (Herlihy and Wing, "Linearizability: A Correctness Condition for
+//! Concurrent Objects", 1990, Theorem 1).
+//!
+//! [`decide`] returns only the verdict. [`linearizable`] adds a [`Violation`] that names the
+//! anomaly, and [`explain`] returns the full [`Counterexample`]. The problem is NP-complete, so all
+//! three take a budget, and report an unknown result if it runs out. The [crate
+//! documentation](crate) has an example.
+//!
+//! # Implementation
+//!
+//! The private modules form four layers. A module imports only from earlier rows of this table, and
+//! each one documents its own algorithm.
+//!
+//! | Layer | Module | Purpose |
+//! |---|---|---|
+//! | Basics | `limits`, `intern`, `effects` | Budgets; value ids; what one operation reads and writes |
+//! | | `model` | Reduces a key's operations to integer states and actions |
+//! | Algorithms | `zones` | Decides in O(n log n) if each observed value has one writer |
+//! | | `frontier` | Tracks all viable partial linearizations in one pass |
+//! | | `depth` | Backtracking search with memoization |
+//! | | `log_order` | Tries the order of the Raft log as a linearization |
+//! | | `objects` | Backtracking search for queues, sets and other objects |
+//! | | `solver` | Decides one key with the zone test and both searches |
+//! | Explanation | `describe` | Formats operations for messages |
+//! | | `claim` | The kinds of contradiction, and their messages |
+//! | | `subhistory` | Prefixes and windows of a history |
+//! | | `anomaly` | Finds the operations that contradict a response |
+//! | | `shrink` | Minimizes a non-linearizable history |
+//! | | `counterexample` | Assembles the report |
+//! | API | this module | Splits a history by key and combines the results |
 
 mod anomaly;
 mod appends;
@@ -46,32 +72,34 @@ pub use proof::{Explained, Placed, Proof};
 pub use words::Vocabulary;
 use zones::KeyDecision;
 
-/// The answer of [`linearizable`].
+/// The verdict of [`linearizable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Linearizable {
-    /// There is an order of the operations that explains every answer.
+    /// The history is linearizable.
     Yes,
-    /// There is none; a small part of the history shows it.
+    /// The history is not linearizable. The violation lists a small set of operations that proves
+    /// it.
     No(Violation),
-    /// It was not decided; says why.
+    /// The check reached a resource limit. The string names the key and the limit.
     Unknown(String),
 }
 
-/// The answer of [`decide`]: [`Linearizable`] without a proof.
+/// The verdict of [`decide`], which carries no counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// There is an order.
+    /// The history is linearizable.
     Yes,
-    /// There is none, for this key at least.
+    /// The operations on this key are not linearizable. Other keys may have violations too.
     No(Vec<u8>),
-    /// It was not decided; says why.
+    /// The check reached a resource limit. The string names the key and the limit.
     Unknown(String),
 }
 
-/// Judges a history, key by key, trying at most `configurations_max` configurations.
+/// Checks whether `history` is linearizable, exploring at most `configurations_max` search
+/// configurations.
 ///
-/// A violation on any key outweighs keys that were not decided. Of several keys, the one whose
-/// history goes wrong first is shown.
+/// A violation on one key is reported even if other keys remain undecided. If several keys have
+/// violations, the earliest one is reported.
 #[must_use]
 pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable {
     let limits = Limits::new(configurations_max);
@@ -82,8 +110,12 @@ pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable 
     }
 }
 
-/// As [`linearizable`], with all that can be shown. `watch` is called with how many events of the
-/// key that is searched are explained, of how many; if it returns false, the answer is unknown.
+/// Checks whether `history` is linearizable, and returns a detailed counterexample if it isn't.
+///
+/// During a search, `progress` is called periodically with the number of events processed on the
+/// current key and that key's total. If it returns `false`, the check stops, and the result is
+/// unknown unless a violation has already been found. Minimizing the counterexample has its own
+/// fixed budget and can't be cancelled.
 #[must_use]
 pub fn explain(
     history: &History,
@@ -104,8 +136,10 @@ pub fn explain(
     }
 }
 
-/// As [`linearizable`], but quicker, because it does not say why: the first key that is found to
-/// be broken ends it.
+/// Checks whether `history` is linearizable, without building a counterexample.
+///
+/// This is faster than [`explain`] on histories with violations, because it stops at the first key
+/// that has one.
 #[must_use]
 pub fn decide(history: &History, limits: Limits) -> Decision {
     let (broken, unknown) = judge_keys(history, limits, true, &mut |_, _| true);
@@ -116,8 +150,10 @@ pub fn decide(history: &History, limits: Limits) -> Decision {
     }
 }
 
-/// Whether operations on one key, in the order of their invocations, cannot be explained. What
-/// cannot be decided within `configurations_max` is no objection.
+/// Returns whether the operations on a single, initially absent key are provably not linearizable.
+///
+/// `operations` must be in invocation order. Returns `false` if the check needs more than
+/// `configurations_max` configurations.
 #[must_use]
 pub fn is_broken(operations: &[&Operation], configurations_max: u64) -> bool {
     let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
@@ -135,16 +171,20 @@ pub fn is_broken(operations: &[&Operation], configurations_max: u64) -> bool {
     }
 }
 
-/// A key that is not linearizable.
+/// A key whose operations are not linearizable.
 struct Broken<'a> {
-    /// Its operations, in the order of their invocations.
+    /// The key's operations, in invocation order.
     operations: Vec<&'a Operation>,
-    /// The longest order of the calls of an object; `None` for a pair of a store.
+    /// The longest partial linearization if the key is an object, or `None` if it holds a plain
+    /// value.
     longest: Option<objects::Longest>,
 }
 
-/// The operations of each key that is not linearizable, and why another key was not decided. With
-/// `first_only`, one operation of one key is enough.
+/// Checks every key. Returns the keys that have violations and, if any key remained undecided, the
+/// reason.
+///
+/// With `first_only`, it stops at the first violation and may return just one operation of that
+/// key.
 fn judge_keys<'a>(
     history: &'a History,
     limits: Limits,
@@ -211,8 +251,8 @@ fn judge_keys<'a>(
     (broken, unknown)
 }
 
-/// The operations of each key that is not decided with a yes, in the order of their invocations,
-/// with the key's number.
+/// Groups operations by key, skipping the keys that the zone test has accepted. Groups are sorted
+/// by key, and their operations by invocation. Each group comes with its index in `decisions`.
 fn by_key<'a>(
     history: &'a History,
     decisions: Option<&[KeyDecision]>,
@@ -239,7 +279,7 @@ fn by_key<'a>(
     keys
 }
 
-/// Decides one key by its model, first by its zones.
+/// Decides a key with the zone test if possible, and with the searches otherwise.
 fn decide_model(
     model: &Model,
     budget: &mut Budget,

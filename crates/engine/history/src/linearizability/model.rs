@@ -1,10 +1,34 @@
-//! The operations on one key, reduced to what an order of them can depend on.
+//! Reduces the operations on one key to a compact model for the zone test and the searches.
 //!
-//! * Values become numbers. A value that no answer distinguishes from others becomes [`JUNK`].
-//! * An answer that fixes what was there is a [`Action::Read`], one that excludes a value is a
-//!   [`Action::Differ`]; both leave the key as it is.
-//! * Operations that did not happen are left out; so are unknown ones that no operation can notice.
-//! * Appending is a relation between the values that matter, found backwards from what was seen.
+//! Only the values that some operation reads or compares against can affect linearizability. Each
+//! of them is assigned an integer [`State`], and all other values collapse into [`UNOBSERVED`].
+//! Each operation becomes an [`Action`] on states. Failed operations and reads without a response
+//! are dropped. Time is reduced to positions in the sorted list of *endpoints*, which are the
+//! invocations and returns.
+//!
+//! | Operation | Action |
+//! |---|---|
+//! | `get` that returned `a` | `Read(a)` |
+//! | `put a` | `Write(a)` |
+//! | `put z`, where nothing reads `z` | `Write(UNOBSERVED)` |
+//! | `cas a b` that succeeded or timed out | `Swap(a, b)` |
+//! | `cas a b` that returned false | `Mismatch(a)` |
+//! | `append s` | `Append(s)` |
+//!
+//! # Appends
+//!
+//! `n` appends can produce `n!` values, but few of these are ever observed. The model therefore
+//! works backward from the observed values. If a read returned `"ab"` and some operation appends
+//! `"b"`, then `"a"` also becomes a state, with an edge from `"a"` to `"ab"`. Appending along no
+//! edge leads to [`UNOBSERVED`]. If that edge is the only way to produce `"ab"` and the only use of
+//! `"b"`, the append is rewritten as `Swap("a", "ab")`. With unique suffixes this usually
+//! eliminates every append, so the zone test applies.
+//!
+//! # Lifetimes
+//!
+//! The model also records the last endpoint at which each state matters. After that point the
+//! searches treat the state as [`UNOBSERVED`], which merges configurations that differ only in
+//! obsolete values.
 
 mod needs;
 
@@ -14,91 +38,93 @@ use super::appends::{settle_appends, trace_appends};
 use super::intern::Interner;
 use crate::{Operation, Outcome};
 
-/// A value of the key, as a number.
+/// The integer id of a value that the key can hold.
 pub(super) type State = u32;
 
-/// Every value that no operation ever sees or expects again.
+/// The state that stands for every value that no remaining operation reads or compares against.
 pub(super) const JUNK: State = 0;
 
-/// What an operation does, and what it demands.
+/// The precondition and effect of an operation on the key's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Action {
-    /// Changes nothing; the key must hold this.
+    /// Requires this state, and leaves it unchanged.
     Read(State),
-    /// Changes nothing; the key must not hold this.
+    /// Requires any state but this one, and leaves it unchanged. Models a compare-and-swap that
+    /// returned false.
     Differ(State),
-    /// The key holds this afterwards.
+    /// Sets the state unconditionally.
     Write(State),
-    /// The key must hold the first, and holds the second afterwards.
+    /// Requires the first state, and replaces it with the second.
     Swap(State, State),
-    /// Appends the suffix of this number.
+    /// Appends the suffix with this id.
     Append(u32),
 }
 
 impl Action {
-    /// Whether it changes nothing.
+    /// Returns whether the action only observes the state.
     pub(super) fn is_pure(self) -> bool {
         matches!(self, Action::Read(_) | Action::Differ(_))
     }
 }
 
-/// An operation.
+/// An operation, reduced to its action and its interval.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
-    /// What it does.
     pub(super) action: Action,
-    /// The place of its invocation among the endpoints.
+    /// The position of the invocation in [`KeyModel::endpoints`].
     pub(super) call: u32,
-    /// The place of its return among the endpoints; `u32::MAX` if it need not happen at all.
+    /// The position of the return in [`KeyModel::endpoints`], or `u32::MAX` if the operation is
+    /// optional.
     pub(super) deadline: u32,
-    /// Whether it need not happen, and no answer would show it.
+    /// Whether the operation is optional and can't affect any response, so the searches may skip
+    /// it.
     pub(super) unnoticed: bool,
 }
 
-/// An end of an operation: its invocation or its return.
+/// The invocation or the return of an operation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Endpoint {
-    /// The operation: a place in [`Model::steps`].
+    /// The operation's index in [`KeyModel::steps`].
     pub(super) step: u32,
-    /// Whether it returns.
+    /// `true` for a return, `false` for an invocation.
     pub(super) returns: bool,
 }
 
-/// Everything about one key.
+/// The reduced history of one key, with lookup tables for the searches.
 #[derive(Debug, Default)]
 pub(super) struct Model {
-    /// The operations.
+    /// The operations, in invocation order.
     pub(super) steps: Vec<Step>,
-    /// Invocations and returns, in order.
+    /// All invocations and returns, in time order.
     pub(super) endpoints: Vec<Endpoint>,
-    /// What the key holds at first.
     pub(super) initial: State,
-    /// For each state, the last endpoint in which it matters whether the key holds it.
+    /// For each state, the last endpoint at which a response can depend on it.
     pub(super) needed: Vec<u32>,
-    /// For each state, what appending makes of it: suffix and result.
+    /// For each state, the outgoing append edges as `(suffix, result)`.
     pub(super) appended: Vec<Vec<(u32, State)>>,
-    /// For each state, the suffixes whose appending can produce it.
+    /// For each state, the suffixes of its incoming append edges.
     pub(super) made_by: Vec<Vec<u32>>,
-    /// For each suffix, the last endpoint in which it matters whether it was appended to what.
+    /// For each suffix, the last endpoint at which a response can depend on a result of appending
+    /// it.
     pub(super) suffix_needed: Vec<u32>,
-    /// The last endpoint in which an answer can depend on a value's absence.
+    /// The return of the last [`Action::Mismatch`], if there is one.
     pub(super) differ_until: Option<u32>,
-    /// For each state, the last endpoint in which an operation is invoked that may need it to have
-    /// been held until then, or what is made of it without a write in between.
+    /// For each state, the last invocation of an operation that may need this state, or one derived
+    /// from it through swaps and appends.
     pub(super) held_until: Vec<u32>,
-    /// For each state, the last endpoint in which an operation is invoked that needs its absence.
+    /// For each state, the last invocation of an [`Action::Mismatch`] on it.
     pub(super) absent_at: Vec<u32>,
-    /// For each endpoint, the first return of a write that is invoked after it.
+    /// For each endpoint, the earliest return of any write that is invoked after it. A value that
+    /// is current at the endpoint has been overwritten by then.
     pub(super) overwritten: Vec<u32>,
 }
 
-/// `None` is the absent key.
 type Content<'a> = Option<&'a [u8]>;
 
-/// The space of values, and that of suffixes.
+/// The only interner namespace that the model needs.
 const VALUES: u32 = 0;
 
-/// The values that answers distinguish, and what is appended.
+/// The ids of observed values and of appended suffixes.
 #[derive(Debug, Default)]
 pub(super) struct Values<'a> {
     pub(super) states: Interner<'a>,
@@ -119,14 +145,14 @@ impl<'a> Values<'a> {
     }
 }
 
-/// What is known of an operation within a horizon.
+/// The outcome of an operation, as known at the horizon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
-    /// It says nothing and need not have happened.
+    /// There is no response, so the operation is optional.
     Open,
-    /// It happened; for a cas: it swapped.
+    /// The operation completed. For a compare-and-swap, the comparison succeeded.
     Done,
-    /// A cas that found another value.
+    /// The operation is a compare-and-swap that returned false.
     Differed,
 }
 
@@ -140,7 +166,7 @@ fn answer(operation: &Operation, horizon: u64) -> Option<Status> {
     }
 }
 
-/// What a completed read saw.
+/// Returns the value that a completed read returned, or `None` for other operations.
 pub(super) fn seen_by(operation: &Operation) -> Option<Content<'_>> {
     match &operation.outcome {
         Outcome::Ok { output: Output::Value(value), .. } => Some(value.as_deref()),
@@ -148,14 +174,16 @@ pub(super) fn seen_by(operation: &Operation) -> Option<Content<'_>> {
     }
 }
 
-/// What the key must hold for an operation to change it; `None` if that does not matter.
+/// Returns the value that a compare-and-swap expects, or `None` for other operations.
 pub(super) fn expected_by(op: &Op) -> Option<Content<'_>> {
     op.expect().map(|expect| expect.map(|value| &value[..]))
 }
 
 impl Model {
-    /// Reduces operations on one key, in the order of their invocations. The key holds `initial`
-    /// at first. What returned after `horizon` is taken as still open.
+    /// Builds the model of one key from its `initial` value and its operations in invocation order.
+    ///
+    /// The history is cut off at sequence number `horizon`: operations invoked later are ignored,
+    /// and operations that returned later are optional.
     pub(super) fn new(initial: Content<'_>, operations: &[&Operation], horizon: u64) -> Model {
         let known: Vec<(&Operation, Status)> = operations
             .iter()
@@ -184,7 +212,7 @@ impl Model {
         model
     }
 
-    /// What the key holds after an operation; `None` if it cannot take effect.
+    /// Returns the state after `action`, or `None` if `state` violates its precondition.
     pub(super) fn apply(&self, action: Action, state: State) -> Option<State> {
         match action {
             Action::Read(seen) => (seen == state).then_some(state),

@@ -1,9 +1,16 @@
-//! Keys that name an object which clients call: queues, locks, counters, and whatever else has a
-//! [`squall_system::Model`].
+//! Linearizability search for objects with an arbitrary sequential specification, such as queues,
+//! locks and counters.
 //!
-//! What such a call does is known to the model alone, so nothing that is particular to a store can
-//! help. Orders are tried one after the other, depth first, and never twice with the same operations
-//! done and the same state (*Wing and Gong 1993, Lowe 2017*).
+//! A [`squall_system::Model`] is a black box that maps a state and a call to a new state and a
+//! response, so the reductions for key-value operations don't apply. This is the classic
+//! backtracking search: pick an operation that was invoked before the earliest remaining return,
+//! apply it, and backtrack if its response differs from the recorded one (Wing and Gong, "Testing
+//! and Verifying Concurrent Objects", 1993). Each combination of linearized operations and state is
+//! explored only once (Lowe, "Testing for Linearizability", 2017).
+//!
+//! The worst case is exponential in the number of concurrent operations. Candidates are tried in
+//! log order when their log indexes are known, so a correct history usually needs little
+//! backtracking.
 
 use std::collections::BTreeSet;
 
@@ -15,30 +22,30 @@ use super::proof::{Placed, Proof};
 use super::words::Vocabulary;
 use crate::{Operation, Outcome, Violation};
 
-/// Configurations between two calls of the watch.
+/// The number of configurations between calls to the progress callback.
 const WATCH_EVERY: u64 = 1 << 12;
 
-/// Bytes that an order that was tried takes beside its lists.
+/// The estimated fixed size of a memo entry, in bytes.
 const TRIED_BYTES: u64 = 96;
 
-/// How much of the longest order is shown.
+/// The number of operations to report from the end of an object's longest partial linearization.
 const SHOWN: usize = 12;
 
-/// Whether the operations of a key are to be judged here.
+/// Returns whether the operations are calls on an object, as opposed to key-value operations.
 pub(super) fn is_object(operations: &[&Operation]) -> bool {
     operations.iter().any(|operation| operation.op.kind() == OpKind::Call)
 }
 
-/// The longest order that was found, and what it cannot explain.
+/// The partial linearization that got furthest through the history.
 #[derive(Debug, Default)]
 pub(super) struct Longest {
-    /// Places of operations.
+    /// Indexes of the linearized operations, in order.
     order: Vec<usize>,
-    /// When the first operation returned that is not in the order, and had to be.
+    /// The sequence number of the earliest return among the operations that `order` lacks.
     blocked_at: u64,
 }
 
-/// Looks for an order of the operations of one key, which are in the order of their invocations.
+/// Searches for a linearization of one object's operations, which must be in invocation order.
 pub(super) fn search(
     initial: Option<&[u8]>,
     operations: &[&Operation],
@@ -59,7 +66,8 @@ pub(super) fn search(
     (answer, search.longest)
 }
 
-/// Whether an operation has no influence: it failed, or it is a read without an answer.
+/// Returns whether the search can ignore an operation because it failed or is a read without a
+/// response.
 fn is_idle(operation: &Operation) -> bool {
     match operation.outcome {
         Outcome::Ok { .. } => false,
@@ -68,12 +76,13 @@ fn is_idle(operation: &Operation) -> bool {
     }
 }
 
-/// Which operations are done, as the last of them and those before it that are not; and the state.
+/// A memo entry: the highest linearized index, the lower indexes that aren't linearized, and the
+/// object's state.
 type Tried = (usize, Vec<usize>, Option<Value>);
 
 struct Search<'a> {
     operations: &'a [&'a Operation],
-    /// The places of those that are not in the order.
+    /// Indexes of the operations that haven't been linearized.
     left: BTreeSet<usize>,
     held: Option<Value>,
     order: Vec<usize>,
@@ -82,13 +91,14 @@ struct Search<'a> {
     longest: Longest,
 }
 
-/// A moment in the order: what can come next, and what was before the last operation.
+/// A level of the backtracking stack: the untried candidates, and the values to restore when
+/// leaving it.
 #[derive(Default)]
 struct Step {
     choices: Vec<usize>,
-    /// What the object held.
+    /// The object's state before the operation that led here.
     held: Option<Value>,
-    /// The last place in the order.
+    /// The highest linearized index before the operation that led here.
     last: usize,
 }
 
@@ -135,8 +145,9 @@ impl Search<'_> {
         SearchResult::No
     }
 
-    /// What can come next, the likeliest at the end: whatever was invoked before the first return of
-    /// those that are left. `None` if all are in the order that had to be.
+    /// Returns the operations that were invoked before the earliest remaining return, with the most
+    /// promising one last. Returns `None` if every completed operation has been linearized. Also
+    /// updates `longest`.
     fn choices(&mut self) -> Option<Vec<usize>> {
         let mut returns = u64::MAX;
         let mut choices = Vec::new();
@@ -158,7 +169,7 @@ impl Search<'_> {
         Some(choices)
     }
 
-    /// Whether the same operations in another order have not led to the same state before.
+    /// Records the current configuration, and returns whether it is new.
     fn is_new(&mut self, last: usize, held: &Option<Value>) -> bool {
         let before: Vec<usize> = self.left.range(..last).copied().collect();
         self.bytes += TRIED_BYTES + 8 * before.len() as u64;
@@ -167,8 +178,8 @@ impl Search<'_> {
     }
 }
 
-/// The order in which operations are tried: that of the log, where it is known. What may not have
-/// happened comes last.
+/// Returns the sort key for trying candidates: completed operations first, by log index and then by
+/// return, followed by optional ones.
 fn likelihood(operation: &Operation) -> (bool, u64, bool, u64) {
     match operation.outcome {
         Outcome::Ok { index, .. } => (false, index, operation.op.is_read(), operation.returned_seq),
@@ -176,7 +187,7 @@ fn likelihood(operation: &Operation) -> (bool, u64, bool, u64) {
     }
 }
 
-/// What is shown of a key that no order explains.
+/// Builds the counterexample for an object from the end of its longest partial linearization.
 pub(super) fn proof(initial: Option<&[u8]>, operations: &[&Operation], longest: &Longest) -> Proof {
     let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
     let answers = operations.iter().filter(is_answer);

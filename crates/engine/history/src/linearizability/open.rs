@@ -1,46 +1,42 @@
-//! What is open and what is still to come while the search goes through the endpoints.
-
 use super::frontier::Slots;
 use super::model::{Action, Model, State, Step};
 
-/// An operation that was invoked and has not returned.
+/// An operation that has been invoked and hasn't returned yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenOperation {
-    /// Its slot.
+    /// The operation's bit position in [`Slots`].
     pub(super) slot: u32,
-    /// Its place among the steps.
+    /// The operation's index in [`KeyModel::steps`].
     pub(super) step: u32,
-    /// What it does.
     pub(super) action: Action,
-    /// When it returns; `u32::MAX` if it need not happen.
+    /// The position of the return, or `u32::MAX` if the operation is optional.
     pub(super) deadline: u32,
 }
 
 impl OpenOperation {
-    /// Its slot, as a set.
+    /// Returns the set that contains only this operation's slot.
     pub(super) fn bit(self) -> Slots {
         1 << self.slot
     }
 
-    /// Whether it need not happen.
     pub(super) fn is_optional(self) -> bool {
         self.deadline == u32::MAX
     }
 }
 
-/// What is still to be invoked, by what it sees and makes.
+/// Counts of the operations that haven't been given a slot yet, by what they read and write.
 #[derive(Debug)]
 pub(super) struct Future {
-    /// For each state, how many must still see it.
+    /// For each state, the number of completed operations that require it.
     pub(super) observers: Vec<u32>,
-    /// For each state, how many write it.
+    /// For each state, the number of writes and swaps that produce it.
     pub(super) producers: Vec<u32>,
-    /// For each suffix, how many append it.
+    /// For each suffix, the number of operations that append it.
     pub(super) appends: Vec<u32>,
 }
 
 impl Future {
-    /// Everything is still to come.
+    /// Counts all observable operations of `model`.
     pub(super) fn new(model: &Model) -> Future {
         let states = model.needed.len();
         let mut future = Future {
@@ -70,13 +66,13 @@ impl Future {
         }
     }
 
-    /// One has come.
+    /// Removes `step` from the counts. Adding `u32::MAX` with wraparound subtracts one.
     pub(super) fn invoked(&mut self, step: Step) {
         self.count(step, u32::MAX);
     }
 
-    /// Whether an operation may make a value that is still to be invoked; `made_by` are the
-    /// suffixes whose appending can.
+    /// Returns whether an upcoming operation can produce `state`, either directly or by appending
+    /// one of the suffixes in `made_by`.
     pub(super) fn will_be_made(&self, state: State, made_by: &[u32]) -> bool {
         self.producers[state as usize] > 0
             || made_by.iter().any(|&suffix| self.appends[suffix as usize] > 0)

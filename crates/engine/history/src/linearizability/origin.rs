@@ -1,4 +1,5 @@
-//! What an operation saw or left, and which operations can have made a value.
+//! Predicates that describe what operations read and write, and which of them can be the source of
+//! a value.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +8,16 @@ use squall_system::{Change, Output};
 use super::model::{expected_by, seen_by};
 use crate::{Operation, Outcome};
 
-/// What the key held: `None` is the absent key.
+/// The value of a key, or `None` if the key is absent.
 pub(super) type Content<'a> = Option<&'a [u8]>;
 
-/// What an operation that happened saw: a read its value, a cas that swapped what it expected.
+/// Returns the value that a completed operation found: the result of a read, or the expected value
+/// of a successful compare-and-swap.
 pub(super) fn observed(operation: &Operation) -> Option<Content<'_>> {
     swapped_from(operation).or_else(|| seen_by(operation))
 }
 
-/// What a cas that swapped found.
+/// Returns the value that a successful compare-and-swap replaced.
 pub(super) fn swapped_from(operation: &Operation) -> Option<Content<'_>> {
     match &operation.outcome {
         Outcome::Ok { output: Output::Swapped(true), .. } => expected_by(&operation.op),
@@ -23,7 +25,8 @@ pub(super) fn swapped_from(operation: &Operation) -> Option<Content<'_>> {
     }
 }
 
-/// What the key holds after an operation, appends apart.
+/// Returns the value that a put, delete or compare-and-swap leaves if it takes effect. Returns
+/// `None` for reads, appends, and a compare-and-swap that returned false.
 pub(super) fn made(operation: &Operation) -> Option<Content<'_>> {
     match (operation.op.change(), &operation.outcome) {
         (_, Outcome::Ok { output: Output::Swapped(false), .. }) => None,
@@ -32,17 +35,17 @@ pub(super) fn made(operation: &Operation) -> Option<Content<'_>> {
     }
 }
 
-/// Whether an operation did not happen.
+/// Returns whether the operation definitely didn't take effect.
 pub(super) fn failed(operation: &Operation) -> bool {
     matches!(operation.outcome, Outcome::Failed(_))
 }
 
-/// Whether one had returned before the other was invoked.
+/// Returns whether `one` returned before `other` was invoked.
 pub(super) fn is_before(one: &Operation, other: &Operation) -> bool {
     one.returned_seq < other.invoked_seq
 }
 
-/// Whether the key can hold this value after the operation and not before.
+/// Returns whether the operation can change the key from another value to `value`.
 pub(super) fn brings(operation: &Operation, held: Content<'_>) -> bool {
     match operation.op.change() {
         _ if failed(operation) => false,
@@ -52,7 +55,7 @@ pub(super) fn brings(operation: &Operation, held: Content<'_>) -> bool {
     }
 }
 
-/// Whether the key held something else when the operation took effect, or right after.
+/// Returns whether the operation proves that the key didn't hold `value` just after it took effect.
 pub(super) fn rules_out(operation: &Operation, held: Content<'_>) -> bool {
     let Outcome::Ok { output, .. } = &operation.outcome else { return false };
     match operation.op.change() {
@@ -63,13 +66,13 @@ pub(super) fn rules_out(operation: &Operation, held: Content<'_>) -> bool {
     }
 }
 
-/// Whether the key held this when the operation took effect and after that.
+/// Returns whether the operation proves that the key held `value` just after it took effect.
 pub(super) fn confirms(operation: &Operation, held: Content<'_>) -> bool {
     let Outcome::Ok { .. } = &operation.outcome else { return false };
     seen_by(operation) == Some(held) || made(operation) == Some(held)
 }
 
-/// Whether the key can hold this before the operation and not after it.
+/// Returns whether the operation can change the key from `value` to another value.
 pub(super) fn takes(operation: &Operation, held: Content<'_>) -> bool {
     match operation.op.change() {
         _ if failed(operation) => false,
@@ -79,17 +82,18 @@ pub(super) fn takes(operation: &Operation, held: Content<'_>) -> bool {
     }
 }
 
-/// Since when no operation can have made a value again, before an answer that saw it.
+/// An upper bound on the time at which a value was written.
 pub(super) struct LastMade<'a> {
-    /// The value can only be made up to here, in the order of events.
+    /// The value can't have been written after this sequence number.
     pub(super) until: u64,
-    /// The operation that saw it, if its only maker returned later than that.
+    /// The operation whose response gives the bound, if it observed the value before the only
+    /// writer returned.
     pub(super) seer: Option<&'a Operation>,
-    /// Whether the key held it once at most: only one operation made it, or it was there at first.
+    /// Whether the value has at most one source, counting the initial value as a source.
     pub(super) is_once: bool,
 }
 
-/// Since when no operation can have made what `last` saw. `initial` is what the key held at first.
+/// Computes how late the value `seen`, which `last` observed, can have been written.
 pub(super) fn since<'a>(
     last: &Operation,
     seen: Content<'_>,
@@ -110,8 +114,8 @@ pub(super) fn since<'a>(
     }
 }
 
-/// Whether a value can be made of these: one that was written or was there at first, or nothing,
-/// and any of the appended ones, as often as wanted.
+/// Returns whether `bytes` can be built from the initial value or a written one, followed by
+/// appended suffixes. Timing is ignored, and each suffix may be used any number of times.
 pub(super) fn can_be_made<'a>(
     bytes: &[u8],
     initial: Content<'a>,
@@ -120,7 +124,9 @@ pub(super) fn can_be_made<'a>(
     fewest_uses(bytes, initial, operations, None).is_some()
 }
 
-/// How often at least a value was appended if `bytes` was made of these; `None` if it cannot be.
+/// Returns the minimum number of times that the suffix `counted` must be appended to build `bytes`,
+/// or `None` if `bytes` can't be built at all. Uses dynamic programming over the prefixes of
+/// `bytes`.
 pub(super) fn fewest_uses<'a>(
     bytes: &[u8],
     initial: Content<'a>,
@@ -153,7 +159,7 @@ pub(super) fn fewest_uses<'a>(
     fewest[bytes.len()]
 }
 
-/// The appended values by their lengths, each with how often an operation asked for it.
+/// Counts the appends of each suffix. The result is grouped by suffix length.
 pub(super) fn appended<'a>(
     operations: impl Iterator<Item = &'a Operation>,
 ) -> BTreeMap<usize, BTreeMap<&'a [u8], usize>> {
@@ -166,7 +172,7 @@ pub(super) fn appended<'a>(
     appended
 }
 
-/// The appended values that are in `bytes` at more places than they were asked for.
+/// Returns the suffixes that occur in `bytes` more often than they were appended.
 pub(super) fn shown_too_often<'a>(
     bytes: &'a [u8],
     appended: &BTreeMap<usize, BTreeMap<&'a [u8], usize>>,

@@ -1,5 +1,5 @@
-//! What is shown of a history that cannot be explained: the violation, how far the history can be
-//! explained, and one order for what of the violation can.
+//! Assembles the report for a key that is not linearizable: the violation, the length of the
+//! linearizable prefix, and an order that explains every response but the last.
 
 use std::collections::BTreeSet;
 
@@ -12,61 +12,65 @@ use super::words::Vocabulary;
 use super::{anomaly, window};
 use crate::{OpId, Operation, Outcome, Violation};
 
-/// How many operations an order is looked for of.
+/// The largest counterexample for which an order is computed. [`OrderSearch`] uses a 64-bit set.
 const ORDERED_MAX: usize = 64;
 
-/// How many ways of beginning an order are tried. Where many operations have an unknown outcome
-/// there may be billions, and the order is only shown: the verdict does not need it.
+/// Limits the search for an order. Many optional operations can allow billions of orders, and the
+/// result is only an illustration that the verdict doesn't depend on.
 const TRIED_MAX: usize = 1 << 16;
 
-/// The answer of [`super::explain`].
+/// The verdict of [`explain`](super::explain).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Explained {
-    /// There is an order of the operations that explains every answer.
+    /// The history is linearizable.
     Yes,
-    /// There is none.
+    /// The history is not linearizable.
     No(Box<Proof>),
-    /// It was not decided; says why.
+    /// The check reached a resource limit or was cancelled. The string names the key and the limit.
     Unknown(String),
 }
 
-/// An operation in an order, and what the key holds after it.
+/// One step of a partial linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// The operation.
+    /// The operation that takes effect.
     pub id: OpId,
-    /// What the key holds then.
+    /// The key's value after the operation, or `None` if the key is absent.
     pub held: Option<Vec<u8>>,
 }
 
-/// Why a history is not linearizable.
+/// Evidence that the operations on one key are not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proof {
-    /// What happened, with the operations of a minimal part (without any one of them it could be
-    /// explained, or an answer would lack the write that it saw) and the witnesses of the claim.
+    /// The violation to report. It lists the claim's witnesses, the failing operation, and other
+    /// operations of the counterexample, up to 64 in total.
     pub violation: Violation,
-    /// What the sentence of the violation claims.
+    /// The contradiction that the violation's message describes.
     pub claim: Claim,
-    /// The words for what is done to the object.
+    /// The terms to use when describing the operations.
     pub words: Vocabulary,
-    /// The operations of the minimal part, in the order of their invocations. The violation lists
-    /// at most 64 of them, always with [`Proof::next`], and the witnesses of the claim.
+    /// The operations that prove the violation, in invocation order.
+    ///
+    /// For a key-value history, this set is minimized as far as the shrinking budget allows:
+    /// removing an operation either makes the rest linearizable or removes a write that a remaining
+    /// operation may have observed. For an object, it is the end of the longest partial
+    /// linearization, plus the failing operation.
     pub part: Vec<OpId>,
-    /// The key.
+    /// The key on which the violation occurred.
     pub key: Vec<u8>,
-    /// How many answers on the key can be explained: the longest beginning of the history that is
-    /// linearizable ends in front of the next one.
+    /// The number of responses on the key that precede the failing one. The history up to that
+    /// point is linearizable.
     pub explained: usize,
-    /// How many answers there are on the key.
+    /// The total number of responses on the key.
     pub answers: usize,
-    /// The operation whose answer comes next.
+    /// The first operation whose response no linearization can explain.
     pub next: OpId,
-    /// One order of the minimal part that explains all but that answer; empty if the part is too
-    /// large for one to be looked for, or none was found soon.
+    /// An order of the counterexample's operations that explains every response except the failing
+    /// one. Empty if the counterexample is too large or no order was found quickly.
     pub order: Vec<Placed>,
 }
 
-/// The proof that a part is. `all` are all operations on its key.
+/// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
 pub(super) fn of(part: &Part<'_>, all: &[&Operation]) -> Proof {
     let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
     let answers = all.iter().filter(is_answer);
@@ -86,7 +90,8 @@ pub(super) fn of(part: &Part<'_>, all: &[&Operation]) -> Proof {
     }
 }
 
-/// An order of a part that explains all but its last answer.
+/// Finds an order of `part` that explains every response but the last. Returns an empty list if it
+/// gives up.
 fn order(part: &Part<'_>) -> Vec<Placed> {
     let horizon = part.last().returned_seq;
     let operations: Vec<&Operation> =
@@ -108,7 +113,8 @@ fn order(part: &Part<'_>) -> Vec<Placed> {
     orders.unwrap_or_default()
 }
 
-/// A search for an order, depth first (*Wing and Gong 1993, Lowe 2017*).
+/// A plain memoized backtracking search that, unlike the optimized searches, records the order that
+/// it finds.
 struct OrderSearch<'a> {
     operations: Vec<&'a Operation>,
     start: u64,
@@ -118,7 +124,8 @@ struct OrderSearch<'a> {
 }
 
 impl OrderSearch<'_> {
-    /// When an operation must have happened.
+    /// Returns the sequence number by which `operation` must take effect, or `u64::MAX` if it is
+    /// optional here.
     fn deadline(&self, operation: &Operation) -> u64 {
         let is_inside = operation.invoked_seq > self.start || self.start == 0;
         let must = is_inside && operation.returned_seq < self.horizon;

@@ -1,14 +1,67 @@
-//! The search: which configurations can explain everything that has returned so far
-//! (*Wing and Gong 1993; Lowe 2017*).
+//! The frontier search: a single pass over the history that tracks every viable partial
+//! linearization.
 //!
-//! Nothing takes effect before it must: when an operation returns, every configuration is led on
-//! by sequences of open operations that end with it. What keeps them few:
+//! This is just-in-time linearization (Lowe, "Testing for Linearizability", 2017), run
+//! breadth-first. The search visits the endpoints in time order and maintains a set of
+//! [`Configuration`]s, the *frontier*. An invocation only gives the operation a slot. At a return,
+//! every configuration that hasn't linearized the returning operation is expanded with sequences of
+//! open operations that end with it. Configurations that can't be expanded are dropped.
 //!
-//! * Operations that change nothing take effect as soon as the key's value allows it.
-//! * A write hides the operations in front of it: they may be seen either way ([`Configuration`]).
-//! * An operation goes in front of the returning one only if another one reacts to what it leaves.
-//! * Of equal operations the one that returns first goes first.
-//! * A value that an operation must still see, and that no operation can bring back, is not left.
+//! The invariant is that, if the whole history has a linearization, some configuration in the
+//! frontier can be extended to one, and that every configuration corresponds to a valid
+//! linearization of the operations that have returned. The history is therefore linearizable if and
+//! only if the frontier never becomes empty.
+//!
+//! # Example
+//!
+//! ```text
+//! A: |----------- put 1 -----------|
+//! B:    |-- put 2 --|
+//! C:                   |- get 1 -|
+//! D:                                  |- get 2 -|
+//! ```
+//!
+//! | Return of | Frontier afterward |
+//! |---|---|
+//! | B | state 2; A was either overwritten by B or is still to come |
+//! | C | state 1; A is done, because only A can explain C |
+//! | A | state 1 |
+//! | D | empty: no open operation writes 2, so the history is not linearizable |
+//!
+//! (The last rule below detects this violation earlier, at C's return.)
+//!
+//! # Pruning
+//!
+//! With `k` open operations and `s` states, the frontier is bounded by a function that is
+//! exponential in `k` and linear in `s`, and for fixed `k` and `s` the running time is linear in
+//! the length of the history. The following rules keep the frontier small in practice. Each
+//! discards a configuration only if a remaining one is at least as good.
+//!
+//! * Reads and mismatches are linearized as soon as the state satisfies them. They don't change the
+//!   state, so waiting has no benefit.
+//! * A write marks the other open writes and appends as "either", since it may have overwritten
+//!   them before anyone saw them.
+//! * Another operation is linearized ahead of the returning one only if some open operation depends
+//!   on its result. Otherwise it can wait, or be overwritten.
+//! * Of several operations with the same action, the one with the earliest deadline is used first,
+//!   which leaves the most freedom.
+//! * The search doesn't overwrite a state that some operation still has to observe, unless a
+//!   remaining operation can restore it.
+//!
+//! # Optional operations
+//!
+//! An optional operation never returns, so it could occupy one of the 128 slots forever. Three
+//! mechanisms prevent that:
+//!
+//! * It is dropped once it can no longer affect a response.
+//! * A write of a value that nobody observes can only serve to explain a mismatch. Such writes are
+//!   interchangeable, so they move to a *pool*, and each configuration just counts how many it has
+//!   used.
+//! * If every configuration has several unused operations with the same action, further ones are
+//!   *deferred* without a slot. If an expansion uses up all that have slots, deferred ones are
+//!   promoted and the expansion is repeated.
+//!
+//! If the slots still run out, the result is [`SearchResult::OutOfSlots`], never a wrong verdict.
 
 mod forget;
 mod lead;
@@ -22,51 +75,51 @@ use super::frontier::{Configuration, Frontier, SLOTS_MAX, Slots};
 use super::model::{Action, JUNK, Model, State, Step};
 use super::open::{Future, OpenOperation};
 
-/// How much is tried between two calls of the watch.
+/// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 14;
 
-/// How much may be spent at once.
+/// The limits for one turn of a search.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// Configurations that may be tried.
+    /// The work allowed in this turn, measured in configurations.
     pub(super) cost: u64,
-    /// Bytes that may be held.
+    /// The memory limit, in bytes.
     pub(super) bytes: u64,
 }
 
-/// The search through one key's operations.
+/// A resumable frontier search over the operations on one key.
 #[derive(Debug)]
 pub(super) struct Search<'a> {
     model: &'a Model,
     frontier: Frontier,
     open: Vec<OpenOperation>,
-    /// The operation in each slot, or what was there last.
+    /// The operation in each slot. Entries for slots that aren't in `taken` are stale.
     slots: Vec<OpenOperation>,
     taken: Slots,
     pure: Slots,
-    /// Those that a write hides: other writes, and appends.
+    /// The slots of writes and appends, whose effects a later write can erase.
     hidden: Slots,
-    /// Unknown operations that wait for a slot.
+    /// Optional operations that have been invoked but have no slot yet.
     waiting: Vec<Waiting>,
-    /// How many unknown operations gave their slot back, see [`Configuration::spent`].
+    /// The number of pooled writes. See [`Configuration::pool_used`].
     pool: u32,
-    /// Whether an unknown operation was invoked since equal ones were put in order.
+    /// Whether an optional operation has received a slot since the last call to `simplify`.
     is_mixed: bool,
     future: Future,
     now: u32,
-    /// Whether no answer depends on a value's absence any more.
+    /// Whether every [`Action::Mismatch`] has returned. From then on, [`UNOBSERVED`] can't help to
+    /// explain any response.
     junk_is_worst: bool,
-    /// Whether open operations were given up that might have been of use: an answer that cannot
-    /// be explained without them is no proof.
+    /// Whether potentially useful operations were dropped to free slots. If so, an empty frontier
+    /// doesn't prove a violation.
     gave_up: bool,
-    /// The endpoint that comes next.
+    /// The position of the next endpoint to process.
     next: usize,
-    /// What the present slice has cost.
+    /// The work done in the current turn.
     cost: u64,
 }
 
 impl<'a> Search<'a> {
-    /// A search that has seen no endpoint.
     pub(super) fn new(model: &'a Model) -> Self {
         let mut frontier = Frontier::default();
         let start = Configuration { state: model.initial, done: 0, either: 0, spent: 0 };
@@ -91,23 +144,23 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// What was spent since [`Search::run`] began.
+    /// Returns the work done by the most recent call to [`FrontierSearch::run`].
     pub(super) fn cost(&self) -> u64 {
         self.cost
     }
 
-    /// How many endpoints are explained.
+    /// Returns the number of endpoints processed so far.
     pub(super) fn done(&self) -> usize {
         self.next
     }
 
-    /// Bytes that it holds between two endpoints.
+    /// Returns the memory that the frontier occupies between turns, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.frontier.bytes()
     }
 
-    /// Goes on until the bounds are reached. `None` if it can go on from there; the endpoint at
-    /// which the cost was spent is begun again then.
+    /// Continues the search within `bounds`. Returns `None` if the turn ended without a result; the
+    /// next call then restarts the endpoint that was interrupted.
     pub(super) fn run(&mut self, bounds: Bounds, watch: &mut Watch<'_>) -> Option<SearchResult> {
         let endpoints = self.model.endpoints.len();
         let mut reported = 0;
@@ -147,19 +200,20 @@ impl<'a> Search<'a> {
         Some(SearchResult::Yes)
     }
 
-    /// A state, as far as it still matters.
+    /// Maps `state` to [`UNOBSERVED`] if no remaining operation depends on it.
     fn canonical(&self, state: State) -> State {
         if self.model.needed[state as usize] < self.now { JUNK } else { state }
     }
 
-    /// What the key holds after an operation; `None` if it cannot take effect.
+    /// Returns the state after `action`, or `None` if `state` violates its precondition.
     fn apply(&self, action: Action, state: State) -> Option<State> {
         let after = self.model.apply(action, state)?;
-        // What changes nothing leaves the state as it is.
+        // A pure action must return `state` itself, because `settle` compares the two.
         Some(if action.is_pure() { after } else { self.canonical(after) })
     }
 
-    /// Lets take effect what changes nothing here. What can do so and go on waiting, may.
+    /// Linearizes `open` if that leaves the state unchanged. A read or mismatch becomes done. Any
+    /// other operation becomes "either", because it may be more useful later.
     fn settle(&self, configuration: &mut Configuration, open: OpenOperation) {
         if (configuration.done | configuration.either) & open.bit() != 0 {
             return;
@@ -172,12 +226,13 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// An operation is invoked. False if there is no slot for it.
+    /// Processes an invocation. Returns `false` if the operation needs a slot and none is free.
     fn invoke(&mut self, step: u32) -> bool {
         self.waits(step) || self.open(step)
     }
 
-    /// Gives an operation a slot. False if there is none.
+    /// Assigns a slot to an operation and adds it to every configuration. Returns `false` if no
+    /// slot is free.
     fn open(&mut self, step: u32) -> bool {
         let Step { action, deadline, .. } = self.model.steps[step as usize];
         self.future.invoked(self.model.steps[step as usize]);
@@ -210,11 +265,13 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// An operation returns. The frontier keeps what explains it; it is empty if nothing does.
+    /// Processes a return, replacing the frontier with the configurations in which the operation
+    /// has been linearized.
     ///
     /// # Errors
     ///
-    /// What ended the search first; then nothing has changed.
+    /// Returns the limit that interrupted the expansion. The operation then remains open, and the
+    /// call can be repeated.
     fn returned(
         &mut self,
         step: u32,
@@ -242,7 +299,7 @@ impl<'a> Search<'a> {
             if !missed.contains(&true) {
                 break next;
             }
-            // Those that wait are needed after all.
+            // Some configuration ran out of optional operations. Promote deferred ones and retry.
             if !self.call_missed(&missed) {
                 return Err(SearchResult::TooOpen);
             }
@@ -253,7 +310,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Keeps the configurations in which the returning operation took effect; answers the others.
+    /// Adds the configurations that have already linearized `returning` to `next`, and returns the
+    /// ones that need expansion. A configuration in which it is "either" can end up in both.
     fn sort_out(&self, returning: OpenOperation, next: &mut Frontier) -> Frontier {
         let bit = returning.bit();
         let mut work = Frontier::default();
@@ -275,7 +333,6 @@ impl<'a> Search<'a> {
         work
     }
 
-    /// Gives slots back.
     fn free(&mut self, slots: Slots) {
         self.taken &= !slots;
         self.pure &= !slots;

@@ -1,9 +1,29 @@
-//! A small part of a history that is still not linearizable.
+//! Minimizes a non-linearizable history of one key.
 //!
-//! Only what cannot be missed may be left out: operations that change nothing, and writes of which
-//! no operation that remains can have seen the value, because no operation saw it at all, or
-//! because another write had hidden it for good before. Then the rest of a linearizable history is
-//! linearizable too, and a part that is not convicts the whole.
+//! Operations can't be removed arbitrarily. Without its write, a correct read looks like a
+//! violation, and the result would prove nothing about the original history. The shrinker therefore
+//! removes only
+//!
+//! * operations that don't change the value, and
+//! * writes that no remaining operation can have observed, either because none saw that value or
+//!   because it had definitely been overwritten by then.
+//!
+//! These removals keep a linearizable history linearizable. So if the result is not linearizable,
+//! neither is the original.
+//!
+//! Shrinking has four stages:
+//!
+//! 1. Binary search finds the shortest prefix that is not linearizable.
+//! 2. A guess tries the last response, one other operation, and the writes that the two depend on.
+//!    If no guess works, the conflict that the zone test found is used.
+//! 3. Delta debugging removes chunks of operations, halving the chunk size down to one (Zeller and
+//!    Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
+//! 4. If the result is still large, a window at the end of the prefix is minimized as an
+//!    alternative.
+//!
+//! For example, `put 3; get 3; put 7; get 3; get 7; put 8` is first cut off after the second
+//! `get 3`. The first `get 3` is then removed. `put 3` has to stay, because the remaining read
+//! observed it, which leaves `put 3; put 7; get 3`.
 
 mod answers;
 
@@ -19,31 +39,33 @@ use super::{BYTES_MAX, Method, anomaly, decide_model, window};
 use crate::{Operation, Outcome};
 use answers::{Answers, Observation, noticed_by};
 
-/// What one look may cost, in configurations; one that costs more keeps what it tried to leave out.
+/// The budget for checking one subhistory, in configurations. An undecided subhistory counts as
+/// linearizable, so shrinking keeps the operations that it tried to remove.
 const LOOK_MAX: u64 = 4_000_000;
-/// How many operations may be looked at, all looks together.
+/// Limits the total size of all candidates that shrinking checks, in operations.
 const LOOKED_AT_MAX: usize = 2_000_000;
-/// A part that is larger is no quick guess any more.
+/// The maximum number of operations in a guessed counterexample.
 const GUESS_MAX: usize = 12;
-/// For a part that is not larger, nothing looks for a better one.
+/// A counterexample of at most this size is accepted without trying a window.
 const SMALL: usize = 4;
 
-/// A part of a history of one key.
+/// A subset of the operations on one key, limited to an interval of the history.
 #[derive(Clone, Debug)]
 pub(super) struct Part<'a> {
-    /// The operations, in the order of their invocations.
+    /// The operations, in invocation order.
     pub(super) operations: Vec<&'a Operation>,
-    /// What returned later counts as still open.
+    /// The sequence number at which the subhistory ends. Operations that returned later are
+    /// optional.
     pub(super) horizon: u64,
-    /// What the key holds at first.
+    /// The key's value at the start of the full history.
     pub(super) initial: Option<&'a [u8]>,
-    /// If this is a window, it begins after this place, whatever the key holds there; 0 for a
-    /// part that begins with the history.
+    /// For a window, the sequence number after which it begins, with an arbitrary value. Zero for a
+    /// prefix.
     pub(super) start: u64,
 }
 
 impl<'a> Part<'a> {
-    /// The operation whose answer completes the part.
+    /// Returns the operation with the last response before the horizon.
     pub(super) fn last(&self) -> &'a Operation {
         let returned = self.operations.iter().filter(|o| o.returned_seq <= self.horizon);
         returned
@@ -52,12 +74,12 @@ impl<'a> Part<'a> {
             .expect("a history without answers is linearizable")
     }
 
-    /// Whether the operation is in it.
     pub(super) fn contains(&self, operation: &Operation) -> bool {
         self.operations.iter().any(|other| other.id == operation.id)
     }
 
-    /// Leaves out what can be left out of some operations, if the rest still cannot be explained.
+    /// Removes those of the operations at `positions` that can be removed safely, provided that the
+    /// rest is still not linearizable. Returns whether anything was removed.
     fn leave_out(&mut self, places: &[usize]) -> bool {
         let smaller = without(self, places);
         let is_shorter = smaller.operations.len() < self.operations.len();
@@ -68,7 +90,8 @@ impl<'a> Part<'a> {
         leaves_out
     }
 
-    /// Whether it cannot be explained.
+    /// Returns whether the subhistory is provably not linearizable. A window must fail for every
+    /// possible initial value.
     pub(super) fn is_broken(&self) -> bool {
         if self.start == 0 {
             return is_broken(self.initial, &self.operations, self.horizon);
@@ -94,7 +117,8 @@ fn is_broken(initial: Option<&[u8]>, operations: &[&Operation], horizon: u64) ->
     }
 }
 
-/// The smallest part that can be found. `operations` are not linearizable, and in order.
+/// Returns a small non-linearizable subhistory of `operations`, which must be non-linearizable and
+/// in invocation order.
 pub(super) fn counterexample<'a>(
     initial: Option<&'a [u8]>,
     operations: &[&'a Operation],
@@ -124,8 +148,8 @@ pub(super) fn counterexample<'a>(
     around(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
 }
 
-/// A part that shows the same with the operations that the sentence about it names, if some of
-/// them are not in it.
+/// Looks for an equivalent counterexample that contains all witnesses of `claim`. Returns `None` if
+/// `part` already contains them or none is found.
 fn around<'a>(part: &Part<'a>, claim: &Claim, operations: &[&'a Operation]) -> Option<Part<'a>> {
     let holds_all = |part: &Part<'_>| {
         let mut witnesses = claim.witnesses().into_iter();
@@ -149,7 +173,8 @@ fn around<'a>(part: &Part<'a>, claim: &Claim, operations: &[&'a Operation]) -> O
     (is_same && holds_all(&other)).then_some(other)
 }
 
-/// Leaves out what can be left out, half of it first, then less and less.
+/// Removes operations by delta debugging, until no single one can be removed or the budget runs
+/// out.
 fn leave_out(part: &mut Part<'_>) {
     let mut looked_at = 0;
     let mut chunk = part.operations.len().div_ceil(2);
@@ -176,7 +201,8 @@ fn leave_out(part: &mut Part<'_>) {
     }
 }
 
-/// Guesses a small part: the last answer, one operation more, and all that they may have noticed.
+/// Tries small candidates that consist of the last response, one other operation, and the writes
+/// that these depend on.
 fn guess<'a>(part: &Part<'a>) -> Option<Part<'a>> {
     let last = part.operations.iter().find(|o| o.returned_seq == part.horizon)?;
     let suspects = part.operations.iter().rev().filter(|o| o.id != last.id);
@@ -192,7 +218,8 @@ fn guess<'a>(part: &Part<'a>) -> Option<Part<'a>> {
     None
 }
 
-/// Adds what the chosen may have noticed; `None` if that is too much for a guess.
+/// Extends `chosen` with every write that its operations may have observed, transitively. Returns
+/// `None` if the result exceeds [`GUESS_MAX`].
 fn noticed_together<'a>(
     part: &Part<'a>,
     mut chosen: Vec<&'a Operation>,
@@ -216,7 +243,7 @@ fn noticed_together<'a>(
     }
 }
 
-/// Ends the part with the first return that cannot be explained.
+/// Truncates `part` to its shortest prefix that is provably not linearizable.
 fn cut_the_end(part: &mut Part<'_>) {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX).collect();
@@ -238,7 +265,8 @@ fn cut_the_end(part: &mut Part<'_>) {
     }
 }
 
-/// An operation, and all that noticed what it made, and so on.
+/// Returns `pos` together with the positions of all operations that observed its value,
+/// transitively.
 fn with_what_rests_on(part: &Part<'_>, place: usize) -> Vec<usize> {
     let mut chosen: BTreeSet<usize> = [place].into();
     let mut left = vec![place];
@@ -258,7 +286,8 @@ fn with_what_rests_on(part: &Part<'_>, place: usize) -> Vec<usize> {
     chosen.into_iter().collect()
 }
 
-/// The part without what may be left out of some of its operations.
+/// Returns `part` without the operations at `positions`, except for those that a remaining response
+/// may depend on.
 fn without<'a>(part: &Part<'a>, places: &[usize]) -> Part<'a> {
     let is_chosen = |place: &usize| places.binary_search(place).is_ok();
     let (left_out, stay): (Vec<usize>, Vec<usize>) =
@@ -284,7 +313,7 @@ fn without<'a>(part: &Part<'a>, places: &[usize]) -> Part<'a> {
     Part { operations, ..*part }
 }
 
-/// Whether `whole` has `part` in it.
+/// Returns whether `part` is a substring of `whole`.
 pub(super) fn contains(whole: &[u8], part: &[u8]) -> bool {
     part.is_empty() || whole.windows(part.len()).any(|window| window == part)
 }

@@ -1,16 +1,21 @@
-//! The end of a history that no beginning can explain.
+//! Prefixes and windows of a key's history, which are the candidates for a counterexample.
 //!
-//! Where few values are written again and again, nearly everything may have been seen by an
-//! operation, and little can be left out. But often the last few operations contradict each other
-//! whatever the key held before: two clients took a lock, and none gave it back in between.
+//! A *prefix* starts from the key's initial value and ends at a horizon. If a workload writes the
+//! same few values repeatedly, almost any write may have been observed, so little can be removed
+//! from a prefix. Often, however, the last few operations contradict each other regardless of what
+//! came before. An example is two clients that acquire a lock with no release in between.
 //!
-//! * What returned before the window begins is left out, and the key may hold anything then.
-//! * What was under way when it begins may have happened before, in it, or after it.
+//! A *window* captures this by also cutting off the beginning:
 //!
-//! So if the rest of a linearizable history is cut like this, it can be explained from what the
-//! key really held; and a window that cannot, from nothing at all, convicts the whole.
+//! * Operations that returned before the window starts are dropped, and the initial value is
+//!   arbitrary.
+//! * Operations that were in flight at the start become optional, because they may already have
+//!   taken effect.
 //!
-//! Not done here: windows with appends in them, for which there are too many beginnings.
+//! A window of a linearizable history is linearizable from the value that the key really held at
+//! its start. So if a window fails for every initial value, the full history is not linearizable.
+//! Windows that contain appends aren't supported, because they have too many relevant initial
+//! values.
 
 use std::collections::BTreeSet;
 
@@ -19,17 +24,18 @@ use squall_system::{Change, Output, Value};
 use super::shrink::Part;
 use crate::{Operation, Outcome};
 
-/// How many returns a window may have.
+/// The maximum number of returns in a window.
 const RETURNS_MAX: usize = 400;
-/// How many values the key may have held before.
+/// The maximum number of initial values to try for a window.
 const BEGINNINGS_MAX: usize = 40;
 
-/// The shortest window at the end of a part that cannot be explained.
+/// Returns the shortest non-linearizable window at the end of `part`, found by doubling the size
+/// and then bisecting.
 pub(super) fn narrow<'a>(part: &Part<'a>) -> Option<Part<'a>> {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq <= part.horizon).collect();
     returns.sort_unstable();
-    // The window begins after the return before its first.
+    // A window with `size` returns starts just after the return that precedes them.
     let window = |size: usize| {
         let start = returns[returns.len() - 1 - size];
         let operations = part.operations.iter().filter(|o| o.returned_seq > start);
@@ -55,7 +61,8 @@ pub(super) fn narrow<'a>(part: &Part<'a>) -> Option<Part<'a>> {
     Some(window(high))
 }
 
-/// The operations of a window, as they bind there.
+/// Returns the operations of a window. Of those in flight at its start, the ones that can change
+/// the key become optional, and the rest are dropped.
 pub(super) fn operations(part: &Part<'_>) -> Vec<Operation> {
     let (before, inside): (Vec<&Operation>, Vec<&Operation>) =
         part.operations.iter().partition(|operation| operation.invoked_seq <= part.start);
@@ -76,8 +83,9 @@ pub(super) fn operations(part: &Part<'_>) -> Vec<Operation> {
     operations
 }
 
-/// What the key may have held before a window: every value of which an operation in it speaks,
-/// none, and one of which no operation does. `None` if that is too much to try.
+/// Returns the initial values to try for a window: absence, every value that its operations
+/// mention, and one fresh value that represents all others. Returns `None` if there are too many,
+/// or if the window contains an append.
 pub(super) fn beginnings(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
     let mut values: BTreeSet<Option<Value>> = [None].into();
     let mut longest = 0;

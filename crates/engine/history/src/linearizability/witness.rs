@@ -1,17 +1,18 @@
-//! The order in which a run committed its operations, as a candidate.
+//! A shortcut that tries the order of the Raft log as a linearization.
 //!
-//! If the log's order explains every answer, the history is linearizable, and that is found in
-//! linear time. If it does not, nothing follows: an answer may have a wrong index, and there may
-//! be another order. A violation is never concluded from it.
+//! In a simulation, responses carry the log index at which the operation took effect. If replaying
+//! the operations in that order reproduces every response and respects real-time order, the history
+//! is linearizable, and no search is needed. If the replay fails, nothing follows, because an index
+//! may be wrong or another order may work.
 //!
-//! An operation whose outcome its client does not know has no index; it is put where an answer
-//! needs it.
+//! An optional operation has no index. It is inserted where it makes an otherwise incorrect
+//! response correct.
 
 use squall_system::{ReadPath, Value};
 
 use crate::{Operation, Outcome};
 
-/// Whether the order of the log explains every answer on one key.
+/// Returns whether the log order is a valid linearization of the operations on one key.
 pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> bool {
     let mut order: Vec<(u64, bool, u64, &Operation)> = Vec::with_capacity(operations.len());
     let mut unknown: Vec<&Operation> = Vec::new();
@@ -22,7 +23,7 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
             Outcome::Unknown(_) => unknown.push(operation),
             Outcome::Ok { index: 0, .. } => return false,
             Outcome::Ok { index, path, .. } => {
-                // A read that is not in the log comes after the entry that it waited for.
+                // A read that bypasses the log follows the entry at its read index.
                 let is_behind = operation.op.is_read() && *path != ReadPath::Log;
                 order.push((*index, is_behind, operation.invoked_seq, operation));
             }
@@ -94,11 +95,11 @@ mod tests {
     #[test]
     fn the_order_of_the_log_must_explain_answers_and_times() {
         assert!(says(&[put("1", (1, 9), 2), put("2", (2, 8), 1), get("1", (10, 11), 2)]));
-        // The log says that 1 came last.
+        // The read contradicts the log, in which `put 1` comes last.
         assert!(!says(&[put("1", (1, 9), 2), put("2", (2, 8), 1), get("2", (10, 11), 2)]));
-        // The log has it the other way round than the clients saw it.
+        // The log order contradicts real-time order.
         assert!(!says(&[put("1", (1, 2), 2), put("2", (3, 4), 1)]));
-        // Without an index there is no order.
+        // The operation has no log index.
         assert!(!says(&[put("1", (1, 2), 0)]));
     }
 

@@ -1,4 +1,4 @@
-//! How operations and times are written in the sentences of violations.
+//! Formats operations, values and times for violation messages.
 
 use squall_system::{Change, Nanos, Output};
 
@@ -6,18 +6,18 @@ use super::model::seen_by;
 use crate::foreign::lock;
 use crate::{OpId, Operation, Outcome, UNTIMED};
 
-/// The words for what is done to an object.
+/// The set of terms in which messages describe the operations on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vocabulary {
-    /// A value is read, written, compared, appended to and deleted.
+    /// Key-value terms: read, put, cas, append and delete.
     Store,
-    /// A lock is acquired and released.
+    /// Lock terms: acquire and release.
     Lock,
 }
 
 impl Vocabulary {
-    /// The words for an object that holds `initial` at first: a lock is what is free at first, and
-    /// then only compared and set between free and held.
+    /// Chooses the vocabulary for a key. The key is a lock if it is initially free and all its
+    /// operations are acquires or releases.
     #[must_use]
     pub fn of(initial: Option<&[u8]>, operations: &[&Operation]) -> Vocabulary {
         let is_lock = |o: &&Operation| lock::is_acquire(&o.op) || lock::is_release(&o.op);
@@ -28,7 +28,7 @@ impl Vocabulary {
         }
     }
 
-    /// What was asked: `put x=7`, or `acquire`.
+    /// Describes an operation's request, for example `put x=7` or `acquire`.
     #[must_use]
     pub fn asked(self, operation: &Operation) -> String {
         let op = &operation.op;
@@ -59,12 +59,13 @@ impl Vocabulary {
         }
     }
 
-    /// What happened: `c2.5 read x and got 3 at 1.500s`.
+    /// Describes an operation's result and return time, for example
+    /// `c2.5 read x and got 3 at 1.500s`.
     pub(super) fn describe(self, operation: &Operation) -> String {
         format!("{} at {}", self.told_short(operation), time(operation.returned_at))
     }
 
-    /// What happened, without the time: `c2.5 read x and got 3`.
+    /// Describes an operation's result, for example `c2.5 read x and got 3`.
     pub(super) fn told_short(self, operation: &Operation) -> String {
         let who = id(operation.id);
         let key = text(operation.op.key());
@@ -94,12 +95,12 @@ impl Vocabulary {
     }
 }
 
-/// `c2.5`.
+/// Formats an operation id, for example `c2.5`.
 pub(super) fn id(id: OpId) -> String {
     format!("c{}.{}", id.client, id.number)
 }
 
-/// A value or a key.
+/// Formats a key or value, showing an empty one as `""`.
 pub(super) fn text(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "\"\"".to_owned();
@@ -107,7 +108,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
     crate::violation::shown(bytes)
 }
 
-/// `1.500s`, or `event 5` in a history without times.
+/// Formats a time as `1.500s`, or as `event 5` if the history has no timestamps.
 pub(super) fn time(at: Nanos) -> String {
     if at & UNTIMED != 0 {
         return format!("event {}", at & !UNTIMED);

@@ -1,22 +1,45 @@
-//! The fast path: where every value that was seen has one writer, sorting decides
-//! (*Gibbons and Korach 1997; zones after Golab, Li and Shah 2011*).
+//! The zone test, which decides linearizability in O(n log n) time if every observed value has a
+//! single writer.
 //!
-//! A write and all that saw its value are a *cluster*: no other operation may come between them. A
-//! swap ties its own cluster to the one that it took; what is tied is a *block*, in a fixed order.
-//! The zone of a block lies between the first return and the last call in it. If the first return
-//! comes first, the zone is *forward*: the block fills it. Otherwise it is *backward*: every
-//! operation is open throughout, and one moment of it is enough.
+//! In that case each read identifies its write, and no search is needed (Gibbons and Korach,
+//! "Testing Shared Memories", 1997). The terminology follows Golab, Li and Shah, "Analyzing
+//! Consistency Properties for Fun and Profit", 2011.
 //!
-//! There is an order if and only if
+//! A *cluster* is a write together with the reads of its value. In a linearization, a cluster is
+//! contiguous and starts with the write. A successful compare-and-swap must directly follow the
+//! cluster of the value that it replaced, so it chains two clusters. A maximal chain is a *block*.
 //!
-//! * no operation saw a value before its write was called, or saw one that no operation wrote;
-//! * within a block, no operation returned before one that comes earlier was called;
-//! * no two forward zones overlap, and no backward zone lies within a forward one.
+//! The *zone* of a block is the interval between its earliest return and its latest invocation. If
+//! the return comes first, the zone is *forward*, and the block occupies all of it. Otherwise the
+//! zone is *backward*: all operations of the block are open throughout, so the block can be
+//! linearized at any single point in it.
 //!
-//! A write of unknown outcome counts if an operation saw it. One that saw a value differ (a cas
-//! that did not swap) is content if it was called before that value was written, or returned after
-//! another forward zone had begun after it; it is wrong within the value's own zone. Anything else
-//! is [`KeyDecision::Hard`], as are values with several writers that an operation saw.
+//! A linearization exists if and only if
+//!
+//! 1. every observed value was written, and no read returned before its write was invoked;
+//! 2. swaps form simple chains, in which no operation returned before one in an earlier cluster was
+//!    invoked; and
+//! 3. no two forward zones overlap, and no backward zone lies inside a forward zone.
+//!
+//! # Example
+//!
+//! ```text
+//! time    1     2     3     4     5     6
+//!         |put a|     |put b|     |get a|
+//! zone a        [-----------------]         forward
+//! zone b              [-----]               backward
+//! ```
+//!
+//! The key must hold `a` from time 2 to time 5, but `put b` must take effect between 3 and 4.
+//! Condition 3 fails, so the read is stale.
+//!
+//! # Extensions
+//!
+//! An optional write counts only if its value was observed. A compare-and-swap that returned false
+//! is satisfied if it was invoked before the write of its expected value, or if it returned after a
+//! later forward zone had begun. It is a violation if it lies inside the forward zone of its
+//! expected value. In other cases, and for keys with appends or with several writers of an observed
+//! value, the result is [`KeyDecision::Undecided`].
 
 mod blocks;
 mod stream;
@@ -25,46 +48,47 @@ pub(super) use stream::{by_key, conflict, first_of, of_key};
 
 use super::model::{Action, JUNK, Model};
 
-/// No cluster, no block.
+/// Marks the absence of a cluster or block.
 const NONE: u32 = u32::MAX;
 
-/// A moment that never comes. The first moment of a history is 1; what was there at first was
-/// there at 0.
+/// The time of an event that never happens. Real events have times from 1, and the initial value is
+/// written at time 0.
 const NEVER: u64 = u64::MAX;
 
-/// What is known of one key.
+/// The zone test's result for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyDecision {
-    /// There is an order.
+    /// The key is linearizable.
     Yes,
-    /// There is none, because of these two clusters, which may be one.
+    /// The key is not linearizable, because these two clusters conflict. They may be the same
+    /// cluster.
     No(u32, u32),
-    /// Zones cannot decide.
+    /// The zone test doesn't apply.
     Hard,
 }
 
-/// A write, and those that saw its value.
+/// A write and the operations that observed its value.
 #[derive(Clone, Copy, Debug)]
 struct Cluster {
-    /// When the write was called; [`NEVER`] if there is none.
+    /// The write's invocation time, or [`NEVER`] if the value has no writer.
     call: u64,
-    /// When it returned.
+    /// The write's return time, or [`NEVER`] if it is optional.
     returned: u64,
-    /// The first return of all.
+    /// The earliest return in the cluster. The write is included once blocks have been built.
     first_return: u64,
-    /// The last call of all.
+    /// The latest invocation in the cluster. The write is included once blocks have been built.
     last_call: u64,
     key: u32,
-    /// Which cluster the write took, if it is a swap.
+    /// The cluster whose value the write replaced if it is a swap, or [`NONE`].
     from: u32,
-    /// The block, once it has one.
+    /// The cluster's block, or [`NONE`] if it isn't part of a chain.
     block: u32,
     seen: bool,
-    /// Whether there are more writers, which are kept apart.
+    /// Whether the value has further writers, which are listed in [`Clusters::extra_writes`].
     shared: bool,
 }
 
-/// One that saw a value differ.
+/// A compare-and-swap that returned false. `cluster` identifies the value that it expected.
 #[derive(Clone, Copy, Debug)]
 struct Differing {
     cluster: u32,
@@ -72,7 +96,7 @@ struct Differing {
     returned: u64,
 }
 
-/// A write beside the first one of its cluster.
+/// A write of a value that already has a writer.
 #[derive(Clone, Copy, Debug)]
 struct Other {
     cluster: u32,
@@ -80,7 +104,7 @@ struct Other {
     returned: u64,
 }
 
-/// The clusters of one or many keys, as they are gathered.
+/// The clusters of one or more keys.
 #[derive(Debug, Default)]
 pub(super) struct Clusters {
     list: Vec<Cluster>,
@@ -94,14 +118,14 @@ impl Clusters {
         Clusters { list: Vec::with_capacity(operations), ..Clusters::default() }
     }
 
-    /// Makes room for a key.
+    /// Allocates the per-key state for `key`, if necessary.
     fn key(&mut self, key: u32) {
         if self.hard.len() <= key as usize {
             self.hard.resize(key as usize + 1, false);
         }
     }
 
-    /// Makes room for a cluster.
+    /// Allocates clusters up to index `cluster`, if necessary.
     #[inline]
     fn cluster(&mut self, cluster: u32, key: u32) {
         while self.list.len() <= cluster as usize {
@@ -120,7 +144,7 @@ impl Clusters {
         }
     }
 
-    /// An operation saw the value.
+    /// Records a read of the cluster's value.
     fn read(&mut self, cluster: u32, call: u64, returned: u64) {
         let cluster = &mut self.list[cluster as usize];
         cluster.seen = true;
@@ -128,7 +152,7 @@ impl Clusters {
         cluster.last_call = cluster.last_call.max(call);
     }
 
-    /// An operation wrote the value, and took the one of `from` if it was a swap.
+    /// Records a write of the cluster's value. For a swap, `from` is the cluster that it replaced.
     fn write(&mut self, cluster: u32, from: u32, call: u64, returned: u64) {
         if from != NONE && returned != NEVER {
             self.list[from as usize].seen = true;
@@ -146,13 +170,14 @@ impl Clusters {
         self.others.push(Other { cluster: place, call, returned });
     }
 
-    /// An operation saw that the value was not there.
+    /// Records a compare-and-swap that didn't find the cluster's value.
     fn differ(&mut self, cluster: u32, call: u64, returned: u64) {
         self.differing.push(Differing { cluster, call, returned });
     }
 }
 
-/// Decides one key by its model. The clusters of [`KeyDecision::No`] are states.
+/// Runs the zone test on a model, in which appends may have been rewritten as swaps. Cluster
+/// indexes in the result are model states.
 pub(super) fn of_model(model: &Model) -> KeyDecision {
     let moment = |place: u32| match place {
         u32::MAX => NEVER,

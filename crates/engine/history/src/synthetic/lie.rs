@@ -1,6 +1,7 @@
-//! Puts one false answer into a correct history, which is then no longer linearizable.
+//! Injects an anomaly into a linearizable history.
 //!
-//! Each lie is chosen so that no order of the other operations can make it true.
+//! Each injector looks for a position where no reordering of the other operations can justify the
+//! falsified response, and where the checker can tell the anomaly apart from similar ones.
 
 mod reads;
 mod writes;
@@ -11,32 +12,32 @@ use crate::{History, Operation, Outcome};
 use bytes::Bytes;
 use squall_system::{Op, Output, ReadPath};
 
-/// How many operations before a read are looked at.
+/// The number of operations on either side of a candidate position that an injector examines.
 const LOOK_BACK: usize = 1000;
 
-/// What kind of lie.
+/// An anomaly that [`inject`] can add to a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lie {
-    /// A read sees a value that had been overwritten before it was asked.
+    /// A read returns a value that was overwritten before the read was invoked.
     StaleRead,
-    /// A write is acknowledged and never seen: who saw it sees what was there before.
+    /// An acknowledged write is lost: all its readers get the previous value instead.
     LostWrite,
-    /// A read sees a value that nobody wrote.
+    /// A read returns a value that was never written.
     NeverWritten,
-    /// A read sees the value of a write that failed.
+    /// A read returns the value of a failed write.
     DirtyRead,
-    /// A value that was seen to be overwritten is back for good: the last of all operations see it.
+    /// An overwritten value reappears, and the final reads of the history return it.
     CameBack,
-    /// A client sees a newer value and then an older one, though the newer one is still there.
+    /// A client reads a newer value and then an older one, while later reads are correct.
     NonMonotonic,
-    /// An append shows twice.
+    /// A read shows an append twice.
     AppliedTwice,
-    /// Two comparisons take the same value away.
+    /// Two compare-and-swaps both succeed in replacing the same value.
     SwappedTwice,
 }
 
 impl Lie {
-    /// All of them.
+    /// All anomalies.
     pub const ALL: [Lie; 8] = [
         Lie::StaleRead,
         Lie::LostWrite,
@@ -48,7 +49,7 @@ impl Lie {
         Lie::SwappedTwice,
     ];
 
-    /// What a violation that shows it is called.
+    /// Returns the kind of violation that the checker should report for this anomaly.
     #[must_use]
     pub fn kind(self) -> &'static str {
         match self {
@@ -63,9 +64,9 @@ impl Lie {
     }
 }
 
-/// Puts a lie as late in the history as possible; false if there is no place for it.
+/// Injects `anomaly` near the end of `history`, which must come from [`generate`](super::generate).
 ///
-/// The history must be one of [`super::history`].
+/// Returns `false`, leaving the history unchanged, if it has no suitable position.
 pub fn inject(history: &mut History, lie: Lie) -> bool {
     let operations = &mut history.operations;
     match lie {
@@ -91,7 +92,7 @@ fn answer(operation: &mut Operation, output: Output) {
     operation.outcome = Outcome::Ok { output, path: ReadPath::Log, index: 0 };
 }
 
-/// The value that an operation leaves, if it swaps or sets.
+/// Returns the value that a put or compare-and-swap writes, unless the comparison failed.
 fn made(operation: &Operation) -> Option<&Bytes> {
     match (&operation.op, &operation.outcome) {
         (_, Outcome::Ok { output: Output::Swapped(false), .. }) => None,
@@ -104,12 +105,13 @@ fn is_known(operation: &Operation) -> bool {
     matches!(operation.outcome, Outcome::Ok { .. })
 }
 
-/// Reads that returned, the latest first.
+/// Returns the positions of the completed reads, latest first.
 fn reads(operations: &[Operation]) -> impl Iterator<Item = usize> + '_ {
     (0..operations.len()).rev().filter(|&place| seen(&operations[place]).is_some())
 }
 
-/// For each key and value, the moment from which on a write of unknown outcome may bring it.
+/// For each key and value, the first invocation of a write of that value that has no successful
+/// response.
 type Doubtful = BTreeMap<(Bytes, Bytes), u64>;
 
 fn doubtful(operations: &[Operation]) -> Doubtful {
@@ -123,8 +125,9 @@ fn doubtful(operations: &[Operation]) -> Doubtful {
     doubtful
 }
 
-/// A value that cannot be there any more when the read at `place` is invoked, and the write that
-/// hid it: every writer of it had returned before that write was invoked, or came too late.
+/// Finds a value that the read at `pos` can't legally return, and the position of the write that
+/// overwrote it. Every writer of the value either returned before that write was invoked, or was
+/// invoked after the read returned.
 fn gone(operations: &[Operation], place: usize, doubtful: &Doubtful) -> Option<(Bytes, usize)> {
     let read = &operations[place];
     let key = read.op.key();

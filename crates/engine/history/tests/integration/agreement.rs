@@ -1,5 +1,5 @@
-//! Every method against every other, on hundreds of thousands of small histories: the
-//! zones, the search, both together, Wing, Gong and Lowe's search, and all orders there are.
+//! Differential tests on many small random histories: every search method must agree with the two
+//! reference checkers.
 
 use crate::reference::{brute_force, disturb, wing_gong_lowe};
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
-/// More operations are too many for trying all orders.
+/// The largest history for which all orders are enumerated.
 const BRUTE_MAX: usize = 7;
 
 fn answer(history: &History, method: Method) -> Option<bool> {
@@ -19,7 +19,7 @@ fn answer(history: &History, method: Method) -> Option<bool> {
     }
 }
 
-/// How many histories were right, wrong, and decided by the zones alone.
+/// Counts of linearizable histories, non-linearizable ones, and those that the zone test decided.
 #[derive(Debug, Default)]
 struct Tally {
     right: u64,
@@ -57,7 +57,7 @@ fn run(histories: u64, salt: u64, shape: impl Fn(&mut Draw) -> Shape) -> Tally {
         disturb(&mut history, &mut draw, part);
         compare(&history, &mut tally);
     }
-    // A comparison in which one side always says the same shows little.
+    // The comparison is only meaningful if both verdicts are common.
     assert!(tally.right > histories / 10 && tally.wrong > histories / 20, "{tally:?}");
     tally
 }
@@ -131,8 +131,8 @@ fn logs_of_appends() {
     });
 }
 
-/// Where unknown operations are many, they are counted rather than tried one by one, and some have
-/// no slot: enough of them must be left, and no more than there were.
+/// Exercises the grouping and pooling of optional operations, which must make each one available
+/// exactly once.
 #[test]
 fn many_unknown_ones() {
     let mix = Mix { get: 15, put: 30, append: 10, cas: 40, delete: 5 };
@@ -143,7 +143,7 @@ fn many_unknown_ones() {
     });
 }
 
-/// An operation on one key; without a return, of unknown outcome.
+/// Builds an operation. Its outcome is unknown if `returned` is `None`.
 fn operation(op: Op, invoked: u64, returned: Option<u64>, output: Output) -> Operation {
     Operation {
         id: OpId { client: invoked, number: 1 },
@@ -159,9 +159,9 @@ fn operation(op: Op, invoked: u64, returned: Option<u64>, output: Output) -> Ope
     }
 }
 
-/// Only the unknown write explains that the first cas differed, because the write of `y` must come
-/// behind that of `q`. While another explanation was still there, the unknown write gave its slot
-/// back; it must not be there for the last cas once more.
+/// The read of `y` forces `put y` to follow `put q`, so only the optional `put v` can explain the
+/// mismatch on `x`. That write moves to the pool while `put y` still looks like an alternative. It
+/// must not be available again for the last mismatch.
 #[test]
 fn an_unknown_write_without_a_slot_happens_once() {
     let key = || Bytes::from_static(b"k");
@@ -195,8 +195,8 @@ fn an_unknown_write_without_a_slot_happens_once() {
     assert_eq!(answer(&history, Method::Search), Some(false));
 }
 
-/// Beside so many equal operations of unknown outcome some wait for their turn. If one run out of
-/// them, nobody can tell; that is rare, and never a wrong answer.
+/// With this many equivalent optional operations, the frontier search defers some. The result may
+/// rarely be unknown, but must never be wrong.
 #[test]
 fn stores_with_many_equal_unknown_operations() {
     const HISTORIES: u64 = 6_000;
@@ -225,8 +225,8 @@ fn stores_with_many_equal_unknown_operations() {
     assert!(unknown < HISTORIES / 100, "{unknown}");
 }
 
-/// Twelve deletions of unknown outcome, of which most wait, explain twelve times that nothing was
-/// there, and not a thirteenth time.
+/// Twelve optional deletes, most of them deferred, can explain twelve reads of an absent key, but
+/// not thirteen.
 #[test]
 fn unknown_operations_that_wait_have_their_turn() {
     let key = || Bytes::from_static(b"k");

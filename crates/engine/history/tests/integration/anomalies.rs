@@ -1,9 +1,10 @@
-//! The anomalies by their names, each as small as it gets and hidden in a longer history.
+//! Hand-written examples of each anomaly, with the exact message that the checker must report.
 
 use squall_history::{History, Linearizable, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
-/// `client key-operation invoked returned`: times in milliseconds, which are the order too.
+/// Builds a history from `(client, operation, invoked, returned)` rows. Times are in milliseconds,
+/// and also serve as sequence numbers.
 fn history(lines: &[(u64, &str, u64, u64)]) -> History {
     let mut operations: Vec<Operation> = Vec::new();
     for &(client, what, invoked, returned) in lines {
@@ -24,8 +25,8 @@ fn history(lines: &[(u64, &str, u64, u64)]) -> History {
     History { initial: None, operations }
 }
 
-/// `put 7`, `get 7`, `append a`, `cas 1 2`; behind it `?` for unknown, `!` for failed, `-`
-/// for a cas that found another value.
+/// Parses `put 7`, `get 7`, `append a` or `cas 1 2`. A trailing `?` marks an unknown outcome, `!` a
+/// failure, and `-` a compare-and-swap that returned false.
 fn parse(what: &str) -> (Op, Outcome) {
     let key = bytes::Bytes::from_static(b"x");
     let words: Vec<&str> = what.split(' ').collect();
@@ -127,7 +128,7 @@ fn value_never_written() {
     );
 }
 
-/// It is the value that it found that nobody wrote; that it swapped, nobody could write.
+/// The message must name the expected value, not the new one, as never written.
 #[test]
 fn a_swap_of_a_value_never_written() {
     shows(
@@ -139,7 +140,7 @@ fn a_swap_of_a_value_never_written() {
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
     let Linearizable::No(violation) = linearizable(&history, 100_000) else { panic!("no order") };
-    // The key held 7 at first, until somebody replaced it.
+    // With 7 as the initial value, the anomaly is that it had been overwritten.
     assert_eq!(violation.kind, "stale-read");
 }
 
@@ -153,8 +154,8 @@ fn a_value_that_was_written_too_late() {
     );
 }
 
-/// The value was written again after the first write that replaced it: only a later look at
-/// another value contradicts the answer.
+/// `put 2` is repeated after the first `put 4`, so only the later read of 4 proves that the read of
+/// 2 is stale.
 #[test]
 fn a_stale_read_is_contradicted_by_what_came_last() {
     shows(
@@ -172,7 +173,7 @@ fn a_stale_read_is_contradicted_by_what_came_last() {
     );
 }
 
-/// Of two completed writes every read sees only one.
+/// Both writes completed before either read started, so the reads must agree.
 #[test]
 fn two_who_look_at_once_see_the_same() {
     shows(

@@ -1,21 +1,23 @@
-//! The search against all orders there are: on small histories both must say the same.
+//! Property tests that compare the checker with an enumeration of all orders. Values are chosen so
+//! that appends overlap, as in `a`, `ab` and `aba`.
 
 use crate::reference::{Held, apply, brute_force};
 use proptest::prelude::*;
 use squall_history::{History, Linearizable, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
-/// One operation in a compact form, to be drawn.
+/// The random parameters of one operation.
 #[derive(Clone, Debug)]
 struct Drawn {
     what: u8,
     value: u8,
     expect: u8,
-    /// What it saw, or whether it swapped.
+    /// Selects the result of a read or compare-and-swap.
     seen: u8,
-    /// 0 to 9: unknown below `unknown`, failed at 9.
+    /// Selects the outcome: values below the test's `unknown` threshold are unknown, and 9 is a
+    /// failure.
     luck: u8,
-    /// How many moments it stays open.
+    /// The number of later invocations that the operation overlaps.
     length: u8,
 }
 
@@ -66,11 +68,11 @@ fn drawn(values: u8) -> impl Strategy<Value = Drawn> {
     })
 }
 
-/// Answers as a store would give them that takes operations in some order, with a few lies: random
-/// answers alone are nearly always wrong.
+/// Builds a history whose responses mostly come from a real execution. Purely random responses
+/// would almost never be linearizable.
 fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
     let mut held: Held = None;
-    // Each takes effect at a moment of its own while it is open.
+    // Pick a linearization point within each operation's interval.
     let point =
         |n: usize, d: &Drawn| n * 10 + 1 + usize::from(d.length) * usize::from(d.expect) * 10 / 7;
     let mut order: Vec<usize> = (0..drawn.len()).collect();
@@ -109,7 +111,7 @@ fn same_answer(history: &History) -> Result<bool, TestCaseError> {
         Linearizable::Yes => prop_assert!(expected, "yes, but there is no order"),
         Linearizable::No(violation) => {
             prop_assert!(!expected, "no, but there is an order");
-            // What is shown must be wrong on its own, or with the rest taken as open.
+            // The reported operations must be non-linearizable by themselves.
             let shown = &violation.ops;
             let operations = history.operations.iter().filter(|o| shown.contains(&o.id));
             let part = History { initial: None, operations: operations.cloned().collect() };

@@ -1,11 +1,11 @@
-//! All small histories of three clients and two values: every order of calls and returns, every
-//! answer, every operation that may stay open. Clients and values that only differ by name are
-//! taken once.
+//! Enumerates small histories of three clients and two values, with every interleaving, every
+//! response, and any set of operations left open. Histories that differ only in the names of
+//! clients or values are checked once.
 //!
-//! * Of a register: all of up to four operations, and one of 199 of those with five.
-//! * Of a store with all its operations: all of up to three, and one of 97 of those with four.
-//! * Of both, up to twelve operations, four of each client: walks through the same tree, which has
-//!   far too many branches (beyond 10^15) to take them all.
+//! * For a register, all histories of up to three operations are checked, plus a sample of longer
+//!   ones. A test scale of 10 or more covers all with four operations, and one in 199 with five.
+//! * For a key-value store, each of these sizes is one less, and the final sample is one in 97.
+//! * Histories of twelve operations are far too many to enumerate, so random walks sample them.
 
 use crate::reference::wing_gong_lowe;
 use squall_history::linearizability::{Decision, Limits, Method, decide};
@@ -16,23 +16,24 @@ use squall_system::{Op, Output, ReadPath};
 const CLIENTS: usize = 3;
 const OPERATIONS_OF_A_CLIENT: usize = 4;
 
-/// Which operations there are on the key.
+/// The operations that clients may use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OpSet {
     Register,
     Store,
 }
 
-/// A history in the making.
+/// The state of the enumeration: a partial history, and the verdicts so far.
 struct Making {
     op_set: OpSet,
-    /// How many operations are all taken, and of how many more one is taken of so many.
+    /// Histories of up to `all` operations are enumerated fully. Beyond that, up to `sampled`
+    /// operations, only every `stride`-th invocation is explored.
     all: usize,
     sampled: usize,
     stride: u64,
     skipped: u64,
     operations: Vec<Operation>,
-    /// The open operation of each client that has begun.
+    /// The open operation of each client that has been active.
     open: Vec<Option<usize>>,
     seq: u64,
     right: u64,
@@ -43,7 +44,7 @@ fn value(number: usize) -> Option<bytes::Bytes> {
     VALUES[number].map(Into::into)
 }
 
-/// What can be written comes first, then what appends can make of it.
+/// Absence, the two values that clients write, and the results of appending them to each other.
 const VALUES: [Option<&str>; 7] =
     [None, Some("a"), Some("b"), Some("ab"), Some("ba"), Some("aa"), Some("bb")];
 
@@ -54,7 +55,7 @@ impl Making {
         Making { op_set, all, sampled, stride, skipped, operations, open, seq, right, wrong }
     }
 
-    /// Judges what is there, and goes on in every way.
+    /// Checks the current history, and then recursively explores every next event.
     fn go_on(&mut self) {
         if self.operations.iter().any(|o| o.returned_seq != u64::MAX) {
             self.judge();
@@ -76,7 +77,8 @@ impl Making {
         }
     }
 
-    /// What a client can ask next. The first who writes writes `a`.
+    /// Returns the operations that a client can invoke next. To break symmetry, the first write
+    /// uses `a`.
     fn choices(&self) -> Vec<Op> {
         let key = bytes::Bytes::from_static(b"x");
         let is_new = self.operations.iter().all(|o| o.op.is_read());
@@ -152,7 +154,8 @@ impl Making {
         History { initial: None, operations: self.operations.clone() }
     }
 
-    /// Goes one way through the tree, to its end. Two wrong answers of three are taken back.
+    /// Extends the history randomly until every client has completed four operations. Incorrect
+    /// responses are usually resampled, so that histories stay linearizable for a while.
     fn walk(&mut self, draw: &mut Draw) {
         self.open = vec![None; CLIENTS];
         loop {

@@ -1,4 +1,4 @@
-//! A folded history stays small, and passes only if the whole history does.
+//! Tests that pruning bounds a history's size and never hides a violation.
 
 use squall_history::linearizability::{Decision, Limits, decide};
 use squall_history::synthetic::{Draw, Mix, Shape, history};
@@ -9,7 +9,8 @@ fn passes(history: &History) -> bool {
     decide(history, Limits::new(1_000_000)) == Decision::Yes
 }
 
-/// What remains of a history that is folded after every `every` events, and the most that it held.
+/// Replays `whole`, pruning after every `every` events. Returns the remaining history and the peak
+/// number of retained operations.
 fn folded(whole: &History, every: u64, recent: usize) -> (History, usize) {
     let ends = whole.operations.iter().flat_map(|o| [(o.invoked_at, o), (o.returned_at, o)]);
     let mut events: Vec<_> = ends.collect();

@@ -1,5 +1,5 @@
-//! Histories of others: read as they are meant, refused with a line and a reason, and written so
-//! that they are read back.
+//! Tests for reading and writing history files, and for the line numbers and messages of parse
+//! errors.
 
 use squall_history::foreign::{
     self, Foreign, Format, FormatHints, Model, write_history_lines, write_jepsen_edn,
@@ -113,7 +113,7 @@ fn keys_stand_in_front_of_independent_values() {
     assert!(found.timed && !read(EDN).timed);
 }
 
-/// Two keys, and one read that timed out.
+/// A history with two keys, in which a read times out and completes with `:value nil`.
 const TIMED_OUT: &str = "{:process 0, :type :invoke, :f :write, :value [0 1]}
 {:process 0, :type :ok, :f :write, :value [0 1]}
 {:process 1, :type :invoke, :f :write, :value [1 5]}
@@ -123,7 +123,7 @@ const TIMED_OUT: &str = "{:process 0, :type :invoke, :f :write, :value [0 1]}
 {:process 1, :type :invoke, :f :read, :value [1 nil]}
 {:process 1, :type :info, :f :read, :value nil, :error :timeout}\n";
 
-/// Nobody reads.
+/// A history with two keys and no reads.
 const UNREAD: &str = "{:process 0, :type :invoke, :f :cas, :value [\"a\" [nil 1]]}
 {:process 0, :type :ok, :f :cas, :value [\"a\" [nil 1]]}
 {:process 0, :type :invoke, :f :cas, :value [\"b\" [1 2]]}
@@ -169,7 +169,7 @@ fn a_read_of_nil_says_nothing_unless_nil_is_absence() {
     assert_eq!(outcomes(&read(&format!("; squall: nil is absence\n{text}"))), ["get -"]);
 }
 
-/// The operations of three clients as fields; the nemesis and an error of two lines among them.
+/// Events in `history.txt` layout, including a nemesis event and a two-line error.
 const FIELDS: [&str; 9] = [
     "0\t:invoke\t:write\t[1 3]",
     "1\t:invoke\t:read\t[1 nil]",
@@ -182,7 +182,7 @@ const FIELDS: [&str; 9] = [
     "3\t:fail\t:read\t[1 nil]\t[11 \"not a leader\"]",
 ];
 
-/// The same operations in a log, each line with something in front.
+/// Formats [`FIELDS`] as a log whose entries start with `front`, preceded by an unrelated entry.
 fn log(front: &str) -> String {
     let lines = FIELDS.map(|fields| format!("{front}{fields}\n"));
     format!("{front}: something else\n{{:more 1}}\n{}", lines.concat())
@@ -204,7 +204,7 @@ fn the_same_operations_in_history_txt_and_in_each_log_are_the_same_history() {
         assert_eq!((found.format, found.model), (Format::JepsenLog, Model::Kv), "{front}");
         assert_eq!(found.history, txt.history, "{front}");
     }
-    // What follows from the fields is the same too: one register, with or without a cas.
+    // The model is inferred as for EDN, depending on whether there is a compare-and-swap.
     for (values, model) in
         [(["3", "nil", "[3 4]"], Model::CasRegister), (["3", "nil", "3"], { Model::Register })]
     {
@@ -242,7 +242,7 @@ fn a_line_of_text_that_is_no_operation_is_refused_with_its_line() {
             let text = format!("{front}{begin}{front}{line}");
             let found = foreign::read(text.as_bytes(), &FormatHints::default());
             match found {
-                // An entry of a log may be about something else.
+                // Logs may contain unrelated entries.
                 Ok(found) => assert!(is_plain_word && outcomes(&found) == ["put unknown"]),
                 Err(problem) => {
                     assert!(problem.message.contains(reason), "{text}: {problem}");
@@ -251,7 +251,7 @@ fn a_line_of_text_that_is_no_operation_is_refused_with_its_line() {
             }
         }
     }
-    // Only what follows an error may be its next line, and no operation is.
+    // A continuation line is allowed only after an error text, and must not look like an operation.
     let failed = format!("{begin}0\t:info\t:write\t3");
     for (end, line) in [("\n", "hello"), ("\ttimeout\n", "1\t:inv"), ("\ttimeout\n", "1")] {
         let problem =
@@ -301,7 +301,7 @@ fn of_an_unknown_operation_the_return_means_nothing() {
 
 #[test]
 fn operations_that_touch_overlap() {
-    // The get of client 2 returns at 10, when the put of client 1 is called.
+    // Client 2's get returns at time 10, exactly when client 1's put is invoked.
     let operations = read(JSON).history.operations;
     assert!(operations[1].invoked_seq < operations[0].returned_seq);
 }

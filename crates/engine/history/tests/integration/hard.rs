@@ -1,4 +1,4 @@
-//! Histories that are hard for one of the two searches, and that both together decide.
+//! Histories that defeat one of the two searches, but that the combination decides.
 
 use squall_history::foreign::{self, FormatHints};
 use squall_history::linearizability::{Decision, Explained, Limits, Method, decide, explain};
@@ -6,7 +6,7 @@ use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
-/// Jepsen's standard register: reads, writes and comparisons of five values by ten clients.
+/// The operations of Jepsen's standard register test: reads, writes and compare-and-swaps.
 const REGISTER: Mix = Mix { get: 1, put: 1, append: 0, cas: 1, delete: 0 };
 
 fn shape(operations: u64, unknown: u64, mix: Mix, values: u64, seed: u64) -> Shape {
@@ -49,7 +49,7 @@ fn what_only_the_frontier_decides_is_decided() {
     assert_eq!(by(Method::Both, 100_000_000, &history), Decision::Yes);
 }
 
-/// So many writes that never return, and reads that see some of them.
+/// Builds `count` writes that never return, followed by `count` reads. Read `i` returns `seen(i)`.
 fn open_writes(count: u64, seen: impl Fn(u64) -> u64) -> History {
     let key = || bytes::Bytes::from_static(b"k");
     let value = |number: u64| bytes::Bytes::from(number.to_string());
@@ -86,7 +86,7 @@ fn there_is_no_limit_on_open_operations() {
     for count in [150, 200, 1_000] {
         let possible = open_writes(count, |read| read % 5);
         assert_eq!(by(Method::Both, 50_000_000, &possible), Decision::Yes, "{count}");
-        // Of each value there is one write too few.
+        // Without the first write, there are too few writes of 0 to explain the reads.
         let mut impossible = open_writes(count, |read| read % 5);
         let place = impossible.operations.iter().position(|o| o.id.client == 10);
         impossible.operations.remove(place.expect("the first write"));
@@ -95,7 +95,8 @@ fn there_is_no_limit_on_open_operations() {
     }
 }
 
-/// Comparisons of unknown outcome, all open at once, and reads that need some of them.
+/// Builds 40 concurrent compare-and-swaps with unknown outcomes, followed by 12 reads of random
+/// values.
 fn open_comparisons(seed: u64) -> History {
     let mut draw = Draw::new(seed);
     let line = |process: u64, kind: &str, f: &str, value: String| {

@@ -1,5 +1,5 @@
-//! False answers in correct histories: each is found, has the right name, and is shown with few
-//! operations.
+//! Tests that every injected anomaly is detected, classified correctly, and reported with a small
+//! counterexample.
 
 use crate::reference::wing_gong_lowe;
 use squall_history::History;
@@ -8,7 +8,7 @@ use squall_history::synthetic::{Draw, Lie, Mix, Shape, history, inject};
 
 const LIES: usize = 200;
 
-/// Operations of a counterexample, in the median.
+/// The limit on the median number of operations in a counterexample.
 const MEDIAN_MAX: usize = 6;
 
 fn shape(lie: Lie, seed: u64) -> Shape {
@@ -34,7 +34,7 @@ fn limits() -> Limits {
     Limits::new(20_000_000)
 }
 
-/// Without any one of its operations, what is shown can be explained, or lacks what was seen.
+/// Asserts that the reference checker rejects the counterexample, if that is small enough to check.
 fn assert_minimal(history: &History, ops: &[squall_history::OpId], horizon: u64) {
     let mut part: History = History { initial: history.initial.clone(), ..History::default() };
     part.operations = history.operations.iter().filter(|o| ops.contains(&o.id)).cloned().collect();

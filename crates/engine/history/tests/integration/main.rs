@@ -1,4 +1,4 @@
-//! Integration tests of `squall-history`, linked as one binary to keep builds short.
+//! Integration tests for `squall-history`, linked into one binary to keep builds short.
 
 mod agreement;
 mod anomalies;

@@ -1,8 +1,8 @@
-//! A counterexample has nothing in it that it does not need: without any one of its operations,
-//! and without what rests on that one, the rest can be explained.
+//! Tests that counterexamples are minimal: removing any operation, along with its dependents, must
+//! leave a linearizable history.
 //!
-//! A read rests on the write that it saw: without the write, the read alone is wrong, which says
-//! nothing about the history. So the two are left out together.
+//! A read depends on the write that it observed. Removing only the write would create a new
+//! violation that says nothing about the original history, so the two are removed together.
 
 use crate::reference::{disturb, wing_gong_lowe};
 use squall_history::linearizability::{Explained, Limits, explain};
@@ -10,17 +10,17 @@ use squall_history::synthetic::{Draw, Lie, Mix, Shape, history, inject};
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output, Value};
 
-/// How many counterexamples are looked at, of each kind.
+/// The number of counterexamples that each test examines per unit of test scale.
 const LOOKED_AT: u64 = 400;
-/// The simple search takes too long with more.
+/// The largest history that the reference checker supports.
 const OPERATIONS_MAX: usize = 64;
 
-/// What the store is shown to hold, of a history in which nothing is wrong.
+/// The writes that an operation's response depends on.
 enum Rests<'a> {
     OnNothing,
-    /// On the operation that made this value.
+    /// The writers of this value.
     On(Option<&'a [u8]>),
-    /// On the operation that made any value.
+    /// Any write, as for a compare-and-swap mismatch.
     OnAnything,
 }
 
@@ -35,7 +35,7 @@ fn rests(operation: &Operation) -> Rests<'_> {
     }
 }
 
-/// Whether `operation` may have found what `write` left.
+/// Returns whether `operation` may have observed the effect of `write`.
 fn rests_on(operation: &Operation, write: &Operation, appends: bool) -> bool {
     let found = match rests(operation) {
         Rests::OnNothing => return false,
@@ -55,7 +55,7 @@ fn rests_on(operation: &Operation, write: &Operation, appends: bool) -> bool {
     }
 }
 
-/// Without the operation at `place`, and without what rests on it.
+/// Removes the operation at `pos` and, transitively, all that depend on it.
 fn without(part: &History, place: usize) -> History {
     let appends = part.operations.iter().any(|o| matches!(o.op, Op::Append { .. }));
     let mut gone = vec![part.operations[place].clone()];
@@ -72,7 +72,7 @@ fn without(part: &History, place: usize) -> History {
     }
 }
 
-/// The minimal part of a history, as a history; none if it is linearizable.
+/// Returns the checker's counterexample as a history, or `None` if there is no violation.
 fn shown(history: &History) -> Option<History> {
     let Explained::No(proof) = explain(history, Limits::new(20_000_000), &mut |_, _| true) else {
         return None;
@@ -96,8 +96,8 @@ fn shown(history: &History) -> Option<History> {
     Some(History { initial: history.initial.clone(), operations })
 }
 
-/// The part as it binds behind `start`, where the key may hold anything: what was under way then
-/// may have happened before.
+/// Turns `part` into a window that begins after `start`. Updates that were in flight then become
+/// optional.
 fn window(part: &History, start: u64) -> History {
     let mut operations = part.operations.clone();
     operations.retain(|o| {
@@ -110,7 +110,7 @@ fn window(part: &History, start: u64) -> History {
     History { initial: None, operations }
 }
 
-/// Whether a window can be explained by something that the key held before.
+/// Returns whether `window` is linearizable from some initial value.
 fn from_anywhere(window: &History) -> bool {
     let mut beginnings = vec![None, Some("something else".into())];
     for operation in &window.operations {
@@ -131,12 +131,12 @@ fn from_anywhere(window: &History) -> bool {
         .any(|initial| wing_gong_lowe(&History { initial, operations: operations.clone() }))
 }
 
-/// Whether each operation is needed: without it, and what rests on it, the rest can be explained.
+/// Returns whether removing any one operation and its dependents makes `part` satisfy `explained`.
 fn all_are_needed(part: &History, explained: impl Fn(&History) -> bool) -> bool {
     (0..part.operations.len()).all(|place| explained(&without(part, place)))
 }
 
-/// Whether the part is the end of a history that no beginning explains, and needs all it has.
+/// Returns whether `part` is a minimal non-linearizable window for some start.
 fn is_minimal_window(part: &History) -> bool {
     let first_return = part.operations.iter().map(|o| o.returned_seq).min().expect("an operation");
     (0..first_return).any(|start| {
@@ -184,7 +184,7 @@ fn of_a_lie_nothing_is_shown_that_is_not_needed() {
     }
 }
 
-/// Where the same values are written again and again.
+/// Repeated values make many writes possible sources, so these counterexamples often need a window.
 #[test]
 fn of_few_values_nothing_is_shown_that_is_not_needed() {
     let mut sizes = Vec::new();

@@ -1,5 +1,5 @@
-//! Objects that clients call, judged against the definition: all orders of a small history, with states
-//! of their own.
+//! Compares the search for objects with independent implementations of each model and an
+//! enumeration of all orders.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -8,7 +8,7 @@ use squall_history::linearizability::{Decision, Explained, Limits, decide, expla
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Call, Op, Output, Random, ReadPath, model};
 
-/// Random numbers (*splitmix64*).
+/// A SplitMix64 generator.
 struct Draw(u64);
 
 impl Random for Draw {
@@ -20,7 +20,7 @@ impl Random for Draw {
     }
 }
 
-/// What an object holds.
+/// The reference implementation of each built-in model.
 #[derive(Clone, Debug)]
 enum State {
     Queue(VecDeque<String>),
@@ -42,7 +42,7 @@ impl State {
         }
     }
 
-    /// Does what is asked, and returns the answer; empty for none.
+    /// Executes a call and returns its result, which is empty if there is none.
     fn call(&mut self, call: &str, argument: &str) -> String {
         match self {
             State::Queue(items) => match call {
@@ -105,7 +105,7 @@ impl State {
     }
 }
 
-/// The definition: some order of those that happened explains every answer.
+/// Returns whether some order of the operations in `left` produces every recorded response.
 fn has_order(state: &State, left: &[&Operation]) -> bool {
     let Some(first_return) = left.iter().map(|o| o.returned_seq).min() else { return true };
     if first_return == u64::MAX {
@@ -119,7 +119,7 @@ fn has_order(state: &State, left: &[&Operation]) -> bool {
         let is_right = match &next.outcome {
             Outcome::Ok { output: Output::Value(answer), .. } => {
                 let answer = answer.as_deref().unwrap_or_default();
-                // A counter that was never called is zero.
+                // A counter that has never been modified is absent, which reads as zero.
                 let is_zero = matches!(state, State::Counter(0)) && answer.is_empty();
                 answer == right.as_bytes() || is_zero && right == "0"
             }
@@ -130,7 +130,7 @@ fn has_order(state: &State, left: &[&Operation]) -> bool {
     })
 }
 
-/// Operations of three clients, most of them with answers that some order gives.
+/// Generates a short history of three clients, in which most responses are correct.
 fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
     let mut state = State::of(model.name());
     let mut operations: Vec<Operation> = Vec::new();
@@ -148,7 +148,8 @@ fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
         };
         let text = Call::text(model, &asked);
         let call = Call::parse(&text).expect("a call");
-        // The order of the loop is one that real time may forbid: then the answer may be wrong.
+        // Calls execute in loop order. That may contradict real-time order, which yields further
+        // violations.
         let mut answer = state.call(call.kind.name, call.argument);
         if draw.below(8) == 0 {
             answer = ["", "1", "true", "2.1", "r0="][draw.below(5) as usize].to_owned();
@@ -202,7 +203,7 @@ fn calls_are_read_back_from_edn() {
             let history = drawn(model, &mut draw);
             let all: Vec<&Operation> = history.operations.iter().collect();
             if !has_order(&State::of(model.name()), &all) {
-                // Some wrong answers have no form in EDN.
+                // EDN can't represent some of the malformed responses.
                 continue;
             }
             let mut text = Vec::new();

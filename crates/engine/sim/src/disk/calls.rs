@@ -1,12 +1,15 @@
-//! Calls that are answered before they are performed.
+//! Synchronous file calls, which return their result before the simulation performs them.
 //!
-//! A program that calls its operating system wants the result at once. The world performs the
-//! operation later, when its turn has come and its time has passed; the node may crash before. So
-//! there are two disks: this one has what has been performed, and a copy runs ahead of it and has all
-//! that the node asked for. Both go through the same operations with the same random words, rates and
-//! room, so the copy tells the future. There is no copy before the first call.
+//! Code that uses a blocking file API needs each result immediately. In virtual time, however, the
+//! operation happens later, after its latency has passed, and the node may crash before then.
 //!
-//! **Invariant:** when all calls are performed, the disk and the copy hold the same files.
+//! The disk therefore keeps a *lookahead* copy of itself, created on the first call. A call is
+//! applied to the copy at once, which yields its result and serves the node's reads. The
+//! operation's random words, outcome and capacity limit are recorded. When the simulator later
+//! performs the operation on the real disk, it reuses that record, and so gets the same result.
+//!
+//! Once all pending calls have been performed, the disk and the copy hold the same files. After a
+//! crash, the copy and the pending calls are discarded.
 
 use std::collections::VecDeque;
 
@@ -16,37 +19,39 @@ use super::fate::{Fate, OperationDraws};
 use super::fault::OperationKind;
 use super::{Disk, InjectedFault};
 
-/// What the node knows already.
+/// The state of a disk's synchronous calls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
-    /// The disk as it is after all calls.
+    /// The lookahead copy, in which all pending calls have taken effect.
     ahead: Option<Box<Disk>>,
-    /// What was answered and is not performed, in order.
+    /// The calls that have returned but haven't been performed, oldest first.
     answered: VecDeque<Answered>,
-    /// Calls so far.
+    /// The total number of calls, used to number them.
     count: u64,
 }
 
-/// How one operation ends.
+/// The recorded outcome of a call that hasn't been performed yet.
 #[derive(Clone, Debug)]
 struct Answered {
     number: u64,
     draws: OperationDraws,
     fate: Fate,
-    /// Bytes that all files might hold then.
+    /// The disk's capacity at the time of the call.
     limit: u64,
-    /// What struck it.
+    /// The faults that fired during the call.
     injected: Vec<InjectedFault>,
 }
 
 impl Disk {
-    /// Decides how a file effect ends, by the faults that are on now, and lets the node see the files
-    /// as they will be. To be followed by [`Disk::perform`] of the same effects in the same order, or
-    /// by the end of the node.
+    /// Returns the result of a file operation immediately, based on the faults that are active now.
+    ///
+    /// Reads see the operation's effect at once, but crashes don't until it has been performed. The
+    /// caller must pass the same operations to [`Disk::perform`] in the same order, or abandon them
+    /// with [`Disk::discard_pending_calls`].
     ///
     /// # Panics
     ///
-    /// As [`Disk::perform`].
+    /// Panics in the same cases as [`Disk::perform`].
     pub fn call(&mut self, effect: &FileEffect) -> DiskAnswer {
         assert!(effect.is_disk(), "{} is not about a file", effect.name());
         let draws = OperationDraws::draw(&mut self.fates);
@@ -67,7 +72,8 @@ impl Disk {
         DiskAnswer { number, result }
     }
 
-    /// What was answered and has not been performed by now never will be.
+    /// Abandons the calls that have returned but haven't been performed, for example because the
+    /// node crashed.
     pub fn forget_calls(&mut self) {
         if !self.calls.answered.is_empty() {
             self.calls.answered.clear();
@@ -75,7 +81,8 @@ impl Disk {
         }
     }
 
-    /// The disk as the node sees it.
+    /// Returns the disk that the node's reads see: the lookahead copy while calls are pending, and
+    /// `self` otherwise.
     #[inline]
     pub(super) fn seen(&self) -> &Disk {
         match &self.calls.ahead {
@@ -84,13 +91,13 @@ impl Disk {
         }
     }
 
-    /// Performs what was answered, just so.
+    /// Performs a pending call with its recorded outcome, unless the node crashes during it.
     pub(super) fn perform_called(
         &mut self,
         called: &Called,
         crashes: bool,
     ) -> Result<u64, DiskError> {
-        // What is missing in between was taken from the node's effects, by a flaw.
+        // An injected bug may have removed calls from the node's effect queue. Skip their records.
         let answered = loop {
             let next = self.calls.answered.pop_front().expect("a call that was answered");
             assert!(next.number <= called.number, "call {} is performed late", called.number);
@@ -110,14 +117,14 @@ impl Disk {
         if !crashes {
             let error = result.err();
             assert!(error == called.error, "{:?} was answered, now {error:?}", called.error);
-            // The fault that struck it may be over.
+            // The fault may have ended since the call, so report what was recorded then.
             self.injected.truncate(struck);
             self.injected.extend(injected);
         }
         result
     }
 
-    /// What is performed without a call changes the copy too, if there is one.
+    /// Applies an operation that didn't come from a call to the lookahead copy, if there is one.
     #[inline]
     pub(super) fn follow<M>(&mut self, effect: &Effect<M>, draws: OperationDraws, fate: Fate) {
         if let Some(ahead) = &mut self.calls.ahead {
@@ -126,7 +133,8 @@ impl Disk {
         }
     }
 
-    /// The copy no longer tells the future: something else has changed the files.
+    /// Discards the lookahead copy, because the files have changed in a way that it doesn't
+    /// reflect.
     pub(super) fn lose_copy(&mut self) {
         self.calls.ahead = None;
     }

@@ -1,56 +1,52 @@
-//! One change of a file's content that is not durable, and how to undo and redo it.
-//!
-//! One copy of the bytes is enough. A write keeps what it overwrote, an append nothing but the
-//! old length, a truncation what it cut off. Undoing a write uncovers just what it had written, so
-//! that it can be applied again.
-
 use super::Loss;
 use super::fate::{OperationDraws, Survival, Tear};
 
-/// A change that is not durable.
+/// An unsynced change to a file's content.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) draws: OperationDraws,
     pub(super) state: State,
-    /// Whether a lying sync has called the change durable.
+    /// Whether a lying sync reported this change as durable.
     pub(super) promised: bool,
     pub(super) kind: Kind,
 }
 
-/// Whether a change will become durable.
+/// The durability of a change that is still in the undo log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// A sync will make the change durable.
+    /// The change is only in the cache. A sync will make it durable.
     Dirty,
-    /// It is durable, but an earlier one is not.
+    /// The change is durable, but stays in the log because an earlier change may need to be undone.
     Settled,
-    /// A failed sync has dropped it: it is shown, and no sync will make it durable.
+    /// A failed sync marked the change clean without writing it. It is still visible, but no later
+    /// sync will make it durable.
     Dropped,
 }
 
-/// What was changed.
+/// The undo record of a change. It stores only the bytes that the change removed from the cache, so
+/// an append needs no copy of its data.
 #[derive(Clone, Debug)]
 pub(super) enum Kind {
-    /// Bytes were written from `start` to `end`.
+    /// A write to the range `start..end`.
     Write {
         start: usize,
         end: usize,
-        /// The file's length before.
+        /// The file's length before the write.
         old_len: usize,
-        /// The bytes from `start` on before the write; empty for an append. Once undone: the bytes
-        /// that were written.
+        /// The overwritten bytes, which are none for an append. [`ChangeKind::undo`] replaces them
+        /// with the written bytes, so that the write can be reapplied.
         bytes: Vec<u8>,
     },
-    /// The file was cut to `len`.
+    /// A truncation to `len` bytes.
     Truncate {
         len: usize,
-        /// The bytes that were cut off.
+        /// The bytes that were removed.
         tail: Vec<u8>,
     },
 }
 
 impl Kind {
-    /// Bytes that were written.
+    /// Returns the number of bytes that the change wrote.
     pub(super) fn bytes(&self) -> u64 {
         match self {
             Kind::Write { start, end, .. } => (end - start) as u64,
@@ -58,7 +54,7 @@ impl Kind {
         }
     }
 
-    /// Takes the change back, the last one first.
+    /// Reverts the change in `data`. Changes must be undone from newest to oldest.
     pub(super) fn undo(&mut self, data: &mut Vec<u8>) {
         match self {
             Kind::Write { start, end, old_len, bytes } => {
@@ -78,7 +74,7 @@ impl Kind {
         }
     }
 
-    /// How many sectors it concerns, each of which may survive alone.
+    /// Returns the number of sectors that an undone change touches.
     pub(super) fn sectors(&self, sector: usize) -> usize {
         match self {
             Kind::Write { start, bytes, .. } => {
@@ -88,8 +84,8 @@ impl Kind {
         }
     }
 
-    /// Applies the change again, to a file in which earlier changes may be missing. Whether all
-    /// of it survived.
+    /// Reapplies the surviving part of an undone change, and records the rest in `loss`. Returns
+    /// whether all of it survived.
     pub(super) fn redo(
         &self,
         survival: Survival,
@@ -131,7 +127,7 @@ pub(super) fn put(data: &mut Vec<u8>, start: usize, bytes: &[u8]) {
     data[start..end].copy_from_slice(bytes);
 }
 
-/// Writes those sectors of `bytes` that are spared; returns how many bytes that is.
+/// Writes the sectors of `bytes` that survive `tear`, and returns their total size.
 fn put_torn(data: &mut Vec<u8>, start: usize, bytes: &[u8], sector: usize, tear: Tear) -> usize {
     let end = start + bytes.len();
     let (first, last) = (start / sector, end.div_ceil(sector));

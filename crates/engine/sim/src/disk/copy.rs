@@ -1,24 +1,24 @@
-//! Copies of all files of a disk: a backup that is put back, or the directory of another node.
-
 use squall_system::FilePath;
 
 use super::inode::Inode;
 use super::names::InodeId;
 use super::{Disk, DiskFault};
 
-/// The files of a disk as the operating system showed them at one moment.
+/// A point-in-time copy of all files on a disk, used to simulate restoring a backup or cloning
+/// another node's data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskCopy(Vec<(FilePath, Vec<u8>)>);
 
 impl Disk {
-    /// Copies all files, what is not durable included.
+    /// Copies all files, including their unsynced content.
     #[must_use]
     pub fn copy(&self) -> DiskCopy {
         let file = |(path, id): (&FilePath, _)| (path.clone(), self.inode(id).content().to_vec());
         DiskCopy(self.names.iter().map(file).collect())
     }
 
-    /// Replaces all files by those of a copy, durably. Its node may not notice that it lost something.
+    /// Durably replaces all files with those in the image. If that changes anything, it counts as
+    /// [silent data loss](Disk::has_lost_silently).
     pub fn restore(&mut self, copy: &DiskCopy) {
         self.lost_silently |= self.copy() != *copy;
         self.clear();

@@ -1,5 +1,3 @@
-//! Setting faults, and damage that is done to what is at rest.
-
 use squall_system::{DiskError, Effect, FilePath, Nanos};
 
 use super::fate::OperationDraws;
@@ -8,18 +6,18 @@ use super::names::{InodeId, Names};
 use super::{Disk, DiskFault, InjectedFault, Loss, PathPrefix, Rates};
 use crate::chance::{Stream, mix, scale};
 
-/// What is wrong with a disk while a fault is on.
+/// The way in which a disk misbehaves while a fault is active. The default has no effect.
 #[derive(Clone, Debug)]
 pub struct Trouble {
-    /// How often operations go wrong.
+    /// The probabilities that operations fail.
     pub rates: Rates,
-    /// Bytes by which all files together may still grow.
+    /// The free space that remains when the fault starts, in bytes. `None` sets no limit.
     pub room: Option<u64>,
-    /// Operations take so many times as long.
+    /// The factor by which latencies are multiplied.
     pub times: u32,
-    /// A sync takes so long, at least.
+    /// The minimum latency of a sync, in nanoseconds.
     pub sync: Nanos,
-    /// The files that `rates` and `times` are about, if not all.
+    /// The files that the rates and latencies apply to, or `None` for all files.
     pub files: Option<PathPrefix>,
 }
 
@@ -29,27 +27,31 @@ impl Default for Trouble {
     }
 }
 
-/// A fault that is on.
+/// A fault that has been set and not yet cleared.
 #[derive(Clone, Debug)]
 pub(super) struct ActiveFault {
     number: u32,
     trouble: Trouble,
-    /// Whether it has made an operation slow.
+    /// Whether the fault has been reported as slowing an operation. It is reported only once.
     has_slowed: bool,
-    /// Bytes that all files may hold meanwhile.
+    /// The disk's capacity while the fault is active, in bytes.
     limit: Option<u64>,
 }
 
 impl ActiveFault {
-    /// Whether it is about this file or directory.
+    /// Returns whether the fault applies to the file or directory at `path`.
     fn meets(&self, path: &str) -> bool {
         self.trouble.files.as_ref().is_none_or(|files| files.matches(path))
     }
 }
 
-/// Faults that last.
 impl Disk {
-    /// Turns a fault on. Of several, the worst counts.
+    /// Activates a fault under the id `number`. If several faults are active, the worst value of
+    /// each setting applies.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `number` is 0 or a rate exceeds one million.
     pub fn set_fault(&mut self, number: u32, trouble: Trouble) {
         assert!(number > 0, "0 is the number of the disk's own options");
         let limit = trouble.room.map(|room| self.used.saturating_add(room));
@@ -57,13 +59,14 @@ impl Disk {
         self.settle_faults();
     }
 
-    /// Turns a fault off; what it did stays.
+    /// Deactivates the fault `number`. Any damage that it caused remains.
     pub fn clear_fault(&mut self, number: u32) {
         self.faults.retain(|fault| fault.number != number);
         self.settle_faults();
     }
 
-    /// Turns all faults off, those of the disk's own options, too.
+    /// Deactivates all faults, including the fault rates, stalls and capacity limit from the disk's
+    /// options.
     pub fn heal(&mut self) {
         self.faults.clear();
         self.own_rates = Rates::default();
@@ -74,32 +77,32 @@ impl Disk {
         assert!(is_sound, "a healed disk has {:?} and room for {} bytes", self.rates, self.limit);
     }
 
-    /// Whether a fault is on.
+    /// Returns whether any fault from [`Disk::set_fault`] is active.
     #[must_use]
     pub fn is_faulty(&self) -> bool {
         !self.faults.is_empty()
     }
 
-    /// Takes the faults that struck since the last call, in order.
+    /// Returns the faults that have fired since the previous call, oldest first.
     pub fn take_injected(&mut self) -> Vec<InjectedFault> {
         std::mem::take(&mut self.injected)
     }
 
-    /// Whether no fault has struck since [`Disk::take_injected`].
+    /// Returns `true` if no fault has fired since the last call to [`Disk::take_injected`].
     #[inline]
     #[must_use]
     pub fn is_quiet(&self) -> bool {
         self.injected.is_empty()
     }
 
-    /// Whether something is gone that the disk had called durable, other than by visible damage:
-    /// a lying sync or a misdirected write took it. Its node may not notice.
+    /// Returns whether the disk has lost durable data in a way that the node may be unable to
+    /// detect: through a lying sync, a misdirected write or a restored image.
     #[must_use]
     pub fn has_lost_silently(&self) -> bool {
         self.lost_silently
     }
 
-    /// Bytes of all files.
+    /// Returns the total size of all files, in bytes.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.used
@@ -113,13 +116,13 @@ impl Disk {
         self.rates.assert_valid();
     }
 
-    /// How often operations on a file go wrong.
+    /// Returns the effective fault rates for the file at `path`.
     pub(super) fn rates_on(&self, path: &str) -> Rates {
         let here = self.faults.iter().filter(|fault| fault.meets(path));
         here.map(|fault| fault.trouble.rates).fold(self.own_rates, Rates::max)
     }
 
-    /// How long an operation takes that would take `usual`.
+    /// Applies the slowest active fault to an operation whose normal latency is `usual`.
     pub(super) fn slowed<M>(&mut self, effect: &Effect<M>, usual: Nanos) -> Nanos {
         let path = effect.path();
         let time = |trouble: &Trouble| {
@@ -137,13 +140,14 @@ impl Disk {
         slowed
     }
 
-    /// Records a fault.
+    /// Records that a fault fired, and attributes it to the newest active fault that can have
+    /// caused it.
     pub(super) fn record_fault(&mut self, what: DiskFault, path: FilePath, bytes: u64) {
         let owner = self.faults.iter().rev().find(|fault| {
             let rates = &fault.trouble.rates;
             match what {
                 DiskFault::Full => fault.limit == Some(self.limit),
-                // Of a directory, which drops nothing.
+                // On a directory, `sync_drops` also shows up as `SyncKeeps`.
                 DiskFault::SyncKeeps => {
                     rates.sync_keeps.max(rates.sync_drops) > 0 && fault.meets(&path)
                 }
@@ -154,17 +158,18 @@ impl Disk {
         self.injected.push(InjectedFault { what, fault, path, bytes });
     }
 
-    /// Records a fault, and returns the error of the operation.
+    /// Records that a fault fired, and returns the error that the operation reports.
     pub(super) fn fails(&mut self, what: DiskFault, path: &FilePath, bytes: u64) -> DiskError {
         self.record_fault(what, path.clone(), bytes);
         if what == DiskFault::Full { DiskError::Full } else { DiskError::Io }
     }
 }
 
-/// Damage.
 impl Disk {
-    /// Flips one bit in each of `count` places: of a random file, any byte. A short file is
-    /// struck as often as a long one, because its content matters as much.
+    /// Flips `count` random bits in the files that match `files`, or in any file if that is `None`.
+    ///
+    /// Each flip picks a non-empty file first and then a byte in it, so a small metadata file is
+    /// hit as often as a large log.
     pub fn rot(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
         self.lose_copy();
         for _ in 0..count {
@@ -176,8 +181,8 @@ impl Disk {
         }
     }
 
-    /// Makes `count` sectors unreadable until they are written again: of a file that is drawn, the
-    /// one of any byte.
+    /// Makes `count` random sectors unreadable until they are overwritten. Sectors are chosen in
+    /// the same way as bytes in [`Disk::flip_bits`].
     pub fn lose_sectors(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
         self.lose_copy();
         let sector = self.options.sector_bytes as usize;
@@ -189,17 +194,17 @@ impl Disk {
         }
     }
 
-    /// Takes everything away, as if the disk were a new one.
+    /// Deletes all files, as if the disk had been replaced.
     pub fn wipe(&mut self) {
         let used = self.used;
         self.clear();
-        // The operator who put the new disk in knows what is gone.
+        // An operator who replaces a disk knows that its data is gone.
         self.lost_silently = false;
         self.assert_files();
         self.record_fault(DiskFault::Wipe, String::new().into(), used);
     }
 
-    /// No file is left.
+    /// Removes all files without recording a fault.
     pub(super) fn clear(&mut self) {
         self.lose_copy();
         self.names = Names::default();
@@ -209,8 +214,9 @@ impl Disk {
         [self.used, self.dirty_bytes] = [0, 0];
     }
 
-    /// A write lands in a sector of some file instead of its own place, or where no file is. Its
-    /// own place stays as it was; if the file grew, it reads as zeros.
+    /// Performs a misdirected write. The data overwrites a random sector of some file, or is lost
+    /// entirely. The intended range keeps its old content, and reads as zeros where it extends the
+    /// file.
     pub(super) fn misdirect(
         &mut self,
         path: &FilePath,
@@ -239,7 +245,8 @@ impl Disk {
         self.record_fault(DiskFault::Misdirect, path.clone(), data.len() as u64);
     }
 
-    /// A sync fails and takes what is dirty for clean.
+    /// Marks a file's dirty data clean after a failed sync. With `evicts`, the cache is also
+    /// reloaded from the disk, so any loss becomes visible immediately.
     pub(super) fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
         let dirty = self.inode(id).dirty_bytes();
         let all = self.dirty_bytes;
@@ -262,7 +269,7 @@ impl Disk {
         self.used = lengths.sum();
     }
 
-    /// A file that is drawn, and the place of a byte of it.
+    /// Picks a non-empty file uniformly, and then an offset in it.
     fn byte_of_a_file(
         &self,
         bits: u64,
@@ -277,7 +284,7 @@ impl Disk {
         Some((path.clone(), id, scale(mix(bits), len) as usize))
     }
 
-    /// The file and the place in it of a byte that is drawn among all bytes of all files.
+    /// Picks a byte uniformly among the bytes of all files, and returns its file and offset.
     fn byte_at(&self, bits: u64) -> Option<(FilePath, InodeId, usize)> {
         let files = || {
             self.names.iter().map(|(path, id)| {

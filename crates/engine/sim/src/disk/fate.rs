@@ -1,42 +1,45 @@
-//! The random words of one operation, and what they decide: how much of it takes place, and what
-//! a loss of power leaves of it.
+//! The random decisions about a disk operation: how much of it executes, and how much of it
+//! survives a power failure.
 
 use super::DiskOptions;
 use crate::chance::{Stream, hits, mix, scale};
 
-/// The words of one operation. Those that decide after a loss of power stay with the change.
+/// The four random words of one operation. An unsynced change keeps them until a sync or a power
+/// failure.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OperationDraws {
-    /// Whether the change survives a loss of power, and else, whether it is torn.
+    /// Decides whether the change survives a power failure, is torn or is lost.
     pub(super) survive: u64,
-    /// Which sectors of a torn write survive.
+    /// Decides which sectors of a torn write survive, and whether an interrupted sync reaches the
+    /// change.
     pub(super) sectors: u64,
-    /// How far the operation gets if a crash falls inside it.
+    /// Decides how far the operation gets if the node crashes during it.
     pub(super) inside: u64,
-    /// Which faults strike it.
+    /// Decides which faults fire.
     pub(super) fault: u64,
 }
 
-/// How much of an operation takes place.
+/// The way in which a disk operation executes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fate {
-    /// All of it.
+    /// The operation executes normally.
     Whole,
-    /// Some of it, chosen by these bits; then the node crashes.
+    /// The node crashes during the operation. The random bits decide how far it gets.
     Inside(u64),
-    /// An error of the medium; of a write, perhaps a prefix, chosen by these bits.
+    /// The operation fails with EIO. The random bits decide whether a write stores a prefix first.
     Fails(u64),
-    /// A sync fails: what was dirty stays so.
+    /// A sync fails, and the data stays dirty.
     Keeps,
-    /// A sync fails: what was dirty counts as clean, and is perhaps no longer shown.
+    /// A sync fails, and the data is marked clean. With `evicts`, it is also dropped from the
+    /// cache.
     Drops { evicts: bool },
-    /// A sync does nothing.
+    /// A sync reports success without making anything durable.
     Lies,
-    /// A write goes elsewhere, chosen by these bits.
+    /// A write goes to the wrong location, which the random bits select.
     Misdirected(u64),
 }
 
-/// What a loss of power does to one change.
+/// The effect of a power failure on one unsynced change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Survival {
     Whole,
@@ -44,19 +47,19 @@ pub(super) enum Survival {
     Vanished,
 }
 
-/// Which sectors of a write survive.
+/// Selects the sectors of a torn write that survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tear {
-    /// These bits choose.
+    /// Each sector survives with probability one half, decided by these random bits.
     Drawn(u64),
-    /// The first half.
+    /// The first half of the sectors survives.
     Start,
-    /// The second half.
+    /// The second half of the sectors survives.
     End,
 }
 
 impl Tear {
-    /// Whether a sector survives, of a write to those from `first` to before `end`.
+    /// Returns whether `sector` survives, in a write that covers the sectors `first..end`.
     pub(super) fn spares(self, sector: usize, first: usize, end: usize) -> bool {
         match self {
             Tear::Drawn(bits) => mix(bits ^ sector as u64) & 1 == 1,
@@ -66,26 +69,27 @@ impl Tear {
     }
 }
 
-/// What decides which changes a loss of power takes.
+/// The strategy that decides which changes survive a power failure.
 pub(super) enum Survivors<'a> {
-    /// The words that each change drew.
+    /// Use each change's random words with the probabilities in these options.
     Drawn(&'a DiskOptions),
-    /// One of all possible outcomes, by its number: a change is a digit of it.
+    /// Decode an outcome number as a mixed-radix integer that has one digit per change.
     Chosen {
-        /// What is left of the number.
+        /// The digits that haven't been consumed yet.
         number: u64,
-        /// How many outcomes the changes so far have.
+        /// The product of the radixes so far.
         outcomes: u64,
     },
 }
 
 impl Survivors<'_> {
-    /// The outcome with this number, from 0: there nothing survives.
+    /// Selects the outcome with this number. In outcome 0, nothing survives.
     pub(super) fn outcome(number: u64) -> Self {
         Survivors::Chosen { number, outcomes: 1 }
     }
 
-    /// How many outcomes there were, if one was chosen.
+    /// Returns the number of possible outcomes of the changes so far, or 0 if the outcome is
+    /// random.
     pub(super) fn outcomes(&self) -> u64 {
         match self {
             Survivors::Drawn(_) => 0,
@@ -93,7 +97,7 @@ impl Survivors<'_> {
         }
     }
 
-    /// Decides on a change that concerns so many sectors, and may therefore be torn or not.
+    /// Decides whether the next change, which spans `sectors` sectors, survives.
     pub(super) fn decide(&mut self, draws: OperationDraws, sectors: usize) -> Survival {
         const WAYS: [Survival; 4] = [
             Survival::Vanished,
@@ -115,7 +119,7 @@ impl Survivors<'_> {
 }
 
 impl OperationDraws {
-    /// Takes four words.
+    /// Consumes four words from `stream`.
     #[inline]
     pub(super) fn draw(stream: &mut Stream) -> Self {
         let [survive, sectors] = [stream.next_u64(), stream.next_u64()];
@@ -123,7 +127,8 @@ impl OperationDraws {
         OperationDraws { survive, sectors, inside, fault }
     }
 
-    /// The words for the name that a write creates: name and content survive independently.
+    /// Derives the words for the directory entry that a write creates, so that name and content
+    /// survive independently.
     pub(super) fn of_name(self) -> Self {
         OperationDraws { survive: mix(self.survive), sectors: mix(self.sectors), ..self }
     }
@@ -140,12 +145,12 @@ impl OperationDraws {
 }
 
 impl Fate {
-    /// How many of `len` bytes are written.
+    /// Returns how many bytes of a `len`-byte write are stored.
     #[inline]
     pub(super) fn prefix(self, len: usize) -> usize {
         let prefix = match self {
             Fate::Inside(bits) => scale(bits, len as u64 + 1) as usize,
-            // Mostly nothing is done, else some of it.
+            // One in four failed writes stores a prefix.
             Fate::Fails(bits) if bits & 3 == 0 => scale(mix(bits), len as u64) as usize,
             Fate::Fails(_) => 0,
             _ => len,
@@ -154,7 +159,7 @@ impl Fate {
         prefix
     }
 
-    /// Whether an operation that cannot be done in part is done.
+    /// Returns whether an atomic operation, such as a rename, takes effect.
     #[inline]
     pub(super) fn happens(self) -> bool {
         match self {

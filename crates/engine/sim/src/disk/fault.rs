@@ -1,21 +1,23 @@
-//! What a disk does wrong: the kinds of fault, how often they strike, and a record of each strike.
+//! The faults that a disk can inject, their rates, and the records of faults that fired.
 //!
-//! | Fault | An operation | A reader afterwards |
+//! | Fault | Effect on the operation | Effect on later reads |
 //! |---|---|---|
-//! | stall, slow | takes long | sees nothing of it |
-//! | io-error | answers EIO; of a write, a prefix may be done | sees that prefix, or EIO |
-//! | sync-keeps | a sync answers EIO, what was dirty stays dirty | sees all; a later sync saves it |
-//! | sync-drops | a sync answers EIO, what was dirty counts as clean (*fsyncgate*) | sees it until the power goes, or no longer; a later sync saves nothing |
-//! | full | answers ENOSPC; what fits of a write is done | sees that prefix |
-//! | lying-sync | a sync answers that all is durable, and nothing is | misses it after a loss of power |
-//! | bit-rot | - | finds a bit flipped |
-//! | unreadable | - | gets EIO for the file, until the sector is written again |
-//! | misdirect | a write goes elsewhere | finds zeros or the old bytes, and another file's sector overwritten |
-//! | wipe | - | finds nothing |
-//! | restore | - | finds the files of an earlier time, or of another disk |
+//! | `stall`, `slow` | It takes longer. | None |
+//! | `io-error` | It fails with EIO. A write may store a prefix. | They see the prefix. Reads can also fail. |
+//! | `sync-keeps` | A sync fails with EIO, and the data stays dirty. | None; a later sync makes the data durable. |
+//! | `sync-drops` | A sync fails with EIO, and the data is marked clean. | The data may vanish, at once or in a power failure, even after a later sync. |
+//! | `full` | A write fails with ENOSPC after storing what fits. | They see the prefix. |
+//! | `lying-sync` | A sync reports success but does nothing. | The data may vanish in a power failure. |
+//! | `bit-rot` | | They see a flipped bit. |
+//! | `unreadable` | | They fail with EIO until the sector is overwritten. |
+//! | `misdirect` | A write goes to the wrong location. | They see old data or zeros, and possibly a damaged sector elsewhere. |
+//! | `wipe` | | All files are gone. |
+//! | `restore` | | They see older files, or those of another node. |
 //!
-//! A failed sync of a directory keeps what was dirty: file systems write names through a journal,
-//! and one that cannot write it stops.
+//! `sync-drops` models the Linux behavior known as *fsyncgate* (Rebello et al., "Can Applications
+//! Recover from fsync Failures?", 2020). It doesn't apply to directories, where a failed sync
+//! always keeps the changes. File systems journal their metadata, and stop if they can't write the
+//! journal.
 
 pub use squall_system::DiskFault;
 use squall_system::{Effect, FilePath};
@@ -23,46 +25,47 @@ use squall_system::{Effect, FilePath};
 use super::fate::Fate;
 use crate::chance::{MILLION, hits, mix};
 
-/// How often operations go wrong, each in parts per million of those that it concerns.
+/// The probability of each per-operation fault, in parts per million.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rates {
-    /// Of any operation and any reading of a file: EIO.
+    /// The probability that any operation or read fails with EIO.
     pub io_error: u32,
-    /// Of a sync of a file: [`DiskFault::SyncDrops`]. Of a directory: as `sync_keeps`.
+    /// The probability of [`DiskFault::SyncDrops`] for a file sync. For a directory, it acts like
+    /// `sync_keeps`.
     pub sync_drops: u32,
-    /// Of a sync: [`DiskFault::SyncKeeps`].
+    /// The probability of [`DiskFault::SyncKeeps`] for a sync.
     pub sync_keeps: u32,
-    /// Of a sync: [`DiskFault::LyingSync`].
+    /// The probability of [`DiskFault::LyingSync`] for a sync.
     pub lying_sync: u32,
-    /// Of a write: [`DiskFault::Misdirect`].
+    /// The probability of [`DiskFault::Misdirect`] for a write.
     pub misdirect: u32,
 }
 
-/// A fault that happened.
+/// A record of a disk fault that fired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InjectedFault {
-    /// What it was.
+    /// The kind of fault.
     pub what: DiskFault,
-    /// The number under which the fault was set; 0 if it came from the disk's own options.
+    /// The number that was passed to [`Disk::set_fault`](super::Disk::set_fault), or 0 if no such
+    /// fault was the cause.
     pub fault: u32,
-    /// The file or directory concerned; empty for the whole disk.
+    /// The affected file or directory. Empty if the fault affected the whole disk.
     pub path: FilePath,
-    /// Bytes concerned: dropped, lied about, misdirected, written in front of an error.
+    /// The number of bytes affected. For a failed write, this is the length of the stored prefix.
     pub bytes: u64,
 }
 
-/// The kinds of operation that faults tell apart.
+/// The classes of operation, which determine the faults that can apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OperationKind {
     Write,
-    /// Of a name or a length.
+    /// A truncation, rename or removal.
     Change,
     Sync,
     SyncDir,
 }
 
 impl OperationKind {
-    /// The kind of a file effect.
     #[inline]
     pub(super) fn of<M>(effect: &Effect<M>) -> Self {
         match effect {
@@ -75,7 +78,7 @@ impl OperationKind {
 }
 
 impl Rates {
-    /// The rate of a kind that strikes operations; 0 for the others.
+    /// Returns the rate of a kind of fault, or 0 if that kind isn't controlled by a rate.
     #[must_use]
     pub fn of(&self, what: DiskFault) -> u32 {
         match what {
@@ -88,7 +91,7 @@ impl Rates {
         }
     }
 
-    /// No fault strikes more operations than there are.
+    /// Asserts that no rate exceeds one million.
     pub(super) fn assert_valid(&self) {
         for what in DiskFault::ALL {
             let rate = self.of(what);
@@ -96,7 +99,7 @@ impl Rates {
         }
     }
 
-    /// For each kind the higher rate.
+    /// Returns the field-wise maximum of two sets of rates.
     #[must_use]
     pub fn max(self, other: Rates) -> Rates {
         Rates {
@@ -108,7 +111,8 @@ impl Rates {
         }
     }
 
-    /// The fate of an operation with this random word.
+    /// Decides an operation's outcome from its random word. If several faults fire, the first one
+    /// checked wins.
     pub(super) fn fate(&self, word: u64, act: OperationKind) -> Fate {
         let strikes = |what| strikes(word, what, self.of(what));
         let is_sync = matches!(act, OperationKind::Sync | OperationKind::SyncDir);
@@ -131,7 +135,8 @@ impl Rates {
     }
 }
 
-/// Whether a fault of this kind and rate strikes an operation: each kind draws independently.
+/// Returns whether a fault fires at `rate`. Each kind of fault derives an independent value from
+/// `word`.
 pub(super) fn strikes(word: u64, what: DiskFault, rate: u32) -> bool {
     rate > 0 && hits((mix(word ^ (what as u64 + 1) << 32) >> 32) as u32, rate)
 }

@@ -1,25 +1,26 @@
-//! Which files of a disk a fault is about.
-
 use std::sync::Arc;
 
-/// Files whose paths begin with this text, in which `*` stands for any characters: `wal`, `snap*.tmp`.
+/// A pattern that matches the start of a file path, in which `*` matches any sequence of
+/// characters.
+///
+/// For example, `wal` matches `wal-000001`, and `snap*.tmp` matches `snapshot-3.tmp`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathPrefix(Arc<str>);
 
 impl PathPrefix {
-    /// The prefix as people write it.
+    /// Creates a pattern from its text.
     #[must_use]
     pub fn new(text: &str) -> Self {
         PathPrefix(text.into())
     }
 
-    /// What it was made of.
+    /// Returns the pattern's text.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }
 
-    /// Whether a file is meant.
+    /// Returns whether `path` starts with a match of the pattern.
     #[must_use]
     pub fn matches(&self, path: &str) -> bool {
         let mut parts = self.0.split('*');

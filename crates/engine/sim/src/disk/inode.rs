@@ -1,4 +1,4 @@
-//! The content of one file as the cache shows it, and its changes that are not durable.
+//! The cached content of a file, and the undo log of its unsynced changes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -8,25 +8,25 @@ use super::fate::{OperationDraws, Survival, Survivors};
 use super::{DiskOptions, FILE_BYTES_MAX, Loss};
 use crate::chance::mix;
 
-/// A file without its name.
+/// A file's content, independent of its name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
     data: Vec<u8>,
-    /// Changes that are not durable, the oldest first.
+    /// The undo log, oldest change first.
     dirty: Vec<Change>,
-    /// Bytes of all writes in `dirty` that a sync would make durable.
+    /// The number of written bytes that the next successful sync accounts for.
     dirty_bytes: u64,
-    /// Sectors that cannot be read.
+    /// The numbers of the sectors that fail to read.
     unreadable: BTreeSet<usize>,
 }
 
 impl Inode {
-    /// A file whose content is durable.
+    /// Creates a file whose content is already durable.
     pub(super) fn holding(data: Vec<u8>) -> Self {
         Inode { data, ..Inode::default() }
     }
 
-    /// What the operating system shows.
+    /// Returns the content as reads see it, including unsynced changes.
     #[inline]
     pub(super) fn content(&self) -> &[u8] {
         &self.data
@@ -36,14 +36,15 @@ impl Inode {
         self.dirty_bytes
     }
 
-    /// No write is dirty that is not counted. One that an interrupted sync saved still is.
+    /// Asserts that `dirty_bytes` covers all dirty writes. It may be larger, because an interrupted
+    /// sync doesn't reduce it.
     pub(super) fn assert_counted(&self) {
         let dirty = self.dirty.iter().filter(|change| change.state == State::Dirty);
         let (bytes, counted) = (dirty.map(|change| change.kind.bytes()).sum(), self.dirty_bytes);
         assert!(counted >= bytes, "{bytes} bytes are dirty, {counted} are counted");
     }
 
-    /// Writes at `offset`; a gap in front of it is filled with zeros. No bytes: no change.
+    /// Writes `data` at `offset`, filling any gap with zeros. An empty write does nothing.
     #[inline]
     pub(super) fn write(&mut self, offset: u64, data: &[u8], draws: OperationDraws) {
         if data.is_empty() {
@@ -63,7 +64,7 @@ impl Inode {
         self.push(draws, Kind::Write { start, end, old_len, bytes });
     }
 
-    /// Cuts the file to `len` bytes, if it is longer.
+    /// Truncates the file to `len` bytes, if it is longer.
     pub(super) fn truncate(&mut self, len: u64, draws: OperationDraws) {
         if len < self.data.len() as u64 {
             let len = len as usize;
@@ -72,11 +73,11 @@ impl Inode {
         }
     }
 
-    /// Makes everything durable; returns how many written bytes that concerned.
+    /// Makes all dirty changes durable, and returns the number of bytes synced.
     #[inline]
     pub(super) fn sync(&mut self) -> u64 {
         if self.dirty.iter().any(|change| change.state == State::Dropped) {
-            // A dropped change can only be undone after all later ones.
+            // Keep the log: undoing a dropped change requires undoing all later ones first.
             for change in &mut self.dirty {
                 if change.state == State::Dirty {
                     change.state = State::Settled;
@@ -88,14 +89,15 @@ impl Inode {
         std::mem::take(&mut self.dirty_bytes)
     }
 
-    /// Calls everything durable and makes nothing so; returns how many bytes the lie concerned.
+    /// Marks all changes as reported durable without syncing them. Returns the number of dirty
+    /// bytes.
     pub(super) fn promise(&mut self) -> u64 {
         self.dirty.iter_mut().for_each(|change| change.promised = true);
         self.dirty_bytes
     }
 
-    /// Takes dirty writes for clean without writing them; returns how many bytes that concerned.
-    /// The length of a file is in the journal, which drops nothing.
+    /// Marks dirty writes clean without writing them, as Linux does after a failed fsync. Returns
+    /// the number of bytes dropped. Truncations are journaled metadata, so they stay dirty.
     pub(super) fn drop_dirty(&mut self) -> u64 {
         for change in &mut self.dirty {
             if change.state == State::Dirty && matches!(change.kind, Kind::Write { .. }) {
@@ -105,7 +107,8 @@ impl Inode {
         std::mem::take(&mut self.dirty_bytes)
     }
 
-    /// The same, and what the disk holds is read anew.
+    /// Reloads the cache from the disk after a failed sync. Truncations persist, and unsynced
+    /// writes survive or are lost as in a power failure.
     pub(super) fn evict(&mut self, options: &DiskOptions, loss: &mut Loss) {
         for change in &mut self.dirty {
             if matches!(change.kind, Kind::Truncate { .. }) {
@@ -115,7 +118,7 @@ impl Inode {
         self.power_loss(&mut Survivors::Drawn(options), options.sector_bytes as usize, loss);
     }
 
-    /// Overwrites bytes without any record of it, within the length of the file.
+    /// Overwrites existing bytes, bypassing the undo log. Never extends the file.
     pub(super) fn overwrite(&mut self, start: usize, bytes: &[u8]) {
         let (end, len) = ((start + bytes.len()).min(self.data.len()), self.data.len());
         assert!(start <= len, "byte {start} of {len} is overwritten");
@@ -124,27 +127,27 @@ impl Inode {
         }
     }
 
-    /// Flips a bit.
+    /// Flips one bit, bypassing the undo log.
     pub(super) fn rot(&mut self, byte: usize, bit: u32) {
         assert!(bit < 8, "a byte has no bit {bit}");
         self.data[byte] ^= 1 << bit;
     }
 
-    /// Makes a sector unreadable until it is written again.
+    /// Makes a sector unreadable until it is overwritten.
     pub(super) fn lose_sector(&mut self, sector: usize, sector_bytes: usize) {
         let len = self.data.len();
         assert!(sector * sector_bytes < len, "sector {sector} is beyond a file of {len} bytes");
         self.unreadable.insert(sector);
     }
 
-    /// Whether every sector can be read that holds some of these bytes.
+    /// Returns whether all sectors that overlap the range `bytes` are readable.
     pub(super) fn is_readable(&self, bytes: Range<usize>, sector_bytes: usize) -> bool {
         let end = bytes.end.min(self.data.len()).div_ceil(sector_bytes);
         let start = (bytes.start / sector_bytes).min(end);
         self.unreadable.range(start..end).next().is_none()
     }
 
-    /// Heals the sectors that a write touches: the disk puts them elsewhere.
+    /// Makes the sectors that a write touches readable again, as a drive does by remapping them.
     pub(super) fn remap(&mut self, start: usize, len: usize, sector_bytes: usize) {
         if !self.unreadable.is_empty() && len > 0 {
             let touched = start / sector_bytes..=(start + len - 1) / sector_bytes;
@@ -152,7 +155,8 @@ impl Inode {
         }
     }
 
-    /// Makes some changes durable, chosen by `bits`; returns how many written bytes that concerned.
+    /// Makes a random subset of the dirty changes durable, as an interrupted sync does. Returns the
+    /// number of bytes synced.
     pub(super) fn sync_some(&mut self, bits: u64) -> u64 {
         let mut bytes = 0;
         for change in &mut self.dirty {
@@ -165,7 +169,7 @@ impl Inode {
         bytes
     }
 
-    /// Undoes every change that is not durable and applies those again that survive.
+    /// Undoes all logged changes, and then reapplies the ones that survive.
     pub(super) fn power_loss(
         &mut self,
         survivors: &mut Survivors<'_>,

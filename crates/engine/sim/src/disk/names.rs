@@ -1,8 +1,8 @@
-//! The names of files, as the operating system shows them, and how to undo what is not durable.
+//! The mapping from paths to inodes, and the undo log of its unsynced changes.
 //!
-//! A change of a name is durable after a sync of its directory. Each one that is not survives a
-//! loss of power or not, by itself; the survivors are applied in their order, and one whose
-//! file is no longer there does nothing.
+//! A creation, rename or removal becomes durable when its directory is synced. In a power failure,
+//! each unsynced change survives or is lost independently. Survivors are reapplied in their
+//! original order, and a rename or removal does nothing if its file isn't at the expected path.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,23 @@ use super::Loss;
 use super::fate::{OperationDraws, Survival, Survivors};
 use crate::chance::mix;
 
-/// Names a file whatever it is called.
+/// Identifies a file independently of its name.
 pub(super) type InodeId = u32;
 
-/// All names of one disk.
-///
-/// * No two names lead to the same file.
+/// The directory entries of one disk. There are no hard links: each inode has at most one name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     names: BTreeMap<FilePath, InodeId>,
-    /// Changes that are not durable, the oldest first.
+    /// The undo log, oldest change first.
     dirty: Vec<Change>,
 }
 
 #[derive(Clone, Debug)]
 struct Change {
     draws: OperationDraws,
-    /// Whether an interrupted sync has made the change durable.
+    /// Whether an interrupted sync made the change durable.
     settled: bool,
-    /// Whether a lying sync has called it durable.
+    /// Whether a lying sync reported the change as durable.
     promised: bool,
     inode: InodeId,
     kind: Kind,
@@ -45,7 +43,7 @@ enum Kind {
     Rename {
         from: FilePath,
         to: FilePath,
-        /// The file that had the new name before.
+        /// The inode that the rename displaced, if any.
         replaced: Option<InodeId>,
     },
     Remove {
@@ -56,14 +54,14 @@ enum Kind {
 impl Names {
     #[inline]
     pub(super) fn find(&self, path: &str) -> Option<InodeId> {
-        // Most calls are for the newest segment of a log.
+        // Fast path: most lookups are for the newest log segment, which tends to sort last.
         match self.names.last_key_value() {
             Some((last, inode)) if **last == *path => Some(*inode),
             _ => self.names.get(path).copied(),
         }
     }
 
-    /// The paths directly in a directory, ascending.
+    /// Returns the paths of the files directly in `dir`, in ascending order.
     pub(super) fn list(&self, dir: &str) -> Vec<FilePath> {
         self.names.keys().filter(|path| directory(path) == dir).cloned().collect()
     }
@@ -75,13 +73,13 @@ impl Names {
         self.push(draws, inode, Kind::Create { path: path.clone() });
     }
 
-    /// A durable name, as if it had always been there.
+    /// Adds a name that is already durable.
     pub(super) fn hold(&mut self, path: &FilePath, inode: InodeId) {
         let before = self.names.insert(path.clone(), inode);
         assert!(before.is_none(), "{path} is there already");
     }
 
-    /// Moves a name, which must be there, within its directory.
+    /// Renames an existing file within its directory.
     pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, draws: OperationDraws) {
         assert_eq!(directory(from), directory(to), "a rename leaves its directory");
         assert_ne!(from, to, "a file is renamed to its own name");
@@ -91,14 +89,15 @@ impl Names {
         self.push(draws, inode, Kind::Rename { from: from.clone(), to: to.clone(), replaced });
     }
 
-    /// Removes a name, if it is there.
+    /// Removes a name, if it exists.
     pub(super) fn remove(&mut self, path: &FilePath, draws: OperationDraws) {
         if let Some(inode) = self.names.remove(path) {
             self.push(draws, inode, Kind::Remove { path: path.clone() });
         }
     }
 
-    /// Makes the names in a directory durable; returns the files that may have no name now.
+    /// Makes the changes in `dir` durable. Returns the inodes that they removed or displaced, which
+    /// the caller may be able to free.
     pub(super) fn sync(&mut self, dir: &str) -> Vec<InodeId> {
         let mut nameless = Vec::new();
         self.dirty.retain(|change| {
@@ -115,7 +114,7 @@ impl Names {
         nameless
     }
 
-    /// Makes some changes in a directory durable, chosen by `bits`.
+    /// Makes a random subset of the changes in `dir` durable, as an interrupted sync does.
     pub(super) fn sync_some(&mut self, dir: &str, bits: u64) {
         for change in &mut self.dirty {
             if change.kind.directory() == dir && mix(bits ^ change.draws.sectors) & 1 == 1 {
@@ -124,24 +123,24 @@ impl Names {
         }
     }
 
-    /// Calls the names in a directory durable and makes none so.
+    /// Marks the changes in `dir` as reported durable without syncing them.
     pub(super) fn promise(&mut self, dir: &str) {
         for change in &mut self.dirty {
             change.promised |= change.kind.directory() == dir;
         }
     }
 
-    /// Every name with its file, ascending.
+    /// Iterates over all paths and their inodes, in ascending order of path.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&FilePath, InodeId)> {
         self.names.iter().map(|(path, &inode)| (path, inode))
     }
 
-    /// Whether a name leads to the file, or might after a loss of power.
+    /// Returns whether the inode has a name, or could regain one in a power failure.
     pub(super) fn refers_to(&self, id: InodeId) -> bool {
         self.referred().any(|inode| inode == id)
     }
 
-    /// All such files, some of them more than once.
+    /// Iterates over all inodes that satisfy [`Self::refers_to`], possibly with duplicates.
     pub(super) fn referred(&self) -> impl Iterator<Item = InodeId> {
         let replaced = self.dirty.iter().filter_map(|change| match change.kind {
             Kind::Rename { replaced, .. } => replaced,
@@ -151,14 +150,14 @@ impl Names {
         self.names.values().copied().chain(changed).chain(replaced)
     }
 
-    /// Undoes every change that is not durable and applies those again that survive.
+    /// Undoes all logged changes, and then reapplies the ones that survive.
     pub(super) fn power_loss(&mut self, survivors: &mut Survivors<'_>, loss: &mut Loss) {
         let changes = std::mem::take(&mut self.dirty);
         for change in changes.iter().rev() {
             self.undo(change);
         }
         for change in &changes {
-            // A name has one sector: it is there or not, it cannot be torn.
+            // Directory entries are atomic, so a torn change counts as lost.
             if change.settled || survivors.decide(change.draws, 1) == Survival::Whole {
                 self.redo(change);
             } else {
@@ -168,7 +167,7 @@ impl Names {
         }
     }
 
-    /// No two names lead to the same file.
+    /// Asserts that no inode has two names.
     pub(super) fn assert_single(&self) {
         let mut inodes: Vec<InodeId> = self.names.values().copied().collect();
         inodes.sort_unstable();

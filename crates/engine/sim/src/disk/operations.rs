@@ -1,5 +1,3 @@
-//! What each operation does, given its fate.
-
 use squall_system::{DiskError, Effect, FilePath};
 
 use super::fate::{Fate, OperationDraws};
@@ -24,8 +22,8 @@ impl Disk {
         self.act(effect, draws, fate)
     }
 
-    /// Does what the fate of an operation leaves of it. Depends on nothing but that, the files and the
-    /// room.
+    /// Executes an operation whose outcome has been decided. The result depends only on the
+    /// arguments, the files and the capacity, which is what lets the lookahead copy predict it.
     #[inline]
     pub(super) fn act<M>(
         &mut self,
@@ -61,7 +59,7 @@ impl Disk {
         }
     }
 
-    /// The one place that settles the fate of an operation.
+    /// Decides an operation's outcome from its random words and the active faults.
     #[inline]
     pub(super) fn decide(
         &self,
@@ -93,12 +91,12 @@ impl Disk {
         if offset.saturating_add(data.len() as u64) > FILE_BYTES_MAX {
             return Err(DiskError::Full);
         }
-        // What grows the file needs room.
+        // Only the bytes that extend the file need free space.
         let room = (end + self.limit.saturating_sub(self.used)).saturating_sub(offset);
         let fits = data.len().min(usize::try_from(room).unwrap_or(usize::MAX));
         let wanted = fate.prefix(data.len());
         let written = wanted.min(fits);
-        // A node that crashes inside the operation gets no answer.
+        // A node that crashes during the write never sees an error.
         let is_full = written < wanted && !matches!(fate, Fate::Inside(_));
         let id = match known {
             Some(id) => id,
@@ -129,7 +127,7 @@ impl Disk {
         }
     }
 
-    /// Puts bytes into a file's cache.
+    /// Writes `data` to a file's cache, and updates the disk's byte counts.
     #[inline]
     pub(super) fn put(&mut self, id: InodeId, offset: u64, data: &[u8], draws: OperationDraws) {
         let sector = self.options.sector_bytes as usize;
@@ -247,7 +245,7 @@ impl Disk {
         id
     }
 
-    /// Gives an inode up if no name, of now or of an undone past, leads to it.
+    /// Frees an inode, unless it has a name or could regain one in a power failure.
     pub(super) fn release(&mut self, id: InodeId) {
         let slot = &mut self.inodes[id as usize];
         if slot.is_some() && !self.names.refers_to(id) {

@@ -1,4 +1,4 @@
-//! How a disk is set up, and what a loss of power takes.
+//! The configuration of a disk, and the report of a power failure.
 
 use squall_system::options;
 use squall_system::options::{Delay, Kind, MICRO, MILLI, Ppm};
@@ -6,66 +6,72 @@ use squall_system::options::{Delay, Kind, MICRO, MILLI, Ppm};
 use super::Rates;
 
 options! {
-    /// The disks when no fault is on.
+    /// Baseline behavior of every node's disk, when no fault is active.
     pub struct DiskOptions {
-        /// Time that a change of the operating system's cache takes: a write, a truncation, a
-        /// rename, a removal.
+        /// Latency of an operation that only changes the page cache: a write, truncation, rename or
+        /// removal.
         pub write: Delay = Delay::Fixed(20 * MICRO), Kind::Delay;
-        /// Time that making something durable takes: a sync of a file or a directory.
+        /// Latency of syncing a file or directory.
         pub sync: Delay = Delay::Uniform { min: 200 * MICRO, max: 2 * MILLI }, Kind::Delay;
-        /// Bytes per second that a sync makes durable, beyond the time of `sync`. Default: no limit.
+        /// Sync throughput in bytes per second. The transfer time is added to the `sync` latency.
+        /// Unlimited by default.
         pub bandwidth: Option<u64> = None, Kind::Bound(1_000, 1 << 40);
-        /// Bytes of a sector: a loss of power keeps or loses it as a whole.
+        /// Sector size in bytes. A power failure keeps or loses each sector of a write atomically.
         pub sector_bytes: u32 = 512, Kind::Int(512, 1 << 20);
-        /// On a loss of power: chance that an unsynced change survives as a whole.
+        /// Probability that an unsynced change survives a power failure intact.
         pub survive: Ppm = 300_000, Kind::Chance;
-        /// On a loss of power: chance that an unsynced write is torn, if it does not survive as a
-        /// whole. Each sector of a torn write survives or is lost.
+        /// Probability that an unsynced write that doesn't survive intact is torn instead of lost.
+        /// Each sector of a torn write survives with probability 50%.
         pub tear: Ppm = 300_000, Kind::Chance;
-        /// Chance that an operation finds the disk stalled.
+        /// Probability that an operation stalls.
         pub stall: Ppm = 0, Kind::Chance;
-        /// How long the disk is then stalled.
+        /// Extra latency of a stalled operation.
         pub stall_for: Delay = Delay::Uniform { min: 50 * MILLI, max: 500 * MILLI }, Kind::Delay;
-        /// Bytes that all files of a node may hold.
+        /// Maximum total size of a node's files, in bytes. Unlimited by default.
         pub capacity: Option<u64> = None, Kind::Bound(4_096, 1 << 40);
-        /// Chance that an operation, or a reading of a file, fails with EIO.
+        /// Probability that a file operation or read fails with EIO.
         pub io_error: Ppm = 0, Kind::Chance;
-        /// Chance that a sync of a file fails and drops the data that was not synced.
+        /// Probability that a file sync fails and marks the unsynced data clean, so that a retry
+        /// doesn't make it durable.
         pub sync_drops: Ppm = 0, Kind::Chance;
-        /// Chance that a sync fails and keeps the data that was not synced.
+        /// Probability that a sync fails and leaves the unsynced data dirty, so that a retry can
+        /// succeed.
         pub sync_keeps: Ppm = 0, Kind::Chance;
-        /// Chance that a sync does nothing and reports success.
+        /// Probability that a sync reports success without making anything durable.
         pub lying_sync: Ppm = 0, Kind::Chance;
-        /// Chance that a write goes to another place.
+        /// Probability that a write goes to the wrong location.
         pub misdirect: Ppm = 0, Kind::Chance;
     }
 }
 
 impl DiskOptions {
-    /// A disk that never fails: it takes its time, and forgets what was not synced.
+    /// Returns the options for a disk that injects no faults, but still has latency and loses
+    /// unsynced data in a power failure.
     #[must_use]
     pub fn sound(write: Delay, sync: Delay, sector_bytes: u32, survive: Ppm, tear: Ppm) -> Self {
         DiskOptions { write, sync, sector_bytes, survive, tear, ..DiskOptions::default() }
     }
 
-    /// How often operations go wrong when no fault is on.
+    /// Returns the baseline fault rates.
     pub(super) fn rates(&self) -> Rates {
         let &DiskOptions { io_error, sync_drops, sync_keeps, lying_sync, misdirect, .. } = self;
         Rates { io_error, sync_drops, sync_keeps, lying_sync, misdirect }
     }
 }
 
-/// What a loss of power took.
+/// A summary of the data that a power failure destroyed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// Bytes of unsynced writes that are gone.
+    /// The number of unsynced bytes that were lost.
     pub lost_bytes: u64,
-    /// Unsynced writes of which some sectors are gone and others are not.
+    /// The number of writes that lost some, but not all, of their sectors.
     pub torn_writes: u32,
-    /// Creations, renames and removals that are undone.
+    /// The number of creations, renames and removals that were undone.
     pub lost_names: u32,
-    /// Changes that are gone, wholly or in part, although a lying sync had called them durable.
+    /// The number of changes that were partly or fully lost after a lying sync had reported them
+    /// durable.
     pub broken_promises: u32,
-    /// How many outcomes the loss of power could have had; 0 if none was chosen.
+    /// The number of outcomes that [`Disk::power_loss_with`](super::Disk::power_loss_with) can
+    /// choose from, or 0 if the outcome was random.
     pub outcomes: u64,
 }

@@ -1,5 +1,3 @@
-//! What a node reads: files as the operating system shows them, with the faults that strike readers.
-
 use std::ops::Range;
 
 use squall_system::files::copy_range;
@@ -8,21 +6,23 @@ use squall_system::{DiskError, FilePath};
 use super::{Disk, DiskFault, fault};
 
 impl Disk {
-    /// The whole content of a file as the operating system shows it; `None` if it is not there.
+    /// Reads a whole file, including unsynced changes. Returns `None` if it doesn't exist.
     ///
     /// # Errors
     ///
-    /// [`DiskError::Io`] if a sector of it is unreadable, or a fault strikes.
+    /// Returns [`DiskError::Io`] if one of the file's sectors is unreadable or an I/O error is
+    /// injected.
     pub fn read(&mut self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         self.read_with(path, 0..usize::MAX, <[u8]>::to_vec)
     }
 
-    /// Reads from `offset` on into `buffer`, and returns how many bytes: fewer than fit only at the
-    /// end of the file. `None` if there is no such file.
+    /// Reads from `offset` into `buffer`, and returns the number of bytes read, or `None` if the
+    /// file doesn't exist. The buffer is filled unless the file ends first.
     ///
     /// # Errors
     ///
-    /// [`DiskError::Io`] if one of these sectors is unreadable, or a fault strikes.
+    /// Returns [`DiskError::Io`] if a sector in the range is unreadable or an I/O error is
+    /// injected.
     pub fn read_at(
         &mut self,
         path: &str,
@@ -54,18 +54,18 @@ impl Disk {
         Err(DiskError::Io)
     }
 
-    /// The length of a file in bytes; `None` if it is not there.
+    /// Returns the length of a file in bytes, or `None` if it doesn't exist.
     #[must_use]
     pub fn len(&self, path: &str) -> Option<u64> {
         let seen = self.seen();
         seen.names.find(path).map(|id| seen.inode(id).content().len() as u64)
     }
 
-    /// The full paths of the files directly in a directory, in ascending order.
+    /// Returns the full paths of the files directly in `dir`, in ascending order.
     ///
     /// # Errors
     ///
-    /// None: names are read when the file system is mounted.
+    /// Never fails, because the model keeps directories in memory.
     pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
         Ok(self.seen().names.list(dir))
     }

@@ -1,4 +1,4 @@
-//! A disk with two users: the node, which reads, and the testbed, which performs.
+//! A shared handle through which a node accesses its simulated disk.
 
 use std::cell::RefCell;
 use std::ops::Deref;
@@ -8,12 +8,15 @@ use squall_system::{DiskAnswer, DiskError, FileEffect, FilePath, Files};
 
 use super::Disk;
 
-/// A handle to a disk; clones lead to the same one. It outlives the lives of its node.
+/// A reference-counted handle to a [`Disk`].
+///
+/// The node uses it through the [`Files`] trait, while the simulator performs the node's queued
+/// operations on the same disk. The disk persists across the node's restarts.
 #[derive(Clone, Debug)]
 pub struct SharedDisk(pub Rc<RefCell<Disk>>);
 
 impl SharedDisk {
-    /// The first handle to a disk.
+    /// Wraps `disk` in a shared handle.
     #[must_use]
     pub fn new(disk: Disk) -> Self {
         SharedDisk(Rc::new(RefCell::new(disk)))

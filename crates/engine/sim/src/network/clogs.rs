@@ -1,22 +1,18 @@
-//! Which directed links hold their messages, and until when.
-
 use squall_system::Nanos;
 
 use super::cuts::Cuts;
 
-/// The clogs of all faults that are on.
-///
-/// * A link that several faults clog is free when the last of them ends.
+/// The active clogs. A link that several faults clog is released when the last of them ends.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clogs {
-    /// The clogged links, by fault.
+    /// The links that each fault clogs.
     links: Cuts,
-    /// When each fault ends.
+    /// The end time of each fault.
     ends: Vec<(u32, Nanos)>,
 }
 
 impl Clogs {
-    /// When the link is free again; 0 if it is free.
+    /// Returns the time at which the link is released, or 0 if it isn't clogged.
     #[inline]
     pub(super) fn free_at(&self, from: u64, to: u64) -> Nanos {
         if self.ends.is_empty() {

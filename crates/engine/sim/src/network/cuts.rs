@@ -1,21 +1,18 @@
-//! Which directed links are cut, and by which fault.
-//!
-//! One bit matrix per fault, and their union for the question that every message asks.
-
 use super::ENDPOINT_MAX;
 
-/// The cuts of all faults that are on.
+/// A set of directed links for each active fault.
 ///
-/// * The union has a bit if and only if some layer has it.
+/// The union of the sets is cached, so the common case of an unaffected link takes a single bit
+/// test.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cuts {
-    /// By fault, the oldest first.
+    /// The links of each fault, oldest fault first.
     layers: Vec<(u32, Matrix)>,
     union: Matrix,
 }
 
 impl Cuts {
-    /// The oldest fault that cuts the link.
+    /// Returns the oldest fault whose set contains the link.
     #[inline]
     pub(super) fn find(&self, from: u64, to: u64) -> Option<u32> {
         if !self.union.get(from, to) {
@@ -25,12 +22,12 @@ impl Cuts {
         Some(layer.expect("a layer has each bit of the union").0)
     }
 
-    /// How many faults have links.
+    /// Returns the number of faults.
     pub(super) fn len(&self) -> usize {
         self.layers.len()
     }
 
-    /// Whether this fault, among others perhaps, has the link.
+    /// Returns whether the set of `fault` contains the link.
     pub(super) fn holds(&self, fault: u32, from: u64, to: u64) -> bool {
         self.layers.iter().any(|(other, matrix)| *other == fault && matrix.get(from, to))
     }
@@ -57,7 +54,7 @@ impl Cuts {
         self.assert_union();
     }
 
-    /// The links of the union are those of the layers, and no fault has two layers.
+    /// Asserts that the cached union is up to date, and that each fault appears once.
     fn assert_union(&self) {
         let mut union = Matrix::default();
         self.layers.iter().for_each(|(_, layer)| union.merge(layer));
@@ -70,14 +67,13 @@ impl Cuts {
     }
 }
 
-/// A bit for every directed link; what is beyond its rows and words is zero.
+/// A set of directed links, stored as a bit matrix that grows on demand.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Matrix {
     rows: Vec<Vec<u64>>,
 }
 
 impl Matrix {
-    /// The matrix that has these links.
     pub(super) fn of(pairs: &[(u64, u64)]) -> Self {
         let mut matrix = Matrix::default();
         pairs.iter().for_each(|&(from, to)| matrix.set(from, to));

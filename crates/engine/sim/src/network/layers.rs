@@ -1,26 +1,28 @@
-//! The quality of links at this moment: the options of the network, and the changes on top of them.
+//! The faults that are active on the network: partitions, clogs and overrides of link conditions.
+//!
+//! Each fault is stored separately, so that faults can overlap and be removed in any order.
 
 use super::cuts::Matrix;
 use super::{Load, NetworkOptions, Quality};
 
-/// Which messages a change of quality concerns.
+/// Selects the messages that an override of link conditions applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
-    /// The directed links (from, to); `None`: all, those of clients too.
+    /// The directed `(from, to)` links, or `None` for all links, including those of clients.
     pub links: Option<Vec<(u64, u64)>>,
-    /// The kinds of message, a bit for each [`Load::kind`].
+    /// A bit mask of message types, with one bit per [`MessageInfo::kind`].
     pub kinds: u64,
 }
 
 impl Scope {
-    /// Every message.
+    /// The scope that contains every message.
     pub const ALL: Scope = Scope { links: None, kinds: u64::MAX };
 }
 
-/// A change of quality.
+/// An override of link conditions.
 #[derive(Clone, Debug)]
 struct Layer {
-    /// Its fault; `None` for one that is never healed.
+    /// The fault that set the override, or `None` if it is permanent.
     fault: Option<u32>,
     links: Option<Matrix>,
     kinds: u64,
@@ -38,12 +40,12 @@ impl Layer {
     }
 }
 
-/// All changes of quality, the last one uppermost.
+/// The baseline options and a stack of overrides, in which later ones take precedence.
 #[derive(Clone, Debug)]
 pub(super) struct Layers {
     base: NetworkOptions,
     layers: Vec<Layer>,
-    /// The quality of every message, unless some layer has a scope.
+    /// The effective options, cached as long as every override applies to all messages.
     everywhere: Option<NetworkOptions>,
 }
 
@@ -52,7 +54,7 @@ impl Layers {
         Layers { base, layers: Vec::new(), everywhere: Some(base) }
     }
 
-    /// The quality that a message meets.
+    /// Returns the effective options for a message.
     #[inline]
     pub(super) fn quality(&self, from: u64, to: u64, load: Load) -> NetworkOptions {
         match self.everywhere {
@@ -61,7 +63,7 @@ impl Layers {
         }
     }
 
-    /// Puts a change on top, in place of the one that its fault made before.
+    /// Pushes an override, after removing any earlier one from the same fault.
     pub(super) fn add(&mut self, fault: Option<u32>, scope: &Scope, quality: Quality) {
         if fault.is_some() {
             self.layers.retain(|layer| layer.fault != fault);
@@ -76,7 +78,7 @@ impl Layers {
         self.settle();
     }
 
-    /// Takes away what faults have changed.
+    /// Removes all overrides except the permanent ones.
     pub(super) fn heal(&mut self) {
         self.layers.retain(|layer| layer.fault.is_none());
         self.settle();

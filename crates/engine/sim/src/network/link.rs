@@ -1,54 +1,54 @@
-//! One directed link, and the fates of its messages.
+//! The state of one directed link, and the outcomes of its messages.
 
 use squall_system::Nanos;
 
 use super::NetworkOptions;
 use crate::chance::{Stream, between, hits};
 
-/// How long a sender's transport holds a message when the link's bandwidth is used up. A message
-/// that would wait longer is dropped, as by a full send buffer. Nanoseconds.
+/// The longest that a message waits for bandwidth: one second, in nanoseconds. Beyond that it is
+/// dropped, as if the send buffer were full.
 pub const BACKLOG_MAX: Nanos = 1_000_000_000;
 
 const SECOND: u128 = 1_000_000_000;
 
-/// The fate of a message. It arrives or it is lost, never both.
+/// The network's decision about a message. Exactly one of `arrival` and `lost` is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fate {
-    /// When it arrives; `None` if it is lost.
+    /// The arrival time, or `None` if the message is lost.
     pub arrival: Option<Nanos>,
-    /// When it arrives for a second time, if it does.
+    /// The arrival time of a duplicate, if there is one.
     pub copy: Option<Nanos>,
-    /// Why it does not arrive.
+    /// The reason why the message is lost, if it is.
     pub lost: Option<LossCause>,
-    /// If bits of it are flipped, where: random bits for [`damage`].
+    /// If the message is corrupted, the random value to pass to [`corrupt_bytes`].
     pub damage: Option<u64>,
 }
 
-/// Why a message is lost.
+/// The reason why a message was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossCause {
-    /// By the link's own quality.
+    /// Random packet loss.
     Chance,
-    /// By a partition, with the number of its fault.
+    /// The link was cut by the fault with this number.
     Cut(u32),
-    /// By the sender's full buffer: the bandwidth is used up.
+    /// The send buffer was full, because the link's bandwidth was exhausted.
     Backlog,
 }
 
-/// A link that has carried a message.
+/// The random streams and transmission state of a directed link.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     pub(super) stream: Stream,
     pub(super) damage: Stream,
-    /// Messages so far.
+    /// The number of messages sent so far.
     pub(super) sent: u64,
-    /// When the last byte so far has left the sender.
+    /// The time at which the sender finishes transmitting the queued messages.
     pub(super) free_at: Nanos,
-    /// The latest arrival so far.
+    /// The latest arrival time assigned while the link was in order.
     pub(super) last_arrival: Nanos,
 }
 
-/// The random numbers of one message, from four words.
+/// The random values for one message, taken from four words of the link's stream.
 pub(super) struct MessageDraws {
     pub(super) loss: u32,
     duplicate: u32,
@@ -76,8 +76,8 @@ impl MessageDraws {
 }
 
 impl Link {
-    /// When the last byte of the message has left; `None` if the sender's buffer is full. A lost
-    /// message occupied the link all the same.
+    /// Reserves bandwidth for a message, and returns the time at which its last byte is sent, or
+    /// `None` if the send buffer is full. Messages that are lost later still use bandwidth.
     #[inline]
     pub(super) fn depart(
         &mut self,
@@ -108,11 +108,12 @@ impl Link {
         let twice = hits(draws.duplicate, options.duplicate);
         let mut arrival = departure + options.delay.draw(draws.delay);
         let mut copy = twice.then(|| departure + options.delay.draw(draws.copy));
-        // A clog releases all messages at once.
+        // A clog releases all its messages at once.
         arrival = arrival.max(free_at);
         copy = copy.map(|copy| copy.max(free_at));
         if options.in_order {
-            // A distance of one keeps the order where the queue shuffles ties.
+            // Space arrivals one nanosecond apart, so that their order doesn't depend on
+            // tie-breaking.
             arrival = arrival.max(self.last_arrival + 1);
             copy = copy.map(|_| arrival + 1);
             assert!(arrival > self.last_arrival, "{arrival} is not after {}", self.last_arrival);
@@ -127,20 +128,22 @@ impl Link {
         Fate { arrival: Some(arrival), copy, lost: None, damage }
     }
 
-    /// Draws two words for each message, at a position that follows from its number.
+    /// Decides whether to corrupt the current message. Seeking to a position derived from the
+    /// message number keeps the decision independent of earlier messages.
     fn damaged(&mut self, corrupt: u32) -> Option<u64> {
         self.damage.seek(self.sent * 2);
         self.damage.chance(corrupt).then(|| self.damage.next_u64())
     }
 }
 
-/// Flips one to three bits of a message's bytes, as [`Fate::damage`] says. Empty bytes stay.
+/// Flips one to three bits of `bytes`, selected by the value in [`MessageOutcome::corruption`].
+/// Does nothing if `bytes` is empty.
 pub fn damage(bytes: &mut [u8], random: u64) {
     let Ok(bits @ 1..) = u64::try_from(bytes.len() * 8) else { return };
     let mut seen = Vec::new();
     for flip in 0..1 + random % 3 {
         let bit = crate::chance::scale(crate::chance::mix(random ^ flip), bits);
-        // The same bit twice would be no damage.
+        // Flipping the same bit twice would undo the corruption.
         if !seen.contains(&bit) {
             seen.push(bit);
             bytes[(bit / 8) as usize] ^= 1 << (bit % 8);

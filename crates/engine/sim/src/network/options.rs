@@ -1,64 +1,65 @@
-//! How a network is set up, and how a fault changes it for a while.
+//! The baseline configuration of the network, and overrides of it.
 
 use squall_system::Nanos;
 use squall_system::options;
 use squall_system::options::{Delay, Kind, MILLI, Ppm};
 
-/// The largest bandwidth that a link can have, in bytes per second.
+/// The maximum configurable bandwidth of a link, in bytes per second.
 pub const BANDWIDTH_MAX: u64 = 1 << 40;
 
 options! {
-    /// The network when no fault is on. It is the same for every directed link, those of clients too.
+    /// Baseline behavior of the network, when no fault is active. It applies to every directed
+    /// link, including those of clients.
     pub struct NetworkOptions {
-        /// Latency: the time from sending to arrival.
+        /// One-way latency of a message.
         pub delay: Delay = Delay::Uniform { min: MILLI, max: 10 * MILLI }, Kind::Delay;
-        /// Chance that a message is lost.
+        /// Probability that a message is lost.
         pub loss: Ppm = 0, Kind::Chance;
-        /// Chance that a message arrives twice. The second one takes a delay of its own; on an
-        /// in-order link it arrives right after the first one.
+        /// Probability that a message is delivered twice. The duplicate has its own latency, except
+        /// on an in-order link, where it directly follows the original.
         pub duplicate: Ppm = 0, Kind::Chance;
-        /// Chance that a message is held back, to be overtaken by later ones.
+        /// Probability that a message is held back, so that later messages can overtake it.
         pub reorder: Ppm = 0, Kind::Chance;
-        /// How long it is held back at most.
+        /// Maximum extra delay of a message that is held back.
         pub reorder_hold: Nanos = 50 * MILLI, Kind::Duration(0);
-        /// Whether a link keeps its messages in order, as TCP does; then nothing is held back.
+        /// Whether each link delivers messages in order, like TCP. If set, `reorder` has no effect.
         pub in_order: bool = false, Kind::Flag;
-        /// Messages that a node's mailbox holds; more are dropped.
+        /// Maximum number of messages waiting in a node's mailbox. Further messages are dropped.
         pub mailbox: u32 = 4_096, Kind::Int(1, 1_000_000);
-        /// Chance that bits of a message between nodes are flipped on the way.
+        /// Probability that a message between nodes has bits flipped in transit.
         pub corrupt: Ppm = 0, Kind::Chance;
-        /// Whether the receiver checks messages and refuses damaged ones. Otherwise the damaged
-        /// bytes are decoded and, if that succeeds, handed to the node.
+        /// Whether the receiver detects and drops corrupted messages. If not, the corrupted bytes
+        /// are decoded and, if they are still valid, delivered to the node.
         pub checksum: bool = true, Kind::Flag;
-        /// Bytes per second that a directed link carries, one message after the other.
+        /// Throughput of each directed link, in bytes per second. Unlimited by default.
         pub bandwidth: Option<u64> = None, Kind::Bound(1, BANDWIDTH_MAX);
-        /// The largest message between nodes, in bytes. A transport refuses larger ones, and reports them
-        /// as lost.
+        /// Maximum size of a message between nodes, in bytes. Larger messages are rejected and
+        /// reported as lost.
         pub message_bytes_max: Option<u64> = None, Kind::Bound(1_000, u32::MAX as u64);
     }
 }
 
-/// A change of the quality of links; what is `None` stays as it is.
+/// An override of some [`NetworkOptions`]. Fields that are `None` keep their current values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quality {
-    /// Latency: the time from sending to arrival.
+    /// The one-way latency.
     pub delay: Option<Delay>,
-    /// Chance of loss, in parts per million.
+    /// The probability of loss, in parts per million.
     pub loss: Option<u32>,
-    /// Chance of duplication, in parts per million.
+    /// The probability of duplication, in parts per million.
     pub duplicate: Option<u32>,
-    /// Chance of being held back, in parts per million.
+    /// The probability that a message is held back, in parts per million.
     pub reorder: Option<u32>,
-    /// Chance of flipped bits, in parts per million.
+    /// The probability of corruption, in parts per million.
     pub corrupt: Option<u32>,
-    /// Bytes per second of each directed link; at least 1.
+    /// The throughput of each directed link, in bytes per second. Must be positive.
     pub bandwidth: Option<u64>,
-    /// Whether links keep their order.
+    /// Whether links deliver messages in order.
     pub in_order: Option<bool>,
 }
 
 impl Quality {
-    /// The options with this change on top.
+    /// Returns `below` with this override applied.
     pub(super) fn on(&self, below: NetworkOptions) -> NetworkOptions {
         NetworkOptions {
             delay: self.delay.unwrap_or(below.delay),

@@ -1,26 +1,25 @@
-//! A timing wheel (*Varghese and Lauck, SOSP '87*) for the keys that are due soon: it adds and takes one in
-//! constant time. It refuses a key for which that is not possible.
-
 use squall_system::Nanos;
 
 use super::Key;
 
-/// A bucket is for 2^16 nanoseconds, so the wheel reaches about 60 ms ahead.
+/// Each wheel bucket spans 2^16 ns (about 66 µs), so the wheel covers about 60 ms.
 const BUCKET_BITS: u32 = 16;
 const WORDS: usize = 16;
 const BUCKETS: usize = 64 * WORDS;
 
-/// Keys by their time.
+/// A timing wheel for events that are due soon (Varghese and Lauck, "Hashed and Hierarchical Timing
+/// Wheels", 1987).
 ///
-/// * The keys of a bucket ascend.
-/// * The wheel is never used all the way round: within a word of `used`, a lower bit is an earlier time.
+/// Each bucket is a linked list of ascending keys. The wheel only appends to these lists, and
+/// rejects keys that would need sorting. It also leaves 64 buckets unused, so that a word of `used`
+/// never mixes two revolutions, and its lowest set bit is always its earliest bucket.
 #[derive(Clone, Debug)]
 pub(super) struct Wheel {
-    /// A bit for each bucket that has keys.
+    /// A bitmap of the non-empty buckets.
     used: [u64; WORDS],
-    /// The first and the last key of each bucket that has any.
+    /// The first and last key of each non-empty bucket.
     buckets: Box<[(Key, Key); BUCKETS]>,
-    /// The next key of the same bucket, by the slot of a key.
+    /// The next key in the same bucket, indexed by a key's slot.
     next: Vec<Key>,
     len: usize,
 }
@@ -33,7 +32,8 @@ impl Default for Wheel {
 }
 
 impl Wheel {
-    /// Adds a key. False if it is too far ahead, or before the last one of its bucket.
+    /// Appends `key` to its bucket. Returns `false` if it is too far in the future or precedes the
+    /// bucket's last key.
     #[inline(always)]
     pub(super) fn push(&mut self, now: Nanos, key: Key) -> bool {
         if (key.at() >> BUCKET_BITS) - (now >> BUCKET_BITS) >= BUCKETS as u64 - 64 {
@@ -55,12 +55,12 @@ impl Wheel {
         true
     }
 
-    /// Keys may name one more slot.
+    /// Grows the link table to match a new slot in the slab.
     pub(super) fn add_slot(&mut self) {
         self.next.push(Key(0));
     }
 
-    /// The least key. None is before `now`.
+    /// Returns the smallest key. No key may be earlier than `now`.
     #[inline(always)]
     pub(super) fn first(&self, now: Nanos) -> Option<Key> {
         if self.len == 0 {
@@ -73,7 +73,7 @@ impl Wheel {
         Some(self.buckets[64 * word + self.used[word].trailing_zeros() as usize].0)
     }
 
-    /// Removes the key that [`Wheel::first`] has returned.
+    /// Removes `key`, which must be the result of [`Wheel::first`].
     #[inline(always)]
     pub(super) fn remove(&mut self, key: Key) {
         let bucket = bucket(key.at());

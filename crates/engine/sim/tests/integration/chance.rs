@@ -1,4 +1,4 @@
-//! Streams are keyed: by name, by position, by nothing else.
+//! Tests that a random number depends only on the seed, the stream key and the position.
 
 use proptest::prelude::*;
 use squall_sim::{Chance, Stream, StreamName};
@@ -50,7 +50,7 @@ fn drawing_from_one_stream_moves_no_other() {
     assert_eq!(mixed, before);
 }
 
-/// Streams decide what recorded runs do: they must not change with a release.
+/// Saved seeds reproduce only if the streams stay the same across releases.
 #[test]
 fn the_numbers_are_fixed() {
     let mut stream = Chance::new(42).stream(StreamName::Link { from: 1, to: 2 });
@@ -73,7 +73,7 @@ fn chances_come_true_as_often_as_they_say() {
     let mut stream = Chance::new(3).stream(NAMES[13]);
     for ppm in [1_000, 10_000, 250_000, 500_000, 900_000] {
         let hits = (0..1_000_000).filter(|_| stream.chance(ppm)).count() as u64;
-        // Five standard deviations, squared.
+        // The square of five standard deviations.
         let spread = 25 * u64::from(ppm) * (1_000_000 - u64::from(ppm)) / 1_000_000;
         assert!(hits.abs_diff(u64::from(ppm)).pow(2) < spread, "{ppm} ppm hit {hits} times");
     }

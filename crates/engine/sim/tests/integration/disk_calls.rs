@@ -1,5 +1,5 @@
-//! Calls that are answered before they are performed: the node sees at once what the disk will hold,
-//! each fault reaches the caller, and a crash leaves what was performed by then.
+//! Tests for synchronous file calls. The node must see their results and errors immediately, while
+//! a crash keeps only the operations that have been performed.
 
 use std::rc::Rc;
 
@@ -10,7 +10,8 @@ use squall_sim::{
 };
 use squall_system::{DiskError, DiskFault, DiskHandle, Effect, Effects};
 
-/// A disk with sectors of four bytes that loses all that was not synced, or tears it.
+/// Creates a disk with 4-byte sectors, on which unsynced writes are torn with probability `tear`
+/// and lost otherwise.
 fn disk(tear: u32, seed: u64) -> SharedDisk {
     let [write, sync] = [Delay::Fixed(1), Delay::Fixed(2)];
     let options = DiskOptions::sound(write, sync, 4, 0, tear);
@@ -34,7 +35,7 @@ fn random() -> Stream {
     Chance::new(3).stream(StreamName::Other(1))
 }
 
-/// Turns one fault on that strikes every operation.
+/// Activates a fault that fires on every operation to which it applies.
 fn always(disk: &SharedDisk, what: DiskFault) {
     let all = 1_000_000;
     let rates = match what {
@@ -49,14 +50,14 @@ fn always(disk: &SharedDisk, what: DiskFault) {
     disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
 }
 
-/// What a file holds after a loss of power.
+/// Cuts the power, and returns the remaining content of `path`.
 fn after_power_loss(disk: &SharedDisk, path: &str) -> Option<Vec<u8>> {
     disk.borrow_mut().power_loss();
     disk.borrow_mut().clear_fault(7);
     disk.borrow_mut().read(path).expect("it is readable")
 }
 
-/// A file that is there for good.
+/// Creates the durable file `d/f`, and returns a handle to the disk.
 fn with_file(disk: &SharedDisk, effects: &Effects<()>) -> DiskHandle {
     let handle = effects.disk();
     handle.append("d/f", b"old.").expect("the disk is sound");
@@ -81,7 +82,7 @@ fn errors_come_back_from_the_call_and_nothing_else_is_dropped() {
         always(&disk, what);
         let answers = (handle.append("d/f", b"new."), handle.sync("d/f"));
         assert_eq!(answers, (of_write, of_sync), "{}", what.name());
-        // The fault is over before the effects are performed: what was answered happens all the same.
+        // The recorded outcomes must apply even if the fault ends before the calls are performed.
         disk.borrow_mut().clear_fault(7);
         assert!(disk.borrow().is_quiet());
         perform_all(&disk, &effects);
@@ -200,7 +201,7 @@ fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() 
     assert_eq!(effects.len(), 1, "a call that failed for another effect is not performed");
 }
 
-/// One operation of a program.
+/// One step of a random test program.
 #[derive(Clone, Debug)]
 enum Act {
     Append(usize, Vec<u8>),
@@ -210,9 +211,9 @@ enum Act {
     Rename(usize, usize),
     Remove(usize),
     SyncDir,
-    /// The node waits for what it asked for.
+    /// Performs all pending calls.
     Wait,
-    /// Other faults are on from here.
+    /// Replaces the active fault with these rates and this amount of free space.
     Faults([u32; 5], Option<u64>),
 }
 
@@ -253,7 +254,8 @@ fn files(handle: &DiskHandle) -> Vec<Option<Vec<u8>>> {
 }
 
 proptest! {
-    /// Whatever a program does and whatever strikes it: the disk comes to hold what the program saw.
+    /// For any operations and faults, performing the pending calls must not change what the node
+    /// reads.
     #[test]
     fn the_disk_comes_to_hold_what_the_node_saw(acts in vec(act(), 1..60), seed in 0..1000_u64) {
         let disk = disk(300_000, seed);

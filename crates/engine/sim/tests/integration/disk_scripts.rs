@@ -1,6 +1,6 @@
-//! Scripts that show what a disk keeps and loses: one idea each, in `tests/scripts`.
+//! Golden scripts that each demonstrate one behavior of the disk.
 //!
-//! To record the outputs again, set `UPDATE_GOLDENFILES=1` and read the difference.
+//! To regenerate their expected output, set `UPDATE_GOLDENFILES=1` and review the diff.
 
 use std::error::Error;
 use std::fmt::Write;
@@ -12,19 +12,21 @@ use squall_sim::{
 };
 use squall_system::{DiskError, Effect};
 
-/// The commands:
+/// Runs a script with the following commands:
 ///
-/// * `disk [survive=PPM] [tear=PPM] [seed=N]`: a new disk with sectors of four bytes;
+/// * `disk [survive=PPM] [tear=PPM] [seed=N]` creates a disk with 4-byte sectors.
 /// * `append PATH DATA`, `write PATH OFFSET DATA`, `truncate PATH LEN`, `sync PATH`,
-///   `rename FROM TO`, `remove PATH`, `sync-dir DIR`: an effect; with the tag `[inside]`, the
-///   node crashes inside it;
-/// * `fault [io-error=PPM] [sync-drops=PPM] [sync-keeps=PPM] [lying-sync=PPM] [misdirect=PPM]
-///   [room=BYTES]`: turns fault 7 on; `clear`: turns it off;
-/// * `rot [seed=N]`, `lose-sector [seed=N]`: damages one place; `wipe`: all;
-/// * `power-loss`: prints what is lost;
-/// * `show`: prints all files, zeros as dots.
+///   `rename FROM TO`, `remove PATH` and `sync-dir DIR` perform an operation. With the tag
+///   `[inside]`, the node crashes during it.
+/// * `fault` activates fault 7, and `clear` deactivates it. The options are `io-error`,
+///   `sync-drops`, `sync-keeps`, `lying-sync` and `misdirect` in parts per million, and `room` in
+///   bytes.
+/// * `rot [seed=N]` flips a bit, `lose-sector [seed=N]` makes a sector unreadable, and `wipe`
+///   deletes all files.
+/// * `power-loss` cuts the power and prints what was lost.
+/// * `show` prints all files, with zero bytes as dots.
 ///
-/// Whatever strikes is printed with a `!` in front.
+/// Faults that fire are printed with a leading `!`.
 struct Script {
     disk: Disk,
     has_lost: bool,
@@ -157,7 +159,7 @@ impl Script {
     }
 }
 
-/// The number after `name=`.
+/// Parses the optional argument `name=NUMBER`.
 fn number<T: FromStr>(args: &mut ArgumentConsumer<'_>, name: &str) -> Result<Option<T>, T::Err> {
     args.take_key(name).map(str::parse).transpose()
 }

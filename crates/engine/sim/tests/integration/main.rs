@@ -1,4 +1,4 @@
-//! Integration tests of `squall-sim`, linked as one binary to keep builds short.
+//! Integration tests for `squall-sim`, linked into one binary to keep builds short.
 
 mod chance;
 mod disk_calls;

@@ -1,5 +1,4 @@
-//! What the network does to messages: each fault fires, as often as it says, and to its own links
-//! alone.
+//! Tests that each network fault fires at its configured rate and affects only its own links.
 
 use proptest::prelude::*;
 use squall_sim::network::{Load, Scope};
@@ -23,7 +22,7 @@ fn network(options: NetworkOptions) -> Network {
     Network::new(options, &Chance::new(11))
 }
 
-/// The fates of messages that leave node 1 for node 2 at these times.
+/// Sends a 100-byte message from node 1 to node 2 at each of `times`, and returns the outcomes.
 fn fates(network: &mut Network, times: impl IntoIterator<Item = u64>) -> Vec<Fate> {
     times.into_iter().map(|now| network.send(now, 1, 2, 100).fate).collect()
 }
@@ -32,7 +31,7 @@ fn count(fates: &[Fate], wanted: impl Fn(&Fate) -> bool) -> usize {
     fates.iter().filter(|fate| wanted(fate)).count()
 }
 
-/// A tenth of 100,000 draws, within six standard deviations.
+/// Asserts that `hits` is within six standard deviations of 10% of 100,000 samples.
 fn assert_tenth(hits: usize) {
     assert!((9_430..10_570).contains(&hits), "{hits} of 100,000 at a tenth");
 }
@@ -76,7 +75,7 @@ fn reordering_holds_its_share_back() {
 fn bandwidth_sends_one_message_after_the_other() {
     let options = NetworkOptions { delay: Delay::Fixed(7), bandwidth: Some(1_000), ..CALM };
     let mut network = network(options);
-    // 100 bytes at a kilobyte per second take a tenth of a second.
+    // 100 bytes at 1,000 bytes per second take 0.1 s.
     let tenth = 100_000_000;
     let arrivals: Vec<_> =
         fates(&mut network, [0, 0, 5 * tenth]).iter().map(|fate| fate.arrival).collect();
@@ -87,7 +86,7 @@ fn bandwidth_sends_one_message_after_the_other() {
 #[test]
 fn a_full_send_buffer_drops() {
     let mut network = network(NetworkOptions { bandwidth: Some(1_000), ..CALM });
-    // Each message takes a tenth of a second: those that would wait more than one are dropped.
+    // Each message takes 0.1 s, so the last four would wait more than a second and are dropped.
     let fates = fates(&mut network, [0; 15]);
     assert_eq!(count(&fates, |fate| fate.lost == Some(LossCause::Backlog)), 4);
     assert!(fates[10].arrival.is_some() && fates[11].arrival.is_none());
@@ -235,7 +234,8 @@ proptest! {
         }
     }
 
-    /// What shrinking relies on: without the fault, all that it did not touch stays as it was.
+    /// Shrinking relies on this: removing a fault must not change the messages that it didn't
+    /// affect.
     #[test]
     fn a_cut_moves_no_luck_but_its_own(
         seed: u64,

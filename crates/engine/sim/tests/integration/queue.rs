@@ -1,9 +1,10 @@
-//! The queue against a sorted list.
+//! Property tests that compare the event queue with a sorted list.
 
 use proptest::prelude::*;
 use squall_sim::Queue;
 
-/// Pushes some items, takes some, and so on; answers what was taken, as (time, number of push).
+/// Runs `(delay, pops)` steps, each of which pushes one event and then pops some, and finally
+/// drains the queue. Returns the popped events as `(time, step)`.
 fn drive(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
     let mut queue = Queue::default();
     let mut taken = Vec::new();
@@ -25,7 +26,7 @@ fn drive(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
     taken
 }
 
-/// The same with a list that is sorted whenever something is taken.
+/// Implements [`drive`] with a sorted list.
 fn reference(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
     let [mut waiting, mut taken] = [Vec::new(), Vec::new()];
     let mut now = 0;
@@ -49,7 +50,7 @@ proptest! {
         prop_assert_eq!(drive(&steps), reference(&steps));
     }
 
-    /// From one nanosecond to a second: within a bucket of the wheel, round it, and beyond it.
+    /// Delays from 1 ns to 1 s cover a single bucket, the wheel's wraparound, and the heap.
     #[test]
     fn near_and_far_items_keep_their_order(
         steps in proptest::collection::vec((0_u64..64, 0..25, 0_usize..3), 0..400),

@@ -1,5 +1,3 @@
-//! Values that cannot have been made: no operation wrote them, or not so often.
-
 use squall_system::Change;
 
 use super::super::claim::Claim;
@@ -10,7 +8,7 @@ use super::super::shrink::contains;
 use super::SUSPECTS_MAX;
 use crate::Operation;
 
-/// A value that no operation in time can be the origin of.
+/// Diagnoses a value that no combination of operations can have produced before `last` returned.
 pub(super) fn never_made<'a>(
     last: &Operation,
     seen: Content<'_>,
@@ -50,7 +48,7 @@ pub(super) fn never_made<'a>(
     })
 }
 
-/// Absence, where the key was there at first and no operation deleted it in time.
+/// Diagnoses the observation of an absent key that existed initially and wasn't deleted in time.
 fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> Option<Claim> {
     initial?;
     let mut deletes: Vec<&Operation> = all.to_vec();
@@ -66,8 +64,9 @@ fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> 
     Some(later.map_or(Claim::NeverWritten, |later| Claim::NotYetWritten((*later).clone())))
 }
 
-/// The first operation, in the order of invocations, with which the earlier ones can make a value.
-/// All can, and those of before the answer of `last` cannot.
+/// Returns the last operation of the shortest prefix of `operations`, in invocation order, that
+/// satisfies `can_make`. The full list must satisfy it, and the operations invoked before `last`
+/// returned must not.
 fn first_needed<'a>(
     last: &Operation,
     operations: impl Iterator<Item = &'a Operation>,
@@ -88,7 +87,7 @@ fn first_needed<'a>(
     operations[high - 1].clone()
 }
 
-/// A value that was appended more often than it was asked for.
+/// Diagnoses a value that contains a suffix more often than it was appended.
 pub(super) fn repeated(
     last: &Operation,
     seen: Content<'_>,

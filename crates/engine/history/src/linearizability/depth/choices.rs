@@ -1,10 +1,10 @@
-//! What can take effect next, and what makes a difference if it does.
-
 use super::super::model::{Action, JUNK, State, Step};
 use super::{Choice, Depth};
 
 impl Depth<'_> {
-    /// Finds what can take effect next: what returns first comes first, what need not happen last.
+    /// Pushes the operations that can be linearized next onto `choices`: completed operations in
+    /// order of their deadlines, then optional ones. Of several operations with the same canonical
+    /// action, only the one with the earliest deadline is pushed.
     pub(super) fn offer(&mut self) {
         let start = self.choices.len();
         let mut actions: Vec<(Action, u32, Choice)> = Vec::new();
@@ -44,8 +44,8 @@ impl Depth<'_> {
         self.model.steps[self.model.endpoints[place as usize].step as usize]
     }
 
-    /// Whether an operation of unknown outcome makes a difference now: the key then holds something
-    /// else, and what comes next can see it.
+    /// Returns whether it is worth linearizing an optional operation now. It must change the state,
+    /// and some operation that can come next must depend on the new state.
     fn is_of_use(&self, action: Action) -> bool {
         if self.is_owed && matches!(action, Action::Write(_)) || self.is_dead(action) {
             return false;
@@ -53,7 +53,7 @@ impl Depth<'_> {
         self.apply(action).is_some_and(|state| state != self.state && self.is_seen(state))
     }
 
-    /// Whether something that can take effect next depends on the state.
+    /// Returns whether any operation that can be linearized next could observe `state`.
     fn is_seen(&self, state: State) -> bool {
         let sees = |action: Action| match action {
             Action::Read(seen) | Action::Swap(seen, _) => seen == state,
@@ -72,7 +72,7 @@ impl Depth<'_> {
         groups.any(|group| sees(group.action) && group.is_available(self.now))
     }
 
-    /// Whether no operation can notice any more that such an operation took effect.
+    /// Returns whether an optional operation with this action can no longer affect any response.
     pub(super) fn is_dead(&self, action: Action) -> bool {
         let is_junk = match action {
             Action::Swap(from, _) if self.canonical(from) == JUNK => return true,
@@ -83,12 +83,13 @@ impl Depth<'_> {
         is_junk && self.model.differ_until.is_none_or(|until| until < self.now)
     }
 
-    /// A state, as far as it still matters.
+    /// Maps `state` to [`UNOBSERVED`] if no remaining operation depends on it.
     pub(super) fn canonical(&self, state: State) -> State {
         if self.model.needed[state as usize] < self.now { JUNK } else { state }
     }
 
-    /// Operations of one canonical effect are interchangeable from now on.
+    /// Canonicalizes the state that `action` writes. Operations with equal canonical actions are
+    /// interchangeable for the rest of the search.
     fn canonical_action(&self, action: Action) -> Action {
         match action {
             Action::Write(to) => Action::Write(self.canonical(to)),
@@ -97,7 +98,7 @@ impl Depth<'_> {
         }
     }
 
-    /// What the key holds after an operation; `None` if it cannot take effect.
+    /// Returns the canonical state after `action`, or `None` if the current state doesn't allow it.
     pub(super) fn apply(&self, action: Action) -> Option<State> {
         let state = self.model.apply(action, self.state)?;
         Some(self.canonical(state))

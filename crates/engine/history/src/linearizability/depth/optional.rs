@@ -1,41 +1,39 @@
-//! Operations of unknown outcome, in groups of those that do the same.
-//!
-//! Of equal ones the one that was invoked first goes first, so a group is a count. A group with
-//! more members than can be counted, or too many groups, are part of the key of a configuration
-//! instead of its counts: then no configuration makes another one needless, only itself.
-
 use super::super::model::{Action, Model};
 
-/// With more groups, counts are not compared one by one.
+/// The largest number of groups for which [`Visited`] compares usage counts. With more groups, the
+/// counts are hashed into the fingerprint, so only identical configurations are skipped.
 const GROUPS_MAX: usize = 64;
 
-/// The operations of unknown outcome that do the same.
+/// Optional operations that have the same action.
+///
+/// Members are interchangeable once they have been invoked, so they are always used in invocation
+/// order, and a count is enough to record which ones have been linearized.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) action: Action,
-    /// The endpoints of their invocations, in order.
+    /// Endpoint positions of the members' invocations, ascending.
     calls: Vec<u32>,
-    /// How many of them took effect.
+    /// The number of members that have been linearized.
     used: u32,
 }
 
 impl Group {
-    /// Whether one that has not taken effect yet was invoked before the endpoint `now`.
+    /// Returns whether an unused member was invoked before endpoint `now`.
     pub(super) fn is_available(&self, now: u32) -> bool {
         self.calls.get(self.used as usize).is_some_and(|&call| call < now)
     }
 }
 
-/// All groups.
+/// The optional operations of a key, grouped by action.
 #[derive(Debug)]
 pub(super) struct Optional {
     pub(super) groups: Vec<Group>,
-    /// Whether counts can be compared one by one.
+    /// Whether the groups are few and small enough for [`Visited`] to compare their usage counts.
     pub(super) is_compared: bool,
 }
 
 impl Optional {
-    /// The groups of a model; none has taken effect.
+    /// Groups the optional operations of `model` that can change an observable state.
     pub(super) fn new(model: &Model) -> Optional {
         let mut calls: Vec<(Action, u32)> = model
             .steps
@@ -56,17 +54,17 @@ impl Optional {
         Optional { groups, is_compared }
     }
 
-    /// One more of a group takes effect.
+    /// Marks the next member of `group` as linearized.
     pub(super) fn take(&mut self, group: u32) {
         self.groups[group as usize].used += 1;
     }
 
-    /// One of a group did not take effect after all.
+    /// Undoes [`OptionalOps::take`].
     pub(super) fn put_back(&mut self, group: u32) {
         self.groups[group as usize].used -= 1;
     }
 
-    /// How many of a group took effect.
+    /// Returns the number of members of `group` that have been linearized.
     pub(super) fn used(&self, group: u32) -> u32 {
         self.groups[group as usize].used
     }

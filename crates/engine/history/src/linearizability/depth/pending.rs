@@ -1,25 +1,24 @@
-//! The completed operations that have not taken effect yet, in the order of their endpoints.
-//!
-//! The list has a node for each invocation and each return. An operation can take effect next if
-//! its invocation comes before the first return that is left. Operations are taken out and put
-//! back in the opposite order, so a node that was taken out still knows its place.
-
 use super::super::model::Model;
 
-/// The node before all others, and after them.
+/// The sentinel node of the circular list.
 const HEAD: u32 = 0;
 
-/// A doubly linked list over the endpoints of a model. Node `n + 1` is the endpoint `n`.
+/// The completed operations that have not been linearized yet, as a doubly linked list of their
+/// endpoints in time order. Node `n + 1` represents endpoint `n`.
+///
+/// An operation can be linearized next if its invocation precedes the first return in the list. A
+/// removed node keeps its links, so backtracking can reinsert it in constant time, provided that
+/// nodes are reinserted in reverse order of removal (Knuth's "dancing links").
 #[derive(Debug)]
 pub(super) struct Pending {
     next: Vec<u32>,
     previous: Vec<u32>,
-    /// Operations in the list.
+    /// The number of operations in the list.
     left: u32,
 }
 
 impl Pending {
-    /// All operations that must happen.
+    /// Creates a list of all completed operations of `model`.
     pub(super) fn new(model: &Model) -> Pending {
         let nodes = model.endpoints.len() + 1;
         let (mut next, mut previous) = (vec![HEAD; nodes], vec![HEAD; nodes]);
@@ -39,17 +38,16 @@ impl Pending {
         Pending { next, previous, left }
     }
 
-    /// Whether every operation took effect.
     pub(super) fn is_empty(&self) -> bool {
         self.left == 0
     }
 
-    /// The endpoint after another one; `None` at the end. Begins with `None`.
+    /// Returns the endpoint that follows `endpoint`, or the first one if `endpoint` is `None`.
     pub(super) fn after(&self, endpoint: Option<u32>) -> Option<u32> {
         self.next[endpoint.map_or(HEAD, |place| place + 1) as usize].checked_sub(1)
     }
 
-    /// Takes an operation out, by its invocation and return.
+    /// Unlinks the operation with the given invocation and return endpoints.
     pub(super) fn take(&mut self, call: u32, deadline: u32) {
         for node in [call + 1, deadline + 1] {
             let (before, after) = (self.previous[node as usize], self.next[node as usize]);
@@ -59,7 +57,7 @@ impl Pending {
         self.left -= 1;
     }
 
-    /// Puts back the operation that was taken out last.
+    /// Reinserts the most recently removed operation.
     pub(super) fn put_back(&mut self, call: u32, deadline: u32) {
         for node in [deadline + 1, call + 1] {
             let (before, after) = (self.previous[node as usize], self.next[node as usize]);

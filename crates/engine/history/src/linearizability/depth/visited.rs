@@ -1,40 +1,43 @@
-//! Which configurations the depth-first search has been in, and which of them make others
-//! needless.
+//! The memo table of the depth-first search.
 //!
-//! A configuration is known by a 128-bit key of the completed operations that took effect and of
-//! the value of the key, and by how many operations of each optional group took effect. One that
-//! used fewer optional operations can do all that one can that used more of them.
+//! A configuration is stored as a 128-bit fingerprint, which covers the set of linearized completed
+//! operations and the state, together with the number of optional operations used from each group.
+//! Among configurations with the same fingerprint, one that has used no more operations from any
+//! group *dominates* the other: it can continue in every way that the other can. For example, after
+//! counts `[1, 1]` have been visited, `[2, 1]` is skipped but `[0, 2]` is not.
 //!
-//! Two keys of different configurations are equal with a probability of 2^-128: for ten million
-//! configurations less than 10^-24 in all.
+//! A fingerprint collision could make the search skip a configuration that it hasn't seen. If
+//! fingerprints behave like random numbers, the probability of any collision among ten million
+//! configurations is below 10^-24.
 
-/// The configurations that share one key are looked at up to so many; the newest first.
+/// Limits the dominance check to the most recent configurations with the same fingerprint. Missing
+/// an older one only causes repeated work.
 const CHAIN_MAX: usize = 256;
 
-/// No further configuration.
+/// Marks an empty table slot or the end of a chain.
 const NONE: u32 = u32::MAX;
 
-/// A set of configurations.
+/// A set of visited configurations that supports dominance queries.
 #[derive(Debug)]
 pub(super) struct Visited {
-    /// Open addressing: a key and the place of its newest configuration.
+    /// Maps a fingerprint to its most recent configuration, using linear probing.
     table: Vec<(u128, u32)>,
     used: usize,
-    /// For each configuration, the one before it with the same key.
+    /// For each configuration, the previous one with the same fingerprint.
     before: Vec<u32>,
-    /// The counts of all configurations, `width` for each.
+    /// The usage counts of all configurations, `width` entries each.
     counts: Vec<u16>,
     width: usize,
 }
 
 impl Visited {
-    /// An empty set of configurations with so many optional groups.
+    /// Creates an empty set for configurations with `width` usage counts.
     pub(super) fn new(width: usize) -> Visited {
         let table = vec![(0, NONE); 1 << 10];
         Visited { table, used: 0, before: Vec::new(), counts: Vec::new(), width }
     }
 
-    /// Bytes that it takes, and at most needs to take one more configuration in.
+    /// Returns the memory in use, plus any that the next insertion would allocate, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         let table = self.table.len() * size_of::<(u128, u32)>();
         let grows = if self.is_full() { table * 2 } else { 0 };
@@ -43,7 +46,7 @@ impl Visited {
         (table + grows + pool + pool_grows) as u64
     }
 
-    /// Takes a configuration in, unless one that is there makes it needless. Says whether it did.
+    /// Inserts a configuration and returns `true`, unless a stored one dominates it.
     pub(super) fn insert(&mut self, key: u128, counts: &[u16]) -> bool {
         assert_eq!(counts.len(), self.width, "a count for each group");
         if self.is_full() {
@@ -74,7 +77,7 @@ impl Visited {
         self.used * 4 >= self.table.len() * 3
     }
 
-    /// Where a key is, or where there is room for it.
+    /// Returns the table slot that holds `key`, or the empty slot where it belongs.
     fn place(&self, key: u128) -> usize {
         let mask = self.table.len() - 1;
         let mut place = key as usize & mask;

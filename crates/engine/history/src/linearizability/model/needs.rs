@@ -1,5 +1,3 @@
-//! How long does each value of a key matter?
-
 use super::super::appends::Edge;
 use super::{Action, JUNK, Model, State};
 
@@ -27,7 +25,8 @@ impl Model {
         self.spread_needs(edges);
     }
 
-    /// A value is needed for as long as one that an append or an open swap makes of it.
+    /// Propagates lifetimes backward: a state matters as long as any state that an append or an
+    /// optional swap can derive from it.
     fn spread_needs(&mut self, edges: &[Edge]) {
         let open_swaps: Vec<(State, State)> = self
             .steps
@@ -56,7 +55,7 @@ impl Model {
         }
     }
 
-    /// Finds how long a state may have to be held, and when another write must have come.
+    /// Computes `held_until`, `last_mismatch_call` and `next_overwrite`.
     pub(super) fn build_held(&mut self, edges: &[Edge]) {
         let states = self.needed.len();
         self.held_until = vec![0; states];
@@ -100,7 +99,7 @@ impl Model {
         }
     }
 
-    /// A state is held for as long as one that a swap or an append makes of it.
+    /// Propagates `held_until` from each state to the states that it can be derived from.
     fn spread_held(&mut self, made_of: &[Vec<State>]) {
         let mut order: Vec<State> = (0..self.held_until.len() as State).collect();
         order.sort_by_key(|&state| std::cmp::Reverse(self.held_until[state as usize]));
@@ -119,7 +118,8 @@ impl Model {
         }
     }
 
-    /// Marks what need not happen and that no operation can notice.
+    /// Marks the optional operations that can't affect any response. If the history contains a
+    /// mismatch, none qualify, because any write might be what caused it.
     pub(super) fn mark_unnoticed(&mut self) {
         if self.differ_until.is_some() {
             return;

@@ -1,16 +1,15 @@
-//! What no longer matters: values, and open operations that need not happen.
-
 use super::super::frontier::{Configuration, Frontier, Slots};
 use super::super::model::{Action, JUNK};
 use super::super::open::OpenOperation;
 use super::Search;
 
-/// With more slots taken, unknown operations that only the absence of a value could betray are
-/// given up.
+/// When more slots than this are taken, optional swaps that could only explain a mismatch are
+/// dropped, at the cost of completeness.
 const SLOTS_TIGHT: u32 = 96;
 
 impl Search<'_> {
-    /// Forgets what no longer matters.
+    /// Frees the slots of optional operations that no longer need one, canonicalizes obsolete
+    /// states, and merges the configurations that become equal as a result.
     pub(super) fn forget(&mut self) {
         self.junk_is_worst = self.model.differ_until.is_none_or(|until| until < self.now);
         let is_stale = |c: &Configuration| self.canonical(c.state) != c.state;
@@ -47,8 +46,8 @@ impl Search<'_> {
         self.frontier = new;
     }
 
-    /// Of unknown operations that do the same, those in the lowest slots took effect: only how
-    /// many did matters.
+    /// Breaks the symmetry between optional operations with the same action. Only the number used
+    /// matters, so each configuration is rewritten to have used the lowest slots.
     fn order_equals(&mut self) {
         let mut groups: Vec<(Action, Slots)> = Vec::new();
         for open in self.open.iter().filter(|open| open.is_optional()) {
@@ -68,7 +67,8 @@ impl Search<'_> {
         }
     }
 
-    /// Unknown swaps of a value that the key does not hold and that no operation can make it hold.
+    /// Returns the optional swaps whose expected state no configuration holds and no operation can
+    /// produce.
     fn dead(&self) -> Slots {
         let is_dead = |open: &&OpenOperation| {
             let Action::Swap(from, _) = open.action else { return false };
@@ -86,8 +86,8 @@ impl Search<'_> {
         self.open.iter().filter(is_dead).fold(0, |dead, open| dead | open.bit())
     }
 
-    /// Unknown operations that need no slot: those that are of no use, and those that can but make
-    /// the key hold what no operation sees, which are counted.
+    /// Returns two sets of optional operations that no longer need a slot: those to drop, and those
+    /// to move to the pool.
     fn useless(&mut self) -> (Slots, Slots) {
         let all_done = self.frontier.list().iter().fold(Slots::MAX, |all, c| all & c.done);
         let is_tight = self.taken.count_ones() > SLOTS_TIGHT;
@@ -98,7 +98,7 @@ impl Search<'_> {
             } else if self.is_unnoticed(open.action) {
                 match open.action {
                     _ if self.junk_is_worst => useless |= open.bit(),
-                    // The key cannot hold what it takes away, or that is as good as what it leaves.
+                    // The swap either can't apply or replaces one unobserved value with another.
                     Action::Swap(from, _) if self.canonical(from) == JUNK => useless |= open.bit(),
                     Action::Swap(..) if is_tight => {
                         useless |= open.bit();
@@ -112,7 +112,7 @@ impl Search<'_> {
         (useless, pooled)
     }
 
-    /// What an unknown operation does that has no slot.
+    /// Returns a placeholder that represents any write from the pool.
     pub(super) fn pooled() -> OpenOperation {
         OpenOperation {
             slot: u32::MAX,
@@ -123,7 +123,7 @@ impl Search<'_> {
     }
 }
 
-/// The lowest slots of a set, so many of them.
+/// Returns the lowest `count` slots in `slots`.
 fn lowest(slots: Slots, count: u32) -> Slots {
     let mut rest = slots;
     for _ in 0..count {

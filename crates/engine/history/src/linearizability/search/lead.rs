@@ -1,18 +1,18 @@
-//! How configurations are led on when an operation returns: by sequences of open operations that
-//! end with it.
-
 use super::super::frontier::{Configuration, Frontier, Slots};
 use super::super::model::{Action, State};
 use super::super::open::OpenOperation;
 use super::{Bounds, REPORT_EVERY, Search, SearchResult};
 
 impl Search<'_> {
-    /// Leads configurations on until `returning` has taken effect. `missed` says of which
-    /// kinds that wait for a slot some configuration had none left.
+    /// Expands the configurations in `work` with sequences of open operations until `returning` is
+    /// linearized, and adds the results to `next`.
+    ///
+    /// Sets `exhausted[i]` if some configuration has used every slotted operation with the same
+    /// action as `self.deferred[i]`.
     ///
     /// # Errors
     ///
-    /// What ended it first.
+    /// Returns the limit that interrupted the expansion.
     pub(super) fn lead_on(
         &self,
         mut work: Frontier,
@@ -70,8 +70,11 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// The open operations that react to what the key holds, and one of each kind that waits for a
-    /// slot: a configuration that needs it must be reached, or nothing shows that it is missing.
+    /// Returns the operations whose effect or response depends on the state, each with its slot
+    /// bit.
+    ///
+    /// The list includes one representative of each deferred action. Otherwise the expansion would
+    /// never reach a configuration that needs a deferred operation, and would not promote it.
     fn reacting(&self) -> Vec<(Slots, OpenOperation)> {
         let open = self.open.iter().map(|open| (open.bit(), *open));
         let waiting = self.waiting().map(|action| {
@@ -81,8 +84,8 @@ impl Search<'_> {
         open.chain(waiting).filter(|(_, open)| reacts(open)).collect()
     }
 
-    /// The open operations that change something, those that do the same together; the one that
-    /// returns first comes first.
+    /// Groups the open operations that change the state by canonical action. Groups are ordered by
+    /// their earliest deadline.
     fn groups(&self) -> Vec<Slots> {
         let mut order: Vec<OpenOperation> =
             self.open.iter().filter(|open| !open.action.is_pure()).copied().collect();
@@ -98,13 +101,14 @@ impl Search<'_> {
         groups.into_iter().map(|(_, slots)| slots).collect()
     }
 
-    /// The operation that returns first of those in these slots.
+    /// Returns the operation in `slots` that has the earliest deadline.
     fn earliest(&self, slots: Slots) -> Option<OpenOperation> {
         let opens = SlotIter(slots).map(|slot| self.slots[slot as usize]);
         opens.min_by_key(|open| (open.deadline, open.slot))
     }
 
-    /// Operations of one canonical effect are interchangeable now.
+    /// Canonicalizes the state that an operation writes. Operations with equal canonical actions
+    /// are interchangeable for the rest of the search.
     pub(super) fn canonical_action(&self, open: OpenOperation) -> Action {
         match open.action {
             Action::Write(to) => Action::Write(self.canonical(to)),
@@ -113,8 +117,16 @@ impl Search<'_> {
         }
     }
 
-    /// Whether an operation should go in front of the returning one: it has to when it can, or
-    /// an operation reacts to what it leaves.
+    /// Returns whether to try linearizing `open`, which produces `state`, before `returning`.
+    ///
+    /// This is always tried if `returning` is an append, whose result depends on everything before
+    /// it, or if `open` is a completed swap, whose expected state may never come back. Otherwise,
+    /// some operation in `dependents` must be able to use `state`.
+    ///
+    /// Even then, a write that only reads and mismatches depend on is postponed if it can just as
+    /// well follow `returning`. That is the case if neither the write nor its dependents return
+    /// before the value of `returning` has become dispensable. `bound` comes from
+    /// [`Self::held_until`].
     fn is_worth(
         &self,
         from: &Configuration,
@@ -165,8 +177,9 @@ impl Search<'_> {
         reacts && !(can_wait && (deadline > overwritten || alone))
     }
 
-    /// How long at most what the returning operation leaves can have to be held: until the last
-    /// operation that may see it is invoked, or until a write that is invoked later has returned.
+    /// Returns two bounds on how long the state after `returning` may have to stay current: the
+    /// last invocation of an operation that may need it, and the earliest return of a later write,
+    /// which overwrites it anyway.
     fn held_until(&self, returning: OpenOperation) -> (u32, u32) {
         let state = match returning.action {
             Action::Read(state) | Action::Write(state) | Action::Swap(_, state) => state,
@@ -176,7 +189,8 @@ impl Search<'_> {
         (held.max(self.now), self.model.overwritten[self.now as usize])
     }
 
-    /// The configuration after an operation; `None` if it leads nowhere.
+    /// Returns the configuration after linearizing `open`, or `None` if that destroys a state that
+    /// is still needed.
     fn after(
         &self,
         from: &Configuration,
@@ -198,7 +212,7 @@ impl Search<'_> {
         (!leaves || !self.is_missed(from.state, &to)).then_some(to)
     }
 
-    /// Lets everything take effect that changes nothing here.
+    /// Calls [`Self::settle`] for every open operation that is neither done nor "either".
     pub(super) fn settle_all(&self, configuration: &mut Configuration) {
         for slot in SlotIter(self.taken & !(configuration.done | configuration.either)) {
             self.settle(configuration, self.slots[slot as usize]);
@@ -206,7 +220,7 @@ impl Search<'_> {
     }
 }
 
-/// The slots of a set, one by one.
+/// Iterates over the slots in a set, in ascending order.
 struct SlotIter(Slots);
 
 impl Iterator for SlotIter {

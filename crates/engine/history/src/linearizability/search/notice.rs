@@ -1,12 +1,10 @@
-//! Whether an answer can still notice that an operation took effect.
-
 use super::super::frontier::Configuration;
 use super::super::model::{Action, JUNK, State};
 use super::super::open::OpenOperation;
 use super::Search;
 
 impl Search<'_> {
-    /// Whether no operation sees any more what the operation makes.
+    /// Returns whether `action` writes an obsolete state or, for a swap, expects one.
     pub(super) fn is_unnoticed(&self, action: Action) -> bool {
         match action {
             Action::Write(to) => self.canonical(to) == JUNK,
@@ -16,7 +14,8 @@ impl Search<'_> {
         }
     }
 
-    /// Whether it can make a difference that the operation took effect last.
+    /// Returns whether it can matter that `action` is linearized last, as opposed to being
+    /// overwritten.
     pub(super) fn may_be_seen(&self, action: Action) -> bool {
         !self.junk_is_worst
             || match action {
@@ -25,7 +24,8 @@ impl Search<'_> {
             }
     }
 
-    /// Whether an operation that took effect unseen made a value that is now out of reach.
+    /// Returns whether treating the write `returning` as overwritten would lose a state that is
+    /// still needed.
     pub(super) fn is_hidden_for_good(
         &self,
         configuration: &Configuration,
@@ -37,7 +37,8 @@ impl Search<'_> {
         configuration.state != to && self.is_missed(to, &without)
     }
 
-    /// Whether an operation must still see a value that no operation can bring any more.
+    /// Returns whether some operation still has to observe `state`, although no remaining operation
+    /// can produce it.
     pub(super) fn is_missed(&self, state: State, configuration: &Configuration) -> bool {
         if state == JUNK {
             return false;

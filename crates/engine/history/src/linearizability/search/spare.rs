@@ -1,17 +1,15 @@
-//! Operations of unknown outcome that can wait for their slot: while enough others that do the
-//! same are still of use, one more makes no difference.
-//!
-//! One that waits is taken as not invoked yet. That is no loss as long as no configuration runs
-//! out of those that have a slot; where one does, an answer that cannot be explained is no proof.
-
 use super::super::frontier::{Configuration, Slots};
 use super::super::model::{Action, JUNK, Model};
 use super::Search;
 
-/// So many that do the same are kept unused in every configuration, if there are so many.
+/// An optional operation is deferred if every configuration has at least this many unused ones with
+/// the same action.
 const SPARE_MIN: u32 = 4;
 
-/// Those that wait, of one effect.
+/// Deferred optional operations that have the same action.
+///
+/// A deferred operation is treated as if it hadn't been invoked yet. That loses nothing as long as
+/// every configuration still has an equivalent operation available.
 #[derive(Debug)]
 pub(super) struct Waiting {
     action: Action,
@@ -19,7 +17,8 @@ pub(super) struct Waiting {
 }
 
 impl Search<'_> {
-    /// Lets an operation that is invoked wait, if it can. Says whether it does.
+    /// Defers a newly invoked operation if enough equivalent ones have slots. Returns whether it
+    /// did.
     pub(super) fn waits(&mut self, step: u32) -> bool {
         let Model { steps, .. } = self.model;
         let action = steps[step as usize].action;
@@ -36,7 +35,8 @@ impl Search<'_> {
         true
     }
 
-    /// Gives slots to those that wait where others run low. False if there are none left.
+    /// Promotes deferred operations until every configuration has [`SPARE_MIN`] unused ones per
+    /// action. Returns `false` if the slots run out.
     pub(super) fn call_spare(&mut self) -> bool {
         for place in 0..self.waiting.len() {
             let action = self.waiting[place].action;
@@ -54,8 +54,8 @@ impl Search<'_> {
         true
     }
 
-    /// Gives slots to more of the kinds that were missed, as many again as there are. False if
-    /// there is none left.
+    /// Promotes deferred operations for each action that an expansion exhausted, roughly doubling
+    /// the number that have slots. Returns `false` if the slots run out.
     pub(super) fn call_missed(&mut self, missed: &[bool]) -> bool {
         for (place, _) in missed.iter().enumerate().filter(|(_, missed)| **missed) {
             let more = self.slots_of(self.waiting[place].action).count_ones().max(SPARE_MIN);
@@ -70,12 +70,13 @@ impl Search<'_> {
         true
     }
 
-    /// What those do that wait.
+    /// Returns the actions of the deferred operations.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Action> {
         self.waiting.iter().map(|waiting| waiting.action)
     }
 
-    /// No operation sees any more what these would make: they are counted, or of no use.
+    /// Drops or pools deferred operations whose result has become obsolete. Swaps that could still
+    /// explain a mismatch stay deferred.
     fn retire(&mut self, place: usize) {
         let action = self.waiting[place].action;
         match action {
@@ -90,7 +91,8 @@ impl Search<'_> {
         }
     }
 
-    /// How many of an effect every configuration has left.
+    /// Returns the smallest number of unused optional operations with this action in any
+    /// configuration.
     fn spare(&self, action: Action) -> u32 {
         let slots = self.slots_of(action);
         let left = |configuration: &Configuration| (slots & !configuration.done).count_ones();
@@ -102,7 +104,7 @@ impl Search<'_> {
         same.fold(0, |slots, open| slots | open.bit())
     }
 
-    /// The slots of those that do the same as some that wait.
+    /// Returns, for each deferred action, the slots of the open optional operations that share it.
     pub(super) fn slots_of_waiting(&self) -> Vec<Slots> {
         self.waiting.iter().map(|waiting| self.slots_of(waiting.action)).collect()
     }

@@ -1,5 +1,3 @@
-//! What the answers of some operations depend on: which others cannot be left out.
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_system::{Change, Output};
@@ -9,20 +7,23 @@ use super::super::origin::made;
 use super::contains;
 use crate::{Operation, Outcome};
 
-/// Beyond so many different answers, appends are kept unseen.
+/// With more distinct observed values than this, appends are kept without searching the values for
+/// their suffixes.
 const ANSWERS_MAX: usize = 200;
 
-/// What a set of operations has noticed.
+/// A summary of what a set of operations observed, used to decide which other operations can be
+/// removed safely.
 pub(super) struct Answers<'a> {
-    /// The values that were seen or expected, and when first an operation that did was invoked.
+    /// Each value that was read or expected, with the earliest invocation of an operation that did
+    /// so.
     values: BTreeMap<Option<&'a [u8]>, u64>,
-    /// Whether an answer says that the key did not hold something: any write may have helped.
+    /// Whether a compare-and-swap returned false. Any write may have caused that.
     absence: bool,
-    /// Whether what was seen may have been appended to what was written.
+    /// Whether the set contains an append, so that a write may be observed as the prefix of a
+    /// value.
     appends: bool,
-    /// The values that an operation writes.
+    /// The values that the operations write.
     written: BTreeSet<Option<&'a [u8]>>,
-    /// Writes that completed.
     overwrites: Overwrites<'a>,
 }
 
@@ -55,14 +56,15 @@ impl<'a> Answers<'a> {
         answers
     }
 
-    /// Whether an operation may have seen the value from this very write: it was not hidden for
-    /// good before the first of those that saw it was invoked. The last one that writes it stays.
+    /// Returns whether an observer of `value` may have got it from `write`. That is ruled out only
+    /// if the set has another writer of `value`, and `write` was overwritten before the first
+    /// observer was invoked.
     fn may_have_seen(&self, value: Option<&[u8]>, write: &Operation) -> bool {
         let Some(&first) = self.values.get(&value) else { return false };
         !self.written.contains(&value) || !self.overwrites.hides(write.returned_seq, value, first)
     }
 
-    /// Whether leaving out the operation might make a right answer wrong.
+    /// Returns whether removing `operation` could turn a correct response into an incorrect one.
     pub(super) fn may_depend_on(&self, operation: &Operation) -> bool {
         if is_without_effect(operation) {
             return false;
@@ -86,11 +88,13 @@ impl<'a> Answers<'a> {
     }
 }
 
-/// When a write was invoked, from 1, and what it wrote.
+/// A write's invocation sequence number plus one (zero for no write), and its value.
 type LatestWrite<'a> = (u64, Option<&'a [u8]>);
 
-/// Writes that completed, by their returns: after each, the two latest invocations so far of
-/// writes of different values.
+/// An index of completed unconditional writes, sorted by return.
+///
+/// For each return, it stores the two most recently invoked writes of different values that have
+/// completed by then. Whichever value a query asks about, at least one of the two differs from it.
 struct Overwrites<'a> {
     returns: Vec<u64>,
     latest: Vec<[LatestWrite<'a>; 2]>,
@@ -121,8 +125,8 @@ impl<'a> Overwrites<'a> {
         overwrites
     }
 
-    /// Whether a write of another value was invoked after `returned` and had completed at
-    /// `before`.
+    /// Returns whether a write of something other than `value` was invoked after `returned` and
+    /// completed before `before`.
     fn hides(&self, returned: u64, value: Option<&[u8]>, before: u64) -> bool {
         let place = self.returns.partition_point(|&other| other < before);
         let Some(latest) = place.checked_sub(1).map(|place| self.latest[place]) else {
@@ -132,7 +136,7 @@ impl<'a> Overwrites<'a> {
     }
 }
 
-/// Whether the operation is a read, or a cas that did not swap, or did not happen.
+/// Returns whether the operation definitely left the key unchanged.
 fn is_without_effect(operation: &Operation) -> bool {
     operation.op.is_read()
         || matches!(
@@ -141,15 +145,15 @@ fn is_without_effect(operation: &Operation) -> bool {
         )
 }
 
-/// What an operation shows of the key.
+/// The information that an operation reveals about the key's value.
 pub(super) enum Observation<'a> {
     Nothing,
-    /// That the key did not hold something: any write may have helped.
+    /// The key differed from an expected value.
     Absence,
     Value(Option<&'a [u8]>),
 }
 
-/// What an operation noticed within a horizon.
+/// Returns what `operation` observed, or may have observed, up to `horizon`.
 pub(super) fn noticed_by(operation: &Operation, horizon: u64) -> Observation<'_> {
     let is_over = operation.returned_seq <= horizon;
     match &operation.outcome {

@@ -1,19 +1,17 @@
-//! From clusters to blocks, from blocks to zones, from zones to decisions.
-
 use super::{Clusters, KeyDecision, NEVER, NONE};
 
-/// Clusters that are tied to each other.
+/// A chain of clusters that are linked by swaps.
 #[derive(Clone, Copy, Debug)]
 struct Block {
-    /// The first return.
+    /// The earliest return in the block.
     first_return: u64,
-    /// The last call.
+    /// The latest invocation in the block.
     last_call: u64,
-    /// One of the clusters.
+    /// The first cluster of the chain.
     cluster: u32,
 }
 
-/// Where a block, or a write that no operation saw, has to be.
+/// The zone of a block, of a single cluster, or of an unobserved write.
 #[derive(Clone, Copy, Debug)]
 struct Zone {
     left: u64,
@@ -22,7 +20,7 @@ struct Zone {
     key: u32,
 }
 
-/// The forward and the backward zones, by key and place.
+/// The zones of all keys. After sorting, they are ordered by key and then by left end.
 #[derive(Debug, Default)]
 struct Zones {
     forward: Vec<Zone>,
@@ -30,7 +28,7 @@ struct Zones {
 }
 
 impl Clusters {
-    /// Decides every key, and gives each cluster its block.
+    /// Runs the zone test and returns one decision per key. Also assigns clusters to blocks.
     pub(super) fn decide(&mut self) -> Vec<KeyDecision> {
         let mut decisions = vec![KeyDecision::Yes; self.hard.len()];
         self.drop_unseen();
@@ -54,7 +52,8 @@ impl Clusters {
         decisions
     }
 
-    /// A write of unknown outcome happened if an operation saw it; then so did what it took.
+    /// Drops the optional writes whose values nobody observed. An observed swap did take effect, so
+    /// the value that it replaced counts as observed too.
     fn drop_unseen(&mut self) {
         for cluster in 0..self.list.len() {
             let mut at = cluster;
@@ -73,7 +72,8 @@ impl Clusters {
         }
     }
 
-    /// Ties clusters together. Those that cannot be tied decide their key.
+    /// Chains clusters into blocks and computes their zones, rejecting keys that violate conditions
+    /// 1 or 2.
     fn build_blocks(&mut self, decisions: &mut [KeyDecision]) -> (Vec<Block>, Zones) {
         let mut next: Vec<u32> = Vec::new();
         let mut zones = Zones::default();
@@ -121,8 +121,12 @@ impl Clusters {
         (blocks, zones)
     }
 
-    /// Makes a block of what follows a cluster, and says how many follow. Each cluster is left
-    /// with the moments between which it must fill the block.
+    /// Builds the block that starts at cluster `head`, and returns the number of clusters after the
+    /// head.
+    ///
+    /// Afterward, each cluster's `last_call` includes its predecessors and its `first_return`
+    /// includes its successors. The two then bound the interval in which the key must hold that
+    /// cluster's value.
     fn tie(
         &mut self,
         head: usize,
@@ -157,8 +161,8 @@ impl Clusters {
         chain.len() - 1
     }
 
-    /// Clusters that take each other in a ring have no first; those that take one that no operation
-    /// wrote have none either.
+    /// Rejects swaps that no chain reached. They either form a cycle or depend on a value that was
+    /// never written.
     fn find_rings(&self, decisions: &mut [KeyDecision]) {
         for (place, cluster) in self.list.iter().enumerate() {
             if cluster.call != NEVER && cluster.from != NONE && cluster.block == NONE {
@@ -167,7 +171,8 @@ impl Clusters {
         }
     }
 
-    /// Looks at those that saw a value differ.
+    /// Checks each compare-and-swap that returned false, and marks its key as undecided if no
+    /// simple rule applies.
     fn judge_differing(
         &mut self,
         blocks: &[Block],
@@ -176,7 +181,7 @@ impl Clusters {
     ) {
         for differing in &self.differing {
             let cluster = self.list[differing.cluster as usize];
-            // Of several writers the first may have been dropped: its call says nothing.
+            // With several writers, `cluster.call` describes just one, which may have been dropped.
             if cluster.shared {
                 self.hard[cluster.key as usize] = true;
                 continue;
@@ -252,8 +257,8 @@ impl Zones {
     }
 }
 
-/// Sorts by key and left end. Zones arrive nearly in order, one key after another or one key
-/// alone; what is not is left to the library.
+/// Sorts zones by key and left end. Within a key they are usually almost sorted, so this uses
+/// insertion sort, and falls back to the standard sort after 16 moves per zone.
 fn sort_nearly_sorted(zones: &mut Vec<Zone>) {
     let order = |zone: &Zone| (zone.key, zone.left);
     if zones.iter().any(|zone| zone.key != 0) {
@@ -276,7 +281,7 @@ fn sort_nearly_sorted(zones: &mut Vec<Zone>) {
     }
 }
 
-/// The zones of one key after those of another, each key's in the order in which they came.
+/// Groups zones by key with a stable counting sort.
 fn spread_by_key(zones: &[Zone]) -> Vec<Zone> {
     let keys = zones.iter().map(|zone| zone.key).max().map_or(0, |key| key as usize + 1);
     let mut starts = vec![0usize; keys + 1];

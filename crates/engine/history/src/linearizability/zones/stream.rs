@@ -1,5 +1,3 @@
-//! All keys of a history in one pass over its operations, without a model of each.
-
 use squall_system::{Change, Op, Output};
 
 use super::super::intern::Interner;
@@ -7,10 +5,11 @@ use super::super::model::{expected_by, seen_by};
 use super::{Clusters, KeyDecision, NEVER, NONE};
 use crate::{History, Operation, Outcome};
 
-/// The space of keys; key `n` has the space `n + 1` for its values.
+/// The interner namespace for keys. The values of key `n` use namespace `n + 1`.
 const KEYS: u32 = 0;
 
-/// Decides every key, in the order in which they were met; `None` if a key names an object.
+/// Runs the zone test on all keys in one pass, without building models. Decisions are in order of
+/// the keys' first appearance. Returns `None` if the history contains calls on objects.
 pub(in super::super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
     let operations = history.operations.iter();
     let mut stream = Stream::new(operations.len(), u64::MAX);
@@ -30,13 +29,13 @@ pub(in super::super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
     Some(stream.decide(history.initial.as_deref()))
 }
 
-/// The first operation on the key of this number.
+/// Returns the first operation on the key that has index `number` in the result of [`by_key`].
 pub(in super::super) fn first_of(history: &History, number: usize) -> Option<&Operation> {
     let mut keys = Interner::default();
     history.operations.iter().find(|o| keys.add(KEYS, Some(o.op.key())) as usize == number)
 }
 
-/// Decides one key. What returned after `horizon` is taken as still open.
+/// Runs the zone test on one key. Operations that returned after `horizon` are optional.
 pub(in super::super) fn of_key(
     initial: Option<&[u8]>,
     operations: &[&Operation],
@@ -50,7 +49,7 @@ pub(in super::super) fn of_key(
     stream.decide(initial).pop().unwrap_or(KeyDecision::Yes)
 }
 
-/// The operations on one key that contradict each other, if zones can decide.
+/// Returns the operations of the conflicting blocks, if the zone test finds a violation.
 pub(in super::super) fn conflict<'a>(
     initial: Option<&[u8]>,
     operations: &[&'a Operation],
@@ -84,12 +83,13 @@ pub(in super::super) fn conflict<'a>(
     Some(operations.iter().filter(belongs).copied().collect())
 }
 
-/// Operations on their way into clusters.
+/// Builds clusters directly from operations.
 struct Stream<'a> {
     keys: Interner<'a>,
     values: Interner<'a>,
     clusters: Clusters,
-    /// The cluster of the last write on each key.
+    /// The cluster of the most recent put or delete on each key. Most reads return that value,
+    /// which saves a hash lookup.
     latest: Vec<u32>,
     horizon: u64,
 }
@@ -130,7 +130,7 @@ impl<'a> Stream<'a> {
                     let latest = self.latest[key as usize];
                     let cluster = match latest {
                         NONE => self.cluster(key, value),
-                        // With one key, the values that are read are in the cache anyway.
+                        // With a single key, the lookup hits the CPU cache anyway.
                         _ if self.latest.len() == 1 => self.cluster(key, value),
                         latest if self.values.get(latest) == value => latest,
                         _ => self.cluster(key, value),
@@ -168,7 +168,7 @@ impl<'a> Stream<'a> {
         cluster
     }
 
-    /// Every key holds this at first.
+    /// Records `initial` as the initial value of every key.
     fn begin(&mut self, initial: Option<&[u8]>) {
         for key in 0..self.keys.len() as u32 {
             if let Some(cluster) = self.values.find(key + 1, initial) {
@@ -184,7 +184,7 @@ impl<'a> Stream<'a> {
 }
 
 impl Clusters {
-    /// The value was there at first.
+    /// Records the cluster's value as the initial one, by giving it a write at time 0.
     fn begin(&mut self, cluster: u32) {
         let place = cluster;
         let cluster = &mut self.list[place as usize];
@@ -193,7 +193,7 @@ impl Clusters {
         if first.0 == NEVER {
             return;
         }
-        // The writer that was taken for the first one is another one.
+        // The value already had a writer, which now becomes an extra write.
         cluster.shared = true;
         if first.2 != NONE {
             self.hard[cluster.key as usize] = true;

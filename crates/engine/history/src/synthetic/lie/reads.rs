@@ -1,5 +1,3 @@
-//! Lies of reads: what was read is wrong, and all writes are true.
-
 use crate::{OpId, Operation, Outcome};
 use bytes::Bytes;
 use squall_system::{Op, Output, ReadPath};
@@ -11,7 +9,8 @@ pub(super) fn stale_read(operations: &mut [Operation]) -> bool {
     let found = reads(operations).skip(operations.len() / 50).find_map(|place| {
         let (value, hiding) = gone(operations, place, &doubtful)?;
         let read = &operations[place];
-        // Somebody else read it, and the newer value was seen: it is the read that is wrong.
+        // Avoid positions where the checker would report a non-monotonic read or a lost update
+        // instead.
         let fresh = made(&operations[hiding]).cloned();
         let own = |o: &&Operation| {
             o.id.client == read.id.client && o.op.key() == read.op.key() && seen(o).is_some()
@@ -52,7 +51,7 @@ pub(super) fn dirty_read(operations: &mut [Operation]) -> bool {
         seen(o).is_some_and(|seen| *seen == saw)
             || matches!(&o.op, Op::Cas { expect, .. } if *expect == saw)
     };
-    // A write that somebody saw cannot be made a failed one.
+    // Failing a write that was observed would cause further anomalies.
     if operations.iter().any(observed) {
         return false;
     }

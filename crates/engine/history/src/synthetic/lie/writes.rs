@@ -1,5 +1,3 @@
-//! Lies of writes: one is lost, or took effect twice.
-
 use crate::{Operation, Outcome};
 use bytes::Bytes;
 use squall_system::{Op, Output, ReadPath};
@@ -21,7 +19,7 @@ pub(super) fn lost_write(operations: &mut [Operation]) -> bool {
         let end = (at + LOOK_BACK).min(operations.len());
         let start = at.saturating_sub(LOOK_BACK);
         let who: Vec<usize> = (start..end).filter(|&place| saw(&operations[place])).collect();
-        // The first two operations that look after the write saw it.
+        // The checker reports a lost update only if the next two reads both miss the write.
         let looks = |o: &&Operation| {
             o.op.key() == key && o.invoked_seq > write.returned_seq && seen(o).is_some()
         };
@@ -32,7 +30,7 @@ pub(super) fn lost_write(operations: &mut [Operation]) -> bool {
         }
         let first = first.id;
         let Some(late) = (at..end).find(|&place| operations[place].id == first) else { continue };
-        // An operation that changes what the write left would show it.
+        // A compare-and-swap or an append could reveal that the write took effect.
         let takes = operations[start..end].iter().any(|o| match &o.op {
             Op::Cas { expect, .. } => expect.as_ref() == Some(value),
             Op::Append { .. } => true,
@@ -42,7 +40,7 @@ pub(super) fn lost_write(operations: &mut [Operation]) -> bool {
             continue;
         }
         let Some(old) = before(operations, at, late, &doubtful) else { continue };
-        // No operation has seen a value between the old one and the lost one.
+        // Require that no read saw a third value between the old one and the lost one.
         let value = value.clone();
         let between = operations[start..end].iter().any(|o| {
             let made_old = operations[start..at].iter().rev().find(|o| made(o) == Some(&old));
@@ -63,7 +61,8 @@ pub(super) fn lost_write(operations: &mut [Operation]) -> bool {
     false
 }
 
-/// The value that was there before the write at `at`, if it cannot be there after it.
+/// Returns a value that was written before the write at `at`, and that the read at `read` can't
+/// legally return.
 fn before(operations: &[Operation], at: usize, read: usize, doubtful: &Doubtful) -> Option<Bytes> {
     let write = &operations[at];
     let (value, _) = gone(operations, read, doubtful)?;

@@ -1,4 +1,4 @@
-//! What a claim means, and whether it holds in a history.
+//! An independent definition of each [`Claim`], written as assertions on a history.
 
 use squall_history::foreign::lock;
 use squall_history::linearizability::{Claim, Kind};
@@ -7,12 +7,12 @@ use squall_system::{Op, Output, Value};
 
 use crate::reference::Held;
 
-/// The history of a key, and the answer that is wrong.
+/// The history of a key, together with the response that the checker reported as impossible.
 pub(crate) struct Case<'a> {
     pub(crate) initial: Held,
     pub(crate) all: &'a [Operation],
     pub(crate) last: &'a Operation,
-    /// The minimal part, which is a history of its own.
+    /// The operations of the counterexample.
     pub(crate) part: &'a [Operation],
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn bytes(value: &Value) -> Vec<u8> {
     value.to_vec()
 }
 
-/// What somebody saw there.
+/// Returns the value that a read or a successful compare-and-swap observed.
 fn saw(o: &Operation) -> Option<Held> {
     match (&o.op, output(o)) {
         (Op::Get { .. }, Some(Output::Value(value))) => Some(value.as_ref().map(bytes)),
@@ -40,7 +40,7 @@ fn saw(o: &Operation) -> Option<Held> {
     }
 }
 
-/// Whether the key held something else when `o` had just happened, or while it did.
+/// Returns whether `o` proves that the key didn't hold `value` just after `o` took effect.
 fn denies(o: &Operation, held: &Held) -> bool {
     match (&o.op, output(o)) {
         (_, None) => false,
@@ -54,7 +54,7 @@ fn denies(o: &Operation, held: &Held) -> bool {
     }
 }
 
-/// Whether the key can hold this when `o` has happened, and something else before.
+/// Returns whether `o` can change the key from another value to the given one.
 fn turns_into(o: &Operation, held: &Held) -> bool {
     if failed(o) || output(o) == Some(&Output::Swapped(false)) {
         return false;
@@ -83,8 +83,8 @@ impl Case<'_> {
         self.others().filter(|o| o.invoked_seq < self.last.returned_seq)
     }
 
-    /// Whether a value can be built by operations: a beginning, and appends, each as often as
-    /// wanted.
+    /// Returns whether the operations in `by` can produce the value, using each append any number
+    /// of times.
     fn can_build<'a>(&self, held: &Held, by: impl Iterator<Item = &'a Operation>) -> bool {
         let by: Vec<&Operation> = by.collect();
         let Some(value) = held else {
@@ -100,7 +100,7 @@ impl Case<'_> {
                 Op::Put { value, .. } => open.push(bytes(value)),
                 Op::Cas { value, .. } if swapped(o) => open.push(bytes(value)),
                 Op::Append { value, .. } => {
-                    // Nothing may be there when it is appended to: at first, or once deleted.
+                    // An append also creates the key if it is initially absent or was deleted.
                     open.extend((self.initial.is_none() || is_deleted).then(|| bytes(value)));
                     appended.push(bytes(value));
                 }
@@ -121,7 +121,7 @@ impl Case<'_> {
         false
     }
 
-    /// Nobody can have turned something else into `held` after `from` and before `until`.
+    /// Returns whether it is impossible that the value was written between `from` and `until`.
     fn nobody_brings(&self, held: &Held, from: u64, until: u64, seer: Option<&Operation>) -> bool {
         let makers: Vec<&Operation> = self
             .others()
@@ -131,7 +131,7 @@ impl Case<'_> {
         if makers.iter().filter(misses).count() == makers.len() {
             return true;
         }
-        // It came to be once, and somebody saw it before.
+        // Otherwise the value must have a single writer and have been observed before `from`.
         let is_early = |seer: &Operation| {
             saw(seer).as_ref() == Some(held) && seer.returned_seq < from && seer.id != self.last.id
         };
@@ -160,7 +160,7 @@ impl Case<'_> {
         assert!(failed(write) && write.invoked_seq < self.last.returned_seq);
         assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "another wrote it");
         assert!(self.can_build(&seen, self.in_time()), "it does not write it");
-        // It alone is enough, or nothing is enough without it.
+        // The failed write must be either sufficient or necessary.
         let alone = self.in_time().filter(|o| !failed(o) || o.id == write.id);
         let others = self.in_time().filter(|o| o.id != write.id);
         assert!(self.can_build(&seen, alone) || !self.can_build(&seen, others));
@@ -176,7 +176,7 @@ impl Case<'_> {
         assert_eq!(appends.len(), self.in_time().filter(|o| !failed(o)).filter(same).count());
         assert!(appends.iter().all(|o| value(o) == back) && times > appends.len());
         let seen = self.seen().expect("something with appends");
-        // Every place that could be one of them is tried out.
+        // Try every way to build the value that uses each append at most once.
         let happened: Vec<&Operation> = self.in_time().filter(|o| !failed(o)).collect();
         let swapped = |o: &Operation| output(o) != Some(&Output::Swapped(false));
         let mut fronts: Vec<Vec<u8>> = self.initial.iter().cloned().chain([vec![]]).collect();
@@ -212,7 +212,7 @@ impl Case<'_> {
         let part = Case { initial: self.initial.clone(), all: self.part, ..*self };
         let holds =
             |case: &Case<'_>| denies(by, &seen) && case.nobody_brings(&seen, from, until, seer);
-        // Who takes the only one away leaves none.
+        // A swap that replaces the only occurrence of a value removes it permanently.
         let makers = part.in_time().filter(|o| turns_into(o, &seen)).count();
         let is_once = makers + usize::from(self.initial == seen) <= 1;
         let took = output(by) == Some(&Output::Swapped(true)) && denies(by, &seen) && is_once;
@@ -279,8 +279,7 @@ impl Case<'_> {
                 o.returned_seq > first && o.invoked_seq < last.returned_seq
             })
         };
-        // Nobody released it in between; or, where others release it at the wrong time, not the
-        // one who holds it.
+        // Either nobody released the lock in between, or at least its holder didn't.
         let own =
             |o: &&Operation| o.id.client == holder.id.client && o.invoked_seq > holder.invoked_seq;
         assert!(releases().count() == 0 || releases().filter(own).count() == 0);
@@ -292,7 +291,7 @@ impl Case<'_> {
             o.invoked_seq
         };
         let from = released(self.last);
-        // Otherwise it is said of all orders.
+        // Without a witness, the claim is about all orders, which the caller verifies.
         let Some(other) = other else { return };
         let from = released(other).min(from);
         let between = |o: &&Operation| {
@@ -349,14 +348,14 @@ impl Case<'_> {
             Claim::Unchanged(by) => self.unchanged(by.as_ref()),
             Claim::Held(holder) => self.held(holder),
             Claim::NotHeld(other) => self.not_held(other.as_ref()),
-            // That there is no order is looked at for every part.
+            // The caller verifies separately that the counterexample has no linearization.
             Claim::NoOrder(_) => {}
             Claim::NotInOrder(_) => panic!("a store has no calls"),
         }
     }
 }
 
-/// Whether a value is a front with some of these behind it, each at most once.
+/// Returns whether `value` consists of `front` followed by some of `backs`, each used at most once.
 fn is_made_once(front: Vec<u8>, value: &[u8], backs: &[Vec<u8>]) -> bool {
     if front == value {
         return true;

@@ -1,7 +1,6 @@
-//! Each sentence about a violation against the history that it is about: what it claims is true
-//! there, and no order of the operations can get around it.
+//! Verifies that the claim behind each violation message is true of the history.
 //!
-//! What is asked of a claim is written in [`case`] once more, from what the words mean.
+//! [`case`] restates the meaning of every claim without using the checker's code.
 
 mod case;
 
@@ -17,15 +16,15 @@ use squall_history::{History, OpId, Operation, Outcome, UNTIMED};
 use squall_system::{Op, Output, Value};
 
 const HISTORIES: u64 = 12_000;
-/// A part that is larger is not searched for an order.
+/// Larger counterexamples are too slow for the reference checker.
 const PART_MAX: usize = 24;
 
-/// `c2.5`.
 fn name(id: OpId) -> String {
     format!("c{}.{}", id.client, id.number)
 }
 
-/// The minimal part, as a history: what returns later is open.
+/// Returns the counterexample's operations, making those that returned after its last event
+/// optional.
 fn part(proof: &Proof, history: &History) -> Vec<Operation> {
     let horizon = *proof.violation.core.last().expect("a core");
     let shown = |o: &&Operation| proof.part.contains(&o.id);
@@ -37,8 +36,8 @@ fn part(proof: &Proof, history: &History) -> Vec<Operation> {
     operations
 }
 
-/// Whether what is shown has no order: from the beginning, or from anything that was held at some
-/// moment.
+/// Returns whether `part` is non-linearizable, either from the initial value or as a window with
+/// any initial value.
 fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
     let of = |initial, operations| History { initial, operations };
     if !wing_gong_lowe(&of(initial.cloned(), part.to_vec())) {
@@ -72,7 +71,8 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
     })
 }
 
-/// Looks at what is said of a history; the kind, if it is not linearizable.
+/// Verifies the checker's report on `history`. Returns the kind of anomaly, or `None` if there is
+/// no violation.
 fn verify(history: &History, what: &str) -> Option<Kind> {
     let Explained::No(proof) = explain(history, Limits::new(10_000_000), &mut |_, _| true) else {
         return None;
@@ -99,7 +99,7 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
         );
     }
     assert!(violation.ops.contains(&last.id), "{}", show());
-    // Times where there are times, and places where there are none.
+    // Messages use event numbers if and only if the history has no timestamps.
     let is_timed = last.returned_at & UNTIMED == 0;
     assert_eq!(violation.message.contains(" at event "), !is_timed, "{}", show());
     if part.len() <= PART_MAX {
@@ -108,7 +108,7 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
     Some(proof.claim.kind())
 }
 
-/// Verifies what is said of many broken histories; how often each kind was named.
+/// Verifies the reports on many random histories, and counts each kind of anomaly.
 fn verify_all(seed: u64, draw_one: impl Fn(&mut Draw) -> History) -> BTreeMap<Kind, u64> {
     let mut kinds = BTreeMap::new();
     for number in 0..HISTORIES {
@@ -147,7 +147,7 @@ fn expect(kinds: &BTreeMap<Kind, u64>, wanted: &[Kind]) {
     for kind in wanted {
         assert!(kinds.get(kind).is_some_and(|&count| count >= 20), "{kind:?}: {kinds:?}");
     }
-    // A name is better than none.
+    // Most violations should get a specific kind.
     let all: u64 = kinds.values().sum();
     let unnamed = kinds.get(&Kind::NotLinearizable).copied().unwrap_or(0);
     assert!(all > HISTORIES / 4 && unnamed < all / 8, "{unnamed} of {all} have no name");
@@ -188,7 +188,7 @@ fn of_appends_each_sentence_is_true() {
     let kinds = verify_all(4, |draw| {
         let values = [0, 0, 3][draw.below(3) as usize];
         let mut history = disturbed(draw, mix, values);
-        // A store that applies twice what it saw last.
+        // In half of the histories, repeat the final suffix in the last read.
         let reads = history.operations.iter_mut().filter_map(|o| match &mut o.outcome {
             Outcome::Ok { output: Output::Value(Some(value)), .. } => Some(value),
             _ => None,
@@ -201,7 +201,7 @@ fn of_appends_each_sentence_is_true() {
     expect(&kinds, &[Kind::DuplicateApplication, Kind::StaleRead, Kind::ValueNeverWritten]);
 }
 
-/// Clients that acquire and release, whose lock works except now and then.
+/// Generates the history of a lock that occasionally allows an illegal acquire or release.
 fn locks(draw: &mut Draw) -> History {
     let mut operations: Vec<Operation> = Vec::new();
     let mut is_held = false;
@@ -215,7 +215,7 @@ fn locks(draw: &mut Draw) -> History {
         if works {
             is_held = lock::is_acquire(&op);
         }
-        // Where invocations and returns overlap, the order of effects is that of the places.
+        // Operations take effect in loop order, but their intervals may overlap.
         let (early, late) = (draw.below(15), draw.below(15));
         let at = 20 + number * 10;
         let swapped = Outcome::Ok {

@@ -1,12 +1,13 @@
-//! How each format writes a history, and what its lines mean.
+//! Independent writers for every history format, and the meaning that each format gives to a
+//! record.
 //!
-//! | dialect | a refused call | a comparison that found another value | a read of `nil` |
+//! | Dialect | Rejected call | Compare-and-swap mismatch | Read of `nil` |
 //! |---|---|---|---|
-//! | history lines | did not happen | an answer: `false` | the key is absent |
-//! | Jepsen's EDN | did not happen | is a refused call | nothing is known, or absence |
-//! | Jepsen's log | is not known | `:fail :cas` | the key is absent |
-//! | Porcupine's lines | did not happen | there are none | the key holds "" |
-//! | Porcupine's JSON | is left out | an answer: `false` | the key is absent |
+//! | Squall history | no effect | returns `false` | the key is absent |
+//! | Jepsen EDN | no effect | a rejected call | unknown, or absent if declared |
+//! | Jepsen log | unknown outcome | `:fail :cas` | the key is absent |
+//! | Porcupine key-value | no effect | not supported | the key holds `""` |
+//! | Porcupine JSON | omitted | returns `false` | the key is absent |
 
 use std::fmt::Write as _;
 
@@ -14,18 +15,18 @@ use crate::definition::object::{Answer, Call, State};
 use crate::definition::order::Event;
 use crate::definition::record::{End, Record, Rng};
 
-/// Where Jepsen's EDN has the key.
+/// The location of keys in a Jepsen EDN file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keys {
-    /// There is only one.
+    /// There is a single object and no key.
     None,
-    /// In `:key`.
+    /// The key is in the `:key` field.
     Field,
-    /// In front of the value.
+    /// `:value` is a `[key value]` pair.
     Pair,
 }
 
-/// A format, with what can differ within it.
+/// A file format together with its options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Lines { has_header: bool, is_timed: bool },
@@ -37,7 +38,7 @@ pub(crate) enum Dialect {
 
 const KEYS: [&str; 3] = ["a", "b", "c"];
 
-/// An invocation or an end.
+/// The invocation or completion of a record.
 struct Line<'a> {
     record: &'a Record,
     ends: bool,
@@ -53,13 +54,12 @@ fn lines(records: &[Record]) -> Vec<Line<'_>> {
     lines
 }
 
-/// `"a"`, in EDN and in JSON.
+/// Quotes a string for EDN or JSON. The tests' values need no escaping.
 fn quoted(text: &str) -> String {
     format!("\"{text}\"")
 }
 
 impl Dialect {
-    /// What it is called.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Dialect::Lines { .. } => "history lines",
@@ -72,12 +72,12 @@ impl Dialect {
         }
     }
 
-    /// Whether a comparison that found another value has an answer of its own.
+    /// Returns whether the dialect distinguishes a compare-and-swap mismatch from a rejected call.
     pub(crate) fn tells_mismatch(self) -> bool {
         !matches!(self, Dialect::Edn { .. })
     }
 
-    /// What a record means in this dialect; `None` if it is no part of the history.
+    /// Interprets a record in this dialect. Returns `None` if the call had no effect.
     pub(crate) fn event(self, record: &Record) -> Option<Event> {
         let says_nothing = match self {
             Dialect::Edn { nil_is_absence: false, .. } => {
@@ -95,7 +95,7 @@ impl Dialect {
         Some(Event { call: record.call.clone(), invoked: record.invoked, returned })
     }
 
-    /// The history as a file of this format.
+    /// Serializes `records` in this dialect.
     pub(crate) fn text(self, records: &[Record], initial: &State, rng: &mut Rng) -> String {
         match self {
             Dialect::Lines { has_header, is_timed } => {
@@ -165,7 +165,7 @@ fn history_lines(records: &[Record], initial: &State, has_header: bool, is_timed
     text
 }
 
-/// A map of Jepsen's history. Numbers are written as numbers.
+/// Formats an event as a Jepsen EDN map. Numeric values are left unquoted.
 fn edn(line: &Line<'_>, keys: Keys, is_timed: bool, initial: &State) -> String {
     let Line { record, ends, place } = line;
     let of = |value: &str| match value.parse::<u64>() {
@@ -230,7 +230,7 @@ fn log(line: &Line<'_>, rng: &mut Rng) -> String {
     format!("INFO  jepsen.util - {}\t:{kind}\t:{f}\t{value}\n", record.process)
 }
 
-/// A line of Porcupine's key-value tests.
+/// Formats an event as a line of Porcupine's key-value tests.
 fn kv(line: &Line<'_>) -> String {
     let record = line.record;
     let (f, value) = match &record.call {

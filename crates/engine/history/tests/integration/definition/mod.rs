@@ -1,8 +1,9 @@
-//! The checker against the definition of linearizability, through every text that it reads.
+//! End-to-end tests of the parsers and the checker against the definition of linearizability.
 //!
-//! Nothing here is shared with the checker: [`object`] is what a register, a store and a lock are,
-//! [`order`] is the definition, [`record`] draws histories, and [`dialects`] writes each of them as
-//! somebody's file. The file is read and judged, and the verdict must be that of the definition.
+//! The reference shares no code with the crate. [`object`] specifies registers, stores and locks,
+//! [`order`] implements the definition, [`record`] generates histories, and [`dialects`] writes
+//! them in each file format. The crate then parses and checks each file, and must reach the same
+//! verdict.
 
 mod dialects;
 mod object;
@@ -18,21 +19,22 @@ use record::{Record, Rng, Wanted, draw};
 use squall_history::foreign::{self, FormatHints, Model};
 use squall_history::linearizability::{Decision, Limits, Linearizable, decide, linearizable};
 
-/// Of so many histories the counterexample is looked for too.
+/// One in this many histories also goes through counterexample construction.
 const EXPLAINED: usize = 16;
 const CONFIGURATIONS_MAX: u64 = 10_000_000;
 
-/// A model in a dialect, and what is drawn for it.
+/// The model, dialect and initial state of one test case.
 struct Draws {
     model: Model,
     dialect: Dialect,
     initial: State,
-    /// What the file does not say of the beginning.
+    /// The initial value to pass as a hint, for formats that can't express it.
     known: Option<String>,
     keys: usize,
 }
 
-/// What both said of many histories.
+/// Counts of linearizable and non-linearizable histories, and of those with many identical pending
+/// calls.
 #[derive(Debug, Default)]
 struct Tally {
     right: usize,
@@ -66,7 +68,7 @@ fn call(rng: &mut Rng, model: Model, dialect: Dialect) -> Call {
     rng.pick(from)
 }
 
-/// Draws, writes, reads and judges one history.
+/// Generates and serializes one history, and compares the checker's verdict with the reference.
 fn compare(draws: Draws, seed: u64, tallies: &mut BTreeMap<&str, Tally>) {
     let mut rng = Rng::new(seed);
     let Draws { model, dialect, keys, .. } = draws;
@@ -107,18 +109,18 @@ fn compare(draws: Draws, seed: u64, tallies: &mut BTreeMap<&str, Tally>) {
     tally.crowded += usize::from(is_crowded(&records));
 }
 
-/// The history of one object, as the dialect means it.
+/// Returns the events on `key`, as the dialect interprets them.
 fn events(draws: &Draws, records: &[Record], key: usize) -> Vec<Event> {
     let of_key = records.iter().filter(|record| record.key == key);
     of_key.filter_map(|record| draws.dialect.event(record)).collect()
 }
 
-/// A history is linearizable if that of each object is (*Herlihy and Wing, theorem 1*).
+/// Checks each key separately, which suffices by Herlihy and Wing's Theorem 1.
 fn by_definition(draws: &Draws, records: &[Record]) -> bool {
     (0..draws.keys).all(|key| is_linearizable(&draws.initial, &events(draws, records, key)))
 }
 
-/// Whether at least five equal calls never got an answer.
+/// Returns whether at least five identical updates have an unknown outcome.
 fn is_crowded(records: &[Record]) -> bool {
     let equal = |one: &Record| {
         let same = |other: &&Record| (&other.call, other.key) == (&one.call, one.key);
@@ -128,7 +130,8 @@ fn is_crowded(records: &[Record]) -> bool {
     records.iter().any(|record| record.call != Call::Read && equal(record) >= 5)
 }
 
-/// Compares many histories of a model, in so many dialects that have it.
+/// Compares `histories` random histories of `model`, which must cover `dialects` different
+/// dialects.
 fn compare_all(
     model: Model,
     histories: usize,
@@ -145,7 +148,7 @@ fn compare_all(
     println!("{model:?}: {tallies:#?}");
     assert_eq!(tallies.len(), dialects);
     for tally in tallies.values() {
-        // A comparison in which one side always gives one answer shows little.
+        // The comparison is only meaningful if both verdicts are common.
         let all = tally.right + tally.wrong;
         assert!(all > histories / dialects / 4, "{tallies:?}");
         assert!(tally.right > all / 4 && tally.wrong > all / 16, "{tallies:?}");
@@ -168,7 +171,7 @@ fn edn(rng: &mut Rng, keys: Keys) -> Dialect {
     }
 }
 
-/// One register, or more where the dialect has keys.
+/// Chooses a dialect for a register test. Dialects with keys may get two registers.
 fn registers(rng: &mut Rng, model: Model) -> Draws {
     let draws = |dialect, initial| Draws { model, dialect, initial, known: None, keys: 1 };
     match rng.below(5) {
@@ -179,7 +182,7 @@ fn registers(rng: &mut Rng, model: Model) -> Draws {
         1 => draws(Dialect::Log, State::Nothing),
         2 => Draws { keys: 1 + rng.below(2), ..draws(Dialect::Json, State::Nothing) },
         3 => {
-            // As Knossos has it, a register holds 0 at first; the file does not say so.
+            // Knossos registers start at 0, which the file doesn't record.
             let known = rng.once_in(2).then(|| "0".to_owned());
             let initial = known.clone().map_or(State::Nothing, State::Value);
             Draws { known, ..draws(edn(rng, Keys::None), initial) }
@@ -235,7 +238,8 @@ fn locks_as_the_definition_says() {
     compare_all(Model::Mutex, 40_000, 2, &locks);
 }
 
-/// The memory of the reference, and its rule for equal calls, change no verdict.
+/// Checks that the reference's own optimizations (memoization and symmetry breaking) don't change
+/// its verdict.
 #[test]
 fn all_orders_say_the_same() {
     let (mut right, mut wrong) = (0, 0);

@@ -1,19 +1,19 @@
-//! The objects of the test, each by its sequential specification: what a state and a call lead to.
+//! Sequential specifications of a register, a key-value store and a lock.
 
-/// A call of a client.
+/// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Call {
     Read,
     Write(String),
     Append(String),
     Delete,
-    /// Compare and set: from, to.
+    /// Compare-and-swap, with the expected and the new value.
     Cas(Option<String>, String),
     Acquire,
     Release,
 }
 
-/// What a call returns.
+/// The result of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Found(Option<String>),
@@ -21,7 +21,7 @@ pub(crate) enum Answer {
     Done,
 }
 
-/// What an object holds: a value, nothing, or whether somebody holds the lock.
+/// The state of a register or a lock.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Nothing,
@@ -39,9 +39,8 @@ impl State {
         }
     }
 
-    /// Performs a call: what the object holds afterwards, and what is returned. `None` if the call
-    /// is not possible in this state: a lock that is held is not acquired, and a free one is not
-    /// released.
+    /// Returns the next state and the result of `call`, or `None` if the call is illegal: acquiring
+    /// a held lock or releasing a free one.
     pub(crate) fn perform(&self, call: &Call) -> Option<(State, Answer)> {
         Some(match call {
             Call::Read => (self.clone(), Answer::Found(self.value())),

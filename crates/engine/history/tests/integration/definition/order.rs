@@ -1,34 +1,33 @@
-//! Linearizability by its definition (*Herlihy and Wing 1990, section 2*): a history is
-//! linearizable if it can be extended by returns of some pending calls, so that the calls that
-//! returned then have an order
+//! A direct implementation of the definition of linearizability (Herlihy and Wing 1990, section 2).
 //!
-//! * in which each call is possible and returns what it returned, and
-//! * in which a call that returned before another was invoked is before that one.
+//! A history is linearizable if, after completing some of its pending calls and discarding the
+//! rest, the calls can be ordered so that
 //!
-//! Pending calls that are not extended are left out. All orders are tried.
+//! * each call is legal and produces its recorded result, and
+//! * a call that returned before another was invoked comes first.
 
 use std::collections::BTreeSet;
 
 use crate::definition::object::{Answer, Call, State};
 
-/// A call on one object.
+/// A call on a single object.
 #[derive(Clone, Debug)]
 pub(crate) struct Event {
     pub(crate) call: Call,
-    /// The place of its invocation.
+    /// The position of the invocation.
     pub(crate) invoked: usize,
-    /// The place of its return, and what it returned; `None` if it is pending.
+    /// The position and result of the return, or `None` if the call is pending.
     pub(crate) returned: Option<(usize, Answer)>,
 }
 
-/// Whether one object's history is linearizable. At most 32 calls.
+/// Returns whether the history of one object, with at most 32 calls, is linearizable.
 pub(crate) fn is_linearizable(initial: &State, events: &[Event]) -> bool {
     assert!(events.len() <= 32, "too many calls for trying all orders");
     let mut search = Search { events, is_known: true, known: BTreeSet::new() };
     search.extends(0, initial)
 }
 
-/// The same without a memory and without the rule for equal calls.
+/// Like [`is_linearizable`], but without memoization or symmetry breaking.
 pub(crate) fn is_linearizable_by_all_orders(initial: &State, events: &[Event]) -> bool {
     let mut search = Search { events, is_known: false, known: BTreeSet::new() };
     search.extends(0, initial)
@@ -36,9 +35,9 @@ pub(crate) fn is_linearizable_by_all_orders(initial: &State, events: &[Event]) -
 
 struct Search<'a> {
     events: &'a [Event],
-    /// Whether what was tried is remembered, and equal pending calls are taken in one order.
+    /// Whether to memoize failures, and to try identical pending calls in only one order.
     is_known: bool,
-    /// The calls that were ordered and the state that they left, if no order of the rest was found.
+    /// The combinations of ordered calls and state that are known to be dead ends.
     known: BTreeSet<(u32, State)>,
 }
 
@@ -47,7 +46,7 @@ impl Search<'_> {
         done & 1 << place == 0
     }
 
-    /// Whether the calls that are not `done` have an order that begins with this state.
+    /// Returns whether the calls that aren't in `done` can be ordered, starting from `state`.
     fn extends(&mut self, done: u32, state: &State) -> bool {
         let left = |place: &usize| self.is_left(done, *place);
         let left: Vec<usize> = (0..self.events.len()).filter(left).collect();
@@ -74,8 +73,8 @@ impl Search<'_> {
         false
     }
 
-    /// Whether nothing that is left returned before this call was invoked. Of equal pending calls
-    /// the first goes first: wherever a later one is possible, it is possible too.
+    /// Returns whether no remaining call returned before this one was invoked. Of identical pending
+    /// calls, only the first is tried, since it is eligible whenever a later one is.
     fn may_be_next(&self, left: &[usize], place: usize) -> bool {
         let event = &self.events[place];
         left.iter().all(|&other| {

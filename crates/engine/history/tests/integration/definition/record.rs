@@ -1,13 +1,13 @@
-//! Histories drawn from a seed: clients that call a store which mostly works.
+//! Generates random histories of a store that is usually correct.
 //!
-//! Calls take effect at some time after their invocation, those of unknown outcome even after
-//! their client gave up, or never. Now and then many clients call the same and do not learn the
-//! outcome. In most of the histories the store is wrong a few times: it answers from an
-//! old state, applies a call twice, forgets one, or reports the contrary.
+//! A call takes effect some time after its invocation. If its outcome is unknown, that may be after
+//! its client gave up, or never. Half of the histories may include a burst of identical calls with
+//! unknown outcomes. In most histories the store also makes a few errors: it reads an old state,
+//! applies a call twice or not at all, or reports the wrong result.
 
 use crate::definition::object::{Answer, Call, State};
 
-/// A source of numbers (*Marsaglia's xorshift*).
+/// Marsaglia's xorshift generator.
 pub(crate) struct Rng(u64);
 
 impl Rng {
@@ -26,12 +26,12 @@ impl Rng {
         self.0
     }
 
-    /// A number below `end`.
+    /// Returns a random number in `0..end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         (self.next() >> 20) as usize % end
     }
 
-    /// True once in `times`.
+    /// Returns `true` with probability `1 / times`.
     pub(crate) fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }
@@ -41,47 +41,46 @@ impl Rng {
     }
 }
 
-/// How a call ended, as its client knows it.
+/// The outcome of a call, as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Answered(Answer),
-    /// It did not happen.
+    /// The store reported that the call had no effect.
     Refused,
-    /// The client gave up.
+    /// The client timed out.
     GaveUp,
-    /// It never ended.
+    /// The call has no completion event.
     Open,
 }
 
-/// A call of a client, as it was recorded.
+/// A recorded call.
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) process: usize,
     pub(crate) key: usize,
     pub(crate) call: Call,
-    /// The place of the invocation among all lines.
+    /// The position of the invocation among all events.
     pub(crate) invoked: usize,
-    /// The place of the end among all lines, if there is one.
+    /// The position of the completion, or `usize::MAX` if there is none.
     pub(crate) ended: usize,
     pub(crate) end: End,
 }
 
-/// What is drawn.
+/// The parameters of a generated history.
 pub(crate) struct Wanted<'a> {
     pub(crate) keys: usize,
     pub(crate) initial: State,
     pub(crate) calls: &'a dyn Fn(&mut Rng) -> Call,
-    /// How many calls, about.
+    /// The approximate number of calls.
     pub(crate) size: usize,
-    /// Whether a store that is asked to compare and finds another value answers false; otherwise
-    /// the call is refused.
+    /// Whether a compare-and-swap mismatch returns `false` instead of being rejected.
     pub(crate) tells_mismatch: bool,
 }
 
-/// A call under way.
+/// A call that is in flight.
 struct Pending {
     place: usize,
-    /// What it will return; `None` if it did not take effect so far.
+    /// `None` until the store executes the call, and then the result of [`Generator::perform`].
     answer: Option<Option<Answer>>,
     is_unknown: bool,
     is_ended: bool,
@@ -99,7 +98,7 @@ struct Stage<'a> {
     mistakes: usize,
 }
 
-/// Draws a history.
+/// Generates a history.
 pub(crate) fn draw(wanted: &Wanted<'_>, mut rng: Rng) -> Vec<Record> {
     let mistakes = [0, 3, 6, 12][rng.below(4)];
     let states = vec![wanted.initial.clone(); wanted.keys];
@@ -129,7 +128,7 @@ pub(crate) fn draw(wanted: &Wanted<'_>, mut rng: Rng) -> Vec<Record> {
 }
 
 impl Stage<'_> {
-    /// Five to eight clients call the same, and never learn the outcome.
+    /// Starts five to eight identical updates whose outcomes stay unknown.
     fn crowd(&mut self) {
         let changes = |call: &Call| *call != Call::Read;
         let Some(call) = (0..20).map(|_| (self.wanted.calls)(&mut self.rng)).find(changes) else {
@@ -162,7 +161,7 @@ impl Stage<'_> {
         errs
     }
 
-    /// Lets a call under way take effect, or end.
+    /// Executes or completes a random call that is in flight.
     fn step(&mut self) {
         if self.pending.is_empty() {
             return;
@@ -217,7 +216,8 @@ impl Stage<'_> {
         }
     }
 
-    /// Lets a call take effect; what it returns, or `None` if it is refused.
+    /// Executes a call, possibly incorrectly. Returns its result, or `None` if the store rejects
+    /// it.
     fn perform(&mut self, place: usize) -> Option<Answer> {
         let errs = self.errs();
         let (key, call) = (self.records[place].key, self.records[place].call.clone());

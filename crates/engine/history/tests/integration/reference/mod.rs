@@ -1,7 +1,6 @@
-//! The right answer, by programs too simple to be wrong: the search of Wing and Gong with Lowe's
-//! memory of what was tried, and all orders there are.
+//! Two simple reference checkers for single-key histories: an enumeration of all orders, and the
+//! memoized search of Wing, Gong and Lowe.
 
-// Each test uses a part of it.
 #![allow(dead_code)]
 
 use std::collections::BTreeSet;
@@ -11,10 +10,10 @@ use squall_system::{Op, Output, ReadPath};
 
 use squall_history::synthetic::Draw;
 
-/// What a key holds.
+/// The value of a key, or `None` if it is absent.
 pub(crate) type Held = Option<Vec<u8>>;
 
-/// What the key holds after an operation, if its answer is right.
+/// Returns the key's value after `operation`, or `None` if its response is incorrect.
 pub(crate) fn apply(operation: &Operation, held: &Held) -> Option<Held> {
     let output = match &operation.outcome {
         Outcome::Ok { output, .. } => Some(output),
@@ -41,7 +40,7 @@ pub(crate) fn apply(operation: &Operation, held: &Held) -> Option<Held> {
     }
 }
 
-/// Operations that happened or may have, on one key.
+/// Returns the operations that didn't fail, in invocation order.
 fn happened(history: &History) -> Vec<&Operation> {
     let failed = |operation: &&Operation| matches!(operation.outcome, Outcome::Failed(_));
     let mut operations: Vec<&Operation> =
@@ -54,7 +53,7 @@ fn initial(history: &History) -> Held {
     history.initial.as_ref().map(|value| value.to_vec())
 }
 
-/// Tries every order. Histories of one key.
+/// Decides a single-key history by trying every order.
 pub(crate) fn brute_force(history: &History) -> bool {
     has_an_order(&happened(history), &initial(history))
 }
@@ -71,8 +70,7 @@ fn has_an_order(left: &[&Operation], held: &Held) -> bool {
     })
 }
 
-/// Wing and Gong's search, depth first, with Lowe's memory of configurations. Histories of one
-/// key and up to 64 operations.
+/// Decides a single-key history of up to 64 operations with a memoized depth-first search.
 pub(crate) fn wing_gong_lowe(history: &History) -> bool {
     let operations = happened(history);
     assert!(operations.len() <= 64);
@@ -99,7 +97,8 @@ fn search(
     })
 }
 
-/// Changes some answers and outcomes, so that a history may be wrong.
+/// Corrupts each completed operation with a probability of `ppm` parts per million, which may make
+/// the history non-linearizable.
 pub(crate) fn disturb(history: &mut History, draw: &mut Draw, part: u64) {
     let values: Vec<Option<bytes::Bytes>> = history
         .operations

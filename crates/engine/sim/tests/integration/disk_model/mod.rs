@@ -1,4 +1,5 @@
-//! The disk against a reference that is as naive as can be.
+//! Property tests that compare the disk with a simple reference model, and statistical tests of
+//! power failures.
 
 mod model;
 
@@ -9,14 +10,14 @@ use squall_system::{DiskError, Effect};
 
 const SECTOR: u32 = 4;
 
-/// One step in the life of a disk.
+/// One step of a random test.
 #[derive(Clone, Debug)]
 enum Step {
     Perform(Op),
-    /// The node crashes inside the operation; with or without the power.
+    /// The node crashes during the operation. If the flag is set, the power fails too.
     Inside(Op, bool),
     PowerLoss,
-    /// A fault is on for the operations that follow.
+    /// Activates a fault with these rates and this amount of free space.
     Fault(Rates, Option<u64>),
     Clear,
 }
@@ -42,7 +43,7 @@ fn view(disk: &mut Disk) -> View {
     let mut view = View::new();
     for dir in ["", "d", "e"] {
         for path in disk.list(dir).expect("a directory is readable") {
-            // A fault may strike the reading, but not all of them.
+            // Reads can fail at random, so retry.
             let content = (0..100).find_map(|_| disk.read(&path).ok());
             let content = content.expect("a file is readable").expect("a file is there");
             view.insert(path.to_string(), content);
@@ -52,8 +53,8 @@ fn view(disk: &mut Disk) -> View {
     view
 }
 
-/// What the disk may show after a crash inside `op`. Syncs change nothing that is seen, and what
-/// they settled is among what a loss of power may leave anyway.
+/// Returns the possible states after a crash during `op`. An interrupted sync has no visible
+/// effect, and the changes that it made durable could have survived a power failure anyway.
 fn interrupted(model: &Model, op: &Op, written: u64) -> Vec<Model> {
     let mut outcomes = vec![model.clone()];
     let part = match op.clone() {
@@ -75,13 +76,13 @@ fn power_loss(disk: &mut Disk, model: &Model) -> Result<Model, TestCaseError> {
     prop_assert!(model.may_leave(&after, SECTOR as usize), "{before:?} became {after:?}");
     prop_assert_eq!(disk.dirty_bytes(), 0);
     if loss == squall_sim::Loss::default() && before != after {
-        // Only an unsynced truncation can be undone without a trace in the numbers.
+        // An empty report allows only undone truncations, which don't affect names.
         prop_assert!(before.keys().eq(after.keys()), "{before:?} became {after:?}");
     }
     Ok(Model::after(&after))
 }
 
-/// The first bytes of what an operation writes.
+/// Shortens a write to its first `bytes` bytes. Returns `None` if `bytes` is 0.
 fn part(op: &Op, bytes: u64) -> Option<Op> {
     let bytes = bytes as usize;
     match op.clone() {
@@ -92,7 +93,8 @@ fn part(op: &Op, bytes: u64) -> Option<Op> {
     }
 }
 
-/// Performs an operation, asks the disk which fault was injected, and has the model do the same.
+/// Performs `op` on the disk, and mirrors it in the model, including any fault that the disk
+/// reports.
 fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseError> {
     let answer = disk.perform(&effect(op)).map(|_| ());
     let injected = disk.take_injected();
@@ -155,7 +157,7 @@ fn live(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
     }
     disk.clear_fault(1);
     let before = view(&mut disk);
-    // What a failed sync has dropped must be written again.
+    // Rewrite every file, because syncing alone doesn't recover data that a failed sync dropped.
     for (path, content) in &before {
         for op in [Op::Write(path.clone(), 0, content.clone()), Op::Sync(path.clone())] {
             prop_assert!(disk.perform(&effect(&op)).is_ok());
@@ -188,7 +190,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Some faults, often enough to meet each other.
+/// Generates fault rates that are high enough for several faults to interact.
 fn faults() -> impl Strategy<Value = Step> {
     let rate = || prop_oneof![3 => Just(0_u32), 1 => Just(200_000), 1 => Just(1_000_000)];
     let rates = (rate(), rate(), rate(), rate()).prop_map(|(io, drops, keeps, lies)| Rates {
@@ -225,7 +227,8 @@ proptest! {
     }
 }
 
-/// The luck of an operation is its own, whatever the one in front of it is and however it ends.
+/// Whether an operation survives must not depend on the kind or the result of the previous
+/// operation.
 #[test]
 fn the_nth_operation_has_its_own_luck() {
     let append = |path: &str| Op::Append(path.to_owned(), b"12345678".to_vec());
@@ -251,7 +254,7 @@ fn the_nth_operation_has_its_own_luck() {
     }
 }
 
-/// Name and content of a new file survive by themselves, the content by the sector.
+/// A new file's name and each sector of its content survive independently.
 #[test]
 fn every_remainder_of_a_new_file_is_found() {
     let mut found = std::collections::BTreeSet::new();
@@ -267,7 +270,7 @@ fn every_remainder_of_a_new_file_is_found() {
     assert!(found.into_iter().eq([None].into_iter().chain(expected)));
 }
 
-/// The outcomes that can be chosen are those that chance finds, each once.
+/// For writes of up to two sectors, enumeration and sampling must reach the same set of states.
 #[test]
 fn every_outcome_of_a_loss_of_power_can_be_chosen() {
     let after = |cut: &dyn Fn(&mut Disk) -> u64, seed| {
@@ -288,7 +291,7 @@ fn every_outcome_of_a_loss_of_power_can_be_chosen() {
     assert_eq!(chosen, drawn);
 }
 
-/// How often a write survives, and how often it is torn, is what the options say.
+/// The observed frequencies of intact and torn writes must match the options.
 #[test]
 fn losses_of_power_take_their_share() {
     let mut disk = disk(1, 300_000, 500_000);
@@ -304,8 +307,8 @@ fn losses_of_power_take_their_share() {
             disk.perform(&effect(&op)).expect("nothing fails");
         }
     }
-    // 30% survive; of the rest half is torn, of which a quarter keeps both sectors by chance, and
-    // another quarter neither.
+    // 30% survive intact and 35% are torn. Of the torn two-sector writes, a quarter keep both
+    // sectors and half keep one, which gives 38.75% intact and 17.5% partial.
     assert!(whole.abs_diff(20_000 * 3875 / 10_000) < 400, "{whole} survive");
     assert!(torn.abs_diff(20_000 * 1750 / 10_000) < 330, "{torn} are torn");
 }

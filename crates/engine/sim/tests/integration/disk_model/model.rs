@@ -1,16 +1,16 @@
-//! A disk as naive as can be: a durable state, and a list of everything done since.
+//! A simple reference model of a disk: a durable state, plus a list of all changes since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_system::DiskError;
 use squall_system::files::directory;
 
-/// Files by path: what a node can see of its disk.
+/// The content of each file, by path, as a node would read it.
 pub(crate) type View = BTreeMap<String, Vec<u8>>;
 
 type NameMap = BTreeMap<String, usize>;
 
-/// A file effect, in owned and comparable form.
+/// A file operation with owned arguments.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
     Append(String, Vec<u8>),
@@ -35,13 +35,13 @@ enum NameChange {
     Remove(String, usize),
 }
 
-/// What syncs have made of a change that is still listed.
+/// The durability of a listed change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Dirty,
-    /// Durable, behind one that was dropped.
+    /// Durable, but still listed because an earlier change was dropped.
     Settled,
-    /// Dropped by a failed sync.
+    /// Marked clean by a failed sync without being written.
     Dropped,
 }
 
@@ -51,8 +51,8 @@ struct File {
     changes: Vec<(Change, State)>,
 }
 
-/// The reference. Files are never given up, nothing is cached, every question is answered by
-/// applying the whole list.
+/// The reference disk. It never frees or caches anything, and replays its change lists for every
+/// query.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
     durable: NameMap,
@@ -61,7 +61,7 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// A disk on which exactly this is durable.
+    /// Creates a disk whose durable state is `view`.
     pub(crate) fn after(view: &View) -> Self {
         let mut model = Model::default();
         for (path, content) in view {
@@ -71,7 +71,7 @@ impl Model {
         model
     }
 
-    /// Does all of `op`.
+    /// Performs `op` without faults.
     pub(crate) fn perform(&mut self, op: &Op) -> Result<(), DiskError> {
         let find = |path: &str| self.names().get(path).copied();
         match op {
@@ -123,7 +123,7 @@ impl Model {
         }
     }
 
-    /// A sync of this file failed and dropped what was dirty.
+    /// Marks the file's dirty writes as dropped, as after a failed sync.
     pub(crate) fn drop_dirty(&mut self, path: &str) {
         let file = self.names()[path];
         for (change, state) in &mut self.files[file].changes {
@@ -133,7 +133,8 @@ impl Model {
         }
     }
 
-    /// The same, and the file is read anew from the disk; false if it cannot hold this.
+    /// Makes `content` the file's durable state, as after a cache eviction. Returns whether that
+    /// content was possible.
     pub(crate) fn evict(&mut self, path: &str, content: &[u8], sector: usize) -> bool {
         let file = self.names()[path];
         let possible = self.files[file].possible(sector).contains(content);
@@ -141,7 +142,7 @@ impl Model {
         possible
     }
 
-    /// What the operating system shows.
+    /// Returns the files as a node would read them.
     pub(crate) fn view(&self) -> View {
         let names = self.names().into_iter();
         names.map(|(path, file)| (path, self.files[file].content())).collect()
@@ -153,8 +154,8 @@ impl Model {
         names
     }
 
-    /// Whether a loss of power can leave this: some subset of the changes of names, and for each
-    /// file some subset of its changes, writes by the sector.
+    /// Returns whether a power failure can result in `view`, by trying every subset of the name
+    /// changes, truncations and written sectors.
     pub(crate) fn may_leave(&self, view: &View, sector: usize) -> bool {
         let contents: Vec<_> = self.files.iter().map(|file| file.possible(sector)).collect();
         let fits = |names: &NameMap| {
@@ -208,7 +209,7 @@ impl File {
                         possible.insert(content);
                     }
                 }
-                // One write of one sector after the other, each there or not.
+                // Each sector of a write survives independently.
                 Change::Write(offset, data) => {
                     for (piece, part) in pieces(*offset, data, sector) {
                         for mut content in possible.clone() {
