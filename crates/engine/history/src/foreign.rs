@@ -178,8 +178,8 @@ pub fn detect(bytes: &[u8]) -> Result<Format, HistoryProblem> {
     }
     Err(HistoryProblem::new(
         1,
-        "this is not a history: expected a trace, JSON lines of operations, Jepsen's EDN, history.txt \
-         or log, or Porcupine's JSON or key-value lines",
+        "unrecognized history format: expected a Squall trace or history, Jepsen's \
+             history.edn, history.txt or jepsen.log, or Porcupine's JSON or key-value format",
     ))
 }
 
@@ -197,7 +197,7 @@ pub fn read(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem
     };
     let found = match format {
         Format::Trace => {
-            return Err(HistoryProblem::new(0, "this is a trace; expected a history alone"));
+            return Err(HistoryProblem::new(0, "expected a history file, found a trace"));
         }
         Format::History => lines::read(text(bytes)?, hints)?,
         Format::JepsenEdn => jepsen::read(text(bytes)?, hints, Format::JepsenEdn)?,
@@ -220,13 +220,13 @@ impl Foreign {
         let model = hints.model.unwrap_or(self.model);
         if let Some(operation) = self.history.operations.iter().find(|o| !model.has(&o.op)) {
             let (id, name) = (operation.id, operation.op.name());
-            let message = format!("model {} has no operation {name}, which {id} is", model.name());
+            let message = format!("model `{}` does not support `{name}` (operation {id})", model.name());
             return Err(HistoryProblem::new(0, message));
         }
         if hints.keyed.is_some_and(|keyed| keyed != self.keyed) {
             let message = match self.keyed {
-                true => "the operations of this file name their keys: leave out --plain",
-                false => "the operations of this file are of one object: leave out --keyed",
+                true => "the operations in this file have keys; remove --plain",
+                false => "the operations in this file have no keys; remove --keyed",
             };
             return Err(HistoryProblem::new(0, message));
         }
@@ -247,6 +247,6 @@ fn text(bytes: &[u8]) -> Result<&str, HistoryProblem> {
         }
         let before = &bytes[..error.valid_up_to()];
         let line = before.iter().filter(|byte| **byte == b'\n').count() as u64 + 1;
-        HistoryProblem::new(line, "a byte here is not UTF-8 text")
+        HistoryProblem::new(line, "invalid UTF-8")
     })
 }

@@ -160,7 +160,7 @@ impl<'a> Object<'a> {
 
 impl Sink for Object<'_> {
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, _words: [u64; N]) {
-        write!(self.key(key), "{text}").expect("a String takes everything");
+        write!(self.key(key), "{text}").expect("writing to a String cannot fail");
     }
 
     fn text(&mut self, key: &str, value: &str) {
@@ -174,7 +174,7 @@ impl Sink for Object<'_> {
         let out = self.key(key);
         out.push_str("{\"hex\":\"");
         for byte in value {
-            write!(out, "{byte:02x}").expect("a String takes everything");
+            write!(out, "{byte:02x}").expect("writing to a String cannot fail");
         }
         out.push_str("\"}");
     }
@@ -206,7 +206,7 @@ pub fn quote(out: &mut String, text: &str) {
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
             c if c < ' ' || c == '\u{7f}' => {
-                write!(out, "\\u{:04x}", u32::from(c)).expect("a String takes everything");
+                write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
             }
             c => out.push(c),
         }

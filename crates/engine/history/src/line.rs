@@ -14,7 +14,7 @@ pub fn write_id(line: &mut impl Sink, id: OpId) {
 
 /// Reads an operation id from the `op` field.
 pub fn parse_id(line: Fields<'_>) -> Result<OpId, String> {
-    line.parsed("op", "an operation like \"c2.5\"", parse_op_id)
+    line.parsed("op", "an operation id like \"c2.5\"", parse_op_id)
 }
 
 /// Writes a request as the fields `f` and `key`, plus `expect` and `in` where they apply.
@@ -72,7 +72,7 @@ pub fn parse_outcome(name: &str, line: Fields<'_>) -> Result<Outcome, String> {
         Some(Value::Bool(swapped)) => Output::Swapped(*swapped),
         Some(_) => Output::Value(Some(line.bytes("out")?.into())),
     };
-    let path = line.parsed("serve", "a way of serving", ReadPath::named)?;
+    let path = line.parsed("serve", "the name of a read path", ReadPath::named)?;
     Ok(Outcome::Ok { output, path, index: line.number_or_zero("index")? })
 }
 

@@ -112,7 +112,7 @@ struct Stage<'a> {
 /// Panics if `operations`, `clients` or `keys` is 0.
 #[must_use]
 pub fn history(shape: &Shape) -> History {
-    assert!(shape.operations > 0 && shape.clients > 0 && shape.keys > 0, "a shape of nothing");
+    assert!(shape.operations > 0 && shape.clients > 0 && shape.keys > 0, "operations, clients and keys must be positive");
     let mut stage = Stage {
         shape,
         draw: Draw::new(shape.seed),
@@ -204,7 +204,7 @@ impl Stage<'_> {
             return false;
         }
         if !open.unknown {
-            let output = open.output.take().expect("it took effect");
+            let output = open.output.take().expect("the operation has taken effect");
             operation.outcome = Outcome::Ok { output, path: ReadPath::Log, index: 0 };
             operation.returned_seq = self.seq;
         }

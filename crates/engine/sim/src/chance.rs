@@ -149,9 +149,9 @@ impl Stream {
     /// Panics if `bound` is 0.
     #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "there is no number below 0");
+        assert!(bound > 0, "the bound must be positive");
         let number = scale(self.next_u64(), bound);
-        debug_assert!(number < bound, "{number} was drawn below {bound}");
+        debug_assert!(number < bound, "{number} is not below {bound}");
         number
     }
 
@@ -183,7 +183,7 @@ impl Stream {
     ///
     /// Panics if `from` is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
-        assert!(!from.is_empty(), "nothing to choose from");
+        assert!(!from.is_empty(), "cannot pick from an empty slice");
         &from[self.below(from.len() as u64) as usize]
     }
 
@@ -193,7 +193,7 @@ impl Stream {
     ///
     /// Panics if `position` is 2^63 or more.
     pub fn seek(&mut self, position: u64) {
-        assert!(position < 1 << 63, "position {position} is beyond the stream");
+        assert!(position < 1 << 63, "position {position} is beyond the end of the stream");
         // ChaCha counts positions in 32-bit words.
         let target = u128::from(position) * 2;
         match target.checked_sub(self.rng.get_word_pos()) {
@@ -217,7 +217,7 @@ impl Random for Stream {
 /// Converts 32 random bits into an event with a probability of `ppm` parts per million.
 #[inline]
 pub(crate) fn hits(bits: u32, ppm: u32) -> bool {
-    assert!(ppm <= MILLION, "{ppm} parts per million");
+    assert!(ppm <= MILLION, "a probability of {ppm} ppm exceeds one million");
     (u64::from(bits) * u64::from(MILLION)) >> 32 < u64::from(ppm)
 }
 

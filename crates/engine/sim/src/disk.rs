@@ -116,9 +116,9 @@ impl Disk {
     /// Panics if the sector size is 0 or a probability exceeds one million.
     #[must_use]
     pub fn new(options: DiskOptions, node: NodeId, chance: &Chance) -> Self {
-        assert!(options.sector_bytes > 0, "a sector of no bytes");
-        assert!(options.survive <= MILLION && options.tear <= MILLION, "a chance above a million");
-        assert!(options.stall <= MILLION, "a stall in {} of a million operations", options.stall);
+        assert!(options.sector_bytes > 0, "the sector size must be positive");
+        assert!(options.survive <= MILLION && options.tear <= MILLION, "a probability exceeds one million ppm");
+        assert!(options.stall <= MILLION, "a stall probability of {} ppm exceeds one million", options.stall);
         options.rates().assert_valid();
         let fates = chance.stream(StreamName::Disk(node));
         let [mut latencies, mut readings] = [fates.clone(), fates.clone()];
@@ -152,7 +152,7 @@ impl Disk {
     ///
     /// Panics if `effect` is not a file operation.
     pub fn latency<M>(&mut self, effect: &Effect<M>) -> Nanos {
-        assert!(effect.is_disk(), "{} is not about a file", effect.name());
+        assert!(effect.is_disk(), "{} is not a file operation", effect.name());
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
         let word = self.latencies.next_u64();
         let mut latency = delay.draw(word) + self.transfer(effect);
@@ -274,7 +274,7 @@ impl Disk {
         if let Some((recent, id)) = &self.recent
             && (FilePath::ptr_eq(recent, path) || recent == path)
         {
-            debug_assert_eq!(self.names.find(path), Some(*id), "{path} is another file by now");
+            debug_assert_eq!(self.names.find(path), Some(*id), "the cached inode of {path} is stale");
             return Some(*id);
         }
         let id = self.names.find(path)?;
@@ -286,17 +286,17 @@ impl Disk {
     fn assert_files(&self) {
         let files = || self.inodes.iter().flatten();
         let used: u64 = files().map(|inode| inode.content().len() as u64).sum();
-        assert!(self.used == used, "the files hold {used} bytes, the disk counts {}", self.used);
+        assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
         let dirty: u64 = files().map(Inode::dirty_bytes).sum();
         assert!(
             self.dirty_bytes == dirty,
-            "{dirty} bytes are dirty, the disk counts {}",
+            "files have {dirty} dirty bytes, but the counter says {}",
             self.dirty_bytes
         );
         let [live, free, all] = [files().count(), self.free.len(), self.inodes.len()];
-        assert!(live + free == all, "{live} inodes are in use, {free} of {all} are free");
+        assert!(live + free == all, "{live} used and {free} free inodes do not add up to {all}");
         for (path, id) in self.names.iter() {
-            assert!(self.inodes[id as usize].is_some(), "{path} leads to the free inode {id}");
+            assert!(self.inodes[id as usize].is_some(), "{path} refers to free inode {id}");
         }
         self.names.assert_single();
         let mut is_named = vec![false; all];
@@ -304,20 +304,20 @@ impl Disk {
         for (id, inode) in self.inodes.iter().enumerate() {
             let Some(inode) = inode else { continue };
             inode.assert_counted();
-            assert!(is_named[id], "inode {id} is in use, but no name leads to it");
+            assert!(is_named[id], "inode {id} is in use but has no name");
         }
         if let Some((path, id)) = &self.recent {
-            assert!(self.names.find(path) == Some(*id), "{path} is no longer inode {id}");
+            assert!(self.names.find(path) == Some(*id), "the cached inode {id} of {path} is stale");
         }
     }
 
     #[inline]
     fn inode(&self, id: InodeId) -> &Inode {
-        self.inodes[id as usize].as_ref().expect("a name leads to an inode")
+        self.inodes[id as usize].as_ref().expect("the inode is in use")
     }
 
     #[inline]
     fn inode_mut(&mut self, id: InodeId) -> &mut Inode {
-        self.inodes[id as usize].as_mut().expect("a name leads to an inode")
+        self.inodes[id as usize].as_mut().expect("the inode is in use")
     }
 }

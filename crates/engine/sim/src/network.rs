@@ -93,9 +93,9 @@ impl Network {
     /// Panics if the bandwidth is 0 or a probability exceeds one million.
     #[must_use]
     pub fn new(options: NetworkOptions, chance: &Chance) -> Self {
-        assert_ne!(options.bandwidth, Some(0), "a link without bandwidth");
+        assert_ne!(options.bandwidth, Some(0), "the bandwidth must be positive");
         let chances = [options.loss, options.duplicate, options.reorder, options.corrupt];
-        assert!(chances.iter().all(|&ppm| ppm <= MILLION), "a chance above a million: {chances:?}");
+        assert!(chances.iter().all(|&ppm| ppm <= MILLION), "a probability exceeds one million ppm: {chances:?}");
         Network {
             layers: Layers::new(options),
             cuts: Cuts::default(),
@@ -142,9 +142,9 @@ impl Network {
             _ => Fate { arrival: None, copy: None, lost, damage: None },
         };
         let (arrival, why) = (fate.arrival, fate.lost);
-        assert!(arrival.is_some() != why.is_some(), "arrives at {arrival:?}, is lost by {why:?}");
-        assert!(arrival.is_none_or(|at| at >= now), "sent at {now}, arrives at {arrival:?}");
-        assert!(why.is_none() || fate.copy.is_none(), "lost by {why:?}, but a copy arrives");
+        assert!(arrival.is_some() != why.is_some(), "a message must either arrive ({arrival:?}) or be lost ({why:?})");
+        assert!(arrival.is_none_or(|at| at >= now), "a message sent at {now} arrives at {arrival:?}");
+        assert!(why.is_none() || fate.copy.is_none(), "a lost message ({why:?}) has a duplicate");
         Sent { number: link.sent, fate }
     }
 
@@ -228,7 +228,7 @@ impl Network {
         if !known {
             self.connect(from, to);
         }
-        self.links[row][column].as_mut().expect("the link is there now")
+        self.links[row][column].as_mut().expect("the link was just created")
     }
 
     #[cold]
@@ -245,7 +245,7 @@ impl Network {
         let damage = self.chance.stream(StreamName::Damage { from, to });
         let link = Link { stream, damage, sent: 0, free_at: 0, last_arrival: 0 };
         // Recreating a link would restart its random stream.
-        assert!(self.links[row][column].is_none(), "{from} and {to} are connected already");
+        assert!(self.links[row][column].is_none(), "the link from {from} to {to} already exists");
         self.links[row][column] = Some(Box::new(link));
     }
 
@@ -265,8 +265,8 @@ impl Network {
 
 /// Asserts that the bandwidth is positive and that no probability exceeds one million.
 fn assert_valid(quality: &Quality) {
-    assert_ne!(quality.bandwidth, Some(0), "a link without bandwidth");
+    assert_ne!(quality.bandwidth, Some(0), "the bandwidth must be positive");
     let chances = [quality.loss, quality.duplicate, quality.reorder, quality.corrupt];
     let is_chance = |ppm: &Option<u32>| ppm.is_none_or(|ppm| ppm <= MILLION);
-    assert!(chances.iter().all(is_chance), "a chance above a million: {chances:?}");
+    assert!(chances.iter().all(is_chance), "a probability exceeds one million ppm: {chances:?}");
 }

@@ -50,7 +50,7 @@ pub fn deaf(node: NodeId, all: NodeSet) -> Vec<Pair> {
 /// Panics if `a` equals `b`.
 #[must_use]
 pub fn pair(a: NodeId, b: NodeId) -> Vec<Pair> {
-    assert_ne!(a, b, "a node always hears itself");
+    assert_ne!(a, b, "cannot partition a node from itself");
     vec![(a, b), (b, a)]
 }
 
@@ -61,7 +61,7 @@ pub fn pair(a: NodeId, b: NodeId) -> Vec<Pair> {
 /// Panics if `from` equals `to`.
 #[must_use]
 pub fn one_way(from: NodeId, to: NodeId) -> Vec<Pair> {
-    assert_ne!(from, to, "a node always hears itself");
+    assert_ne!(from, to, "cannot partition a node from itself");
     vec![(from, to)]
 }
 
@@ -80,7 +80,7 @@ pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<Pair> {
 #[must_use]
 pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Pair> {
     assert!(left.intersection(right).is_empty(), "{left} and {right} share a node");
-    assert!(!left.union(right).contains(middle), "the bridge n{middle} belongs to no side");
+    assert!(!left.union(right).contains(middle), "the bridge node n{middle} must not belong to either side");
     let all = left.union(right);
     pairs(all, all, |from, to| left.contains(from) != left.contains(to))
 }
@@ -109,7 +109,7 @@ pub fn majority_ring(order: &[NodeId]) -> Vec<Pair> {
             cut.push((order[(position + count - back + step) % count], to));
         }
     }
-    assert!(cut.iter().all(|(from, to)| from != to), "a node does not hear itself: {cut:?}");
+    assert!(cut.iter().all(|(from, to)| from != to), "a node is partitioned from itself: {cut:?}");
     cut
 }
 
@@ -193,7 +193,7 @@ mod tests {
                 let heard = heard(node, all, &cut);
                 assert!(heard.contains(node));
                 assert_eq!(heard.len(), all.majority());
-                assert!(!seen.contains(&heard), "{heard} is heard by two of {count}");
+                assert!(!seen.contains(&heard), "two of {count} nodes receive from the same set {heard}");
                 seen.push(heard);
             }
         }

@@ -39,7 +39,7 @@ struct Key(u128);
 impl Key {
     #[inline]
     fn new(at: Nanos, number: u64, slot: u32) -> Self {
-        assert!(number >> (64 - SLOT_BITS) == 0, "more than 2^38 items were pushed");
+        assert!(number >> (64 - SLOT_BITS) == 0, "more than 2^38 events were pushed");
         Key(u128::from(at) << 64 | u128::from(number << SLOT_BITS | u64::from(slot)))
     }
 
@@ -75,16 +75,16 @@ impl<T> Queue<T> {
     /// 2^38 pushes.
     #[inline]
     pub fn push(&mut self, at: Nanos, item: T) {
-        assert!(at >= self.now, "due at {at}, but it is {} already", self.now);
+        assert!(at >= self.now, "cannot schedule an event at {at}: the time is already {}", self.now);
         let slot = match self.free.pop() {
             Some(slot) => {
-                assert!(self.slots[slot as usize].is_none(), "an item still waits in slot {slot}");
+                assert!(self.slots[slot as usize].is_none(), "slot {slot} is still occupied");
                 self.slots[slot as usize] = Some(item);
                 slot
             }
             None => {
                 let slot = self.slots.len() as u32;
-                assert!(slot >> SLOT_BITS == 0, "more than 2^26 items wait");
+                assert!(slot >> SLOT_BITS == 0, "more than 2^26 events are pending");
                 self.slots.push(Some(item));
                 self.wheel.add_slot();
                 slot
@@ -107,10 +107,10 @@ impl<T> Queue<T> {
             }
             _ => self.heap.pop()?.0,
         };
-        assert!(key.at() >= self.now, "time went from {} back to {}", self.now, key.at());
+        assert!(key.at() >= self.now, "time went backward from {} to {}", self.now, key.at());
         self.now = key.at();
         self.free.push(key.slot());
-        let item = self.slots[key.slot() as usize].take().expect("a key has a payload");
+        let item = self.slots[key.slot() as usize].take().expect("every key has a payload");
         self.assert_slots();
         Some((key.at(), item))
     }
@@ -135,7 +135,7 @@ impl<T> Queue<T> {
     #[inline]
     fn assert_slots(&self) {
         let [keys, free, slots] = [self.len(), self.free.len(), self.slots.len()];
-        assert!(keys + free == slots, "{keys} items wait, {free} of {slots} slots are free");
+        assert!(keys + free == slots, "{keys} pending events and {free} free slots do not add up to {slots}");
     }
 
     /// Returns the number of pending events.

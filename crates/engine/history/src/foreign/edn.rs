@@ -94,11 +94,11 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
     if let Some(end) = end
         && !reader.passes(end)?
     {
-        return Err(HistoryProblem::new(reader.line(), format!("`{end}` is missing at the end")));
+        return Err(HistoryProblem::new(reader.line(), format!("missing `{end}` at the end of the file")));
     }
     match reader.peek()? {
         None => Ok(forms),
-        Some(c) => Err(HistoryProblem::new(reader.line(), format!("`{c}` is after the end"))),
+        Some(c) => Err(HistoryProblem::new(reader.line(), format!("unexpected `{c}` after the end of the history"))),
     }
 }
 
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
                 Some('#') if self.rest.starts_with("#_") => {
                     self.rest = &self.rest[2..];
                     if self.form()?.is_none() {
-                        return self.wrong("`#_` is before nothing");
+                        return self.wrong("expected a value after `#_`");
                     }
                 }
                 other => return Ok(other),
@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         if self.depth == DEPTH_MAX {
-            return self.wrong(format!("forms lie more than {DEPTH_MAX} deep within each other"));
+            return self.wrong(format!("values are nested more than {DEPTH_MAX} levels deep"));
         }
         self.depth += 1;
         let form = self.nested(next);
@@ -195,12 +195,12 @@ impl<'a> Reader<'a> {
             ':' => {
                 self.step();
                 match self.word() {
-                    "" => self.wrong("a keyword has a name"),
+                    "" => self.wrong("expected a keyword name after `:`"),
                     word => Ok(Form::Keyword(word.to_owned())),
                 }
             }
             _ => match self.word() {
-                "" => self.wrong(format!("`{next}` begins nothing that EDN has")),
+                "" => self.wrong(format!("unexpected character `{next}`")),
                 "nil" => Ok(Form::Nil),
                 word => Ok(Form::Word(word.to_owned())),
             },
@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
             items.push(form);
         }
         if !self.passes(end)? {
-            return self.wrong(format!("`{end}` is missing for the bracket of line {began}"));
+            return self.wrong(format!("missing `{end}` to close the bracket on line {began}"));
         }
         Ok(items)
     }
@@ -231,13 +231,13 @@ impl<'a> Reader<'a> {
     fn map(&mut self) -> Result<Form, HistoryProblem> {
         let mut items = self.items('}')?;
         if !items.len().is_multiple_of(2) {
-            return self.wrong("a map has a value for each key");
+            return self.wrong("the map has a key without a value");
         }
         let mut pairs = Vec::with_capacity(items.len() / 2);
         let mut items = items.drain(..);
         while let (Some(key), Some(value)) = (items.next(), items.next()) {
             if pairs.iter().any(|(other, _)| *other == key) {
-                return self.wrong(format!("`{key}` is twice in a map"));
+                return self.wrong(format!("duplicate map key `{key}`"));
             }
             pairs.push((key, value));
         }
@@ -250,11 +250,11 @@ impl<'a> Reader<'a> {
             return self.items('}').map(Form::List);
         }
         if self.word().is_empty() {
-            return self.wrong("`#` is before a tag or a set");
+            return self.wrong("expected a tag or a set after `#`");
         }
         match self.form()? {
             Some(form) => Ok(form),
-            None => self.wrong("a tag is before nothing"),
+            None => self.wrong("expected a value after the tag"),
         }
     }
 
@@ -273,11 +273,11 @@ impl<'a> Reader<'a> {
                     Some(c @ ('"' | '\\')) => text.push(c),
                     other => {
                         let found = other.map(String::from).unwrap_or_default();
-                        return self.wrong(format!("a string has no escape `\\{found}`"));
+                        return self.wrong(format!("unknown escape sequence `\\{found}`"));
                     }
                 },
                 Some(c) => text.push(c),
-                None => return self.wrong(format!("the string of line {began} has no end")),
+                None => return self.wrong(format!("unterminated string starting on line {began}")),
             }
         }
     }
@@ -290,7 +290,7 @@ impl<'a> Reader<'a> {
                 self.rest = &self.rest[4..];
                 Ok(c)
             }
-            None => self.wrong(format!("`\\u{digits}` is not a character")),
+            None => self.wrong(format!("invalid Unicode escape `\\u{digits}`")),
         }
     }
 }

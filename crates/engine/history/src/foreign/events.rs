@@ -52,7 +52,7 @@ impl Events {
         let Some((place, _)) = self.open.remove(&process) else {
             return Err(HistoryProblem::new(
                 line,
-                format!("process {process} returns from an operation that it did not invoke"),
+                format!("process {process} completes an operation that it did not invoke"),
             ));
         };
         let operation = &mut self.operations[place];
@@ -80,7 +80,8 @@ impl Events {
         if let Some((_, since)) = self.open.insert(process, open) {
             return Err(HistoryProblem::new(
                 line,
-                format!("process {process} invokes while its operation of line {since} is open"),
+                format!("process {process} invokes an operation while the one from line {since} is \
+                     still open"),
             ));
         }
         self.operations.push(Operation {

@@ -121,12 +121,12 @@ pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()
         let f = call.map_or_else(|| name_of(operation.op.kind()), |call| call.kind.name);
         let at = if endpoint.returns { operation.returned_at } else { operation.invoked_at };
         let process = operation.id.client;
-        write!(line, "{{:index {index} ").expect("a String takes everything");
+        write!(line, "{{:index {index} ").expect("writing to a String cannot fail");
         if at & UNTIMED == 0 {
-            write!(line, ":time {at} ").expect("a String takes everything");
+            write!(line, ":time {at} ").expect("writing to a String cannot fail");
         }
         write!(line, ":type :{kind} :process {process} :f :{f} :key ")
-            .expect("a String takes everything");
+            .expect("writing to a String cannot fail");
         edn_text(&mut line, operation.op.key());
         line.push_str(" :value ");
         match call {

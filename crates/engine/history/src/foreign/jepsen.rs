@@ -80,7 +80,7 @@ pub(super) fn history(
     };
     let (history, timed) = events.finish(initial);
     if history.operations.is_empty() && hints.model.is_none() {
-        return Err(HistoryProblem::new(0, "there is no operation of a client in this history"));
+        return Err(HistoryProblem::new(0, "the history contains no operations by clients"));
     }
     Ok(Foreign { history, format, model, timed, keyed: meaning.keys != Keys::One })
 }
@@ -94,8 +94,8 @@ fn named(
     let is_call = |f: &str| object.is_some_and(|o| o.calls().iter().any(|call| call.name == f));
     for (line, form) in forms {
         if other::is_results(form) {
-            let what = "this is Jepsen's results.edn, a verdict: check the history.edn or \
-                        history.txt next to it";
+            let what = "this is Jepsen's results.edn, which contains no operations; check history.edn \
+                 or history.txt in the same directory";
             return Err(HistoryProblem::new(*line, what));
         }
         let (Some(Form::Keyword(f)), Some(Form::Word(_))) = (form.get("f"), form.get("process"))
@@ -175,18 +175,18 @@ impl Meaning {
     fn event(&mut self, form: &Form, open: Option<&Op>) -> Result<EventKind, String> {
         let kind = match form.get("type") {
             Some(Form::Keyword(kind)) => kind.as_str(),
-            _ => return Err("`:type` is missing, or no keyword".to_owned()),
+            _ => return Err("`:type` is missing or is not a keyword".to_owned()),
         };
         let f = match form.get("f") {
             Some(Form::Keyword(f)) => f.as_str(),
-            _ => return Err("`:f` is missing, or no keyword".to_owned()),
+            _ => return Err("`:f` is missing or is not a keyword".to_owned()),
         };
         match kind {
             "invoke" => self.invoke(f, form).map(EventKind::Invoke),
             "fail" => Ok(EventKind::Fail),
             "info" => Ok(EventKind::Info),
             "ok" => self.answer(f, form, open),
-            other => Err(format!("`:type` is invoke, ok, fail or info, found :{other}")),
+            other => Err(format!("`:type` should be :invoke, :ok, :fail or :info, found :{other}")),
         }
     }
 
@@ -199,7 +199,7 @@ impl Meaning {
             (Keys::Field, _, _) => match form.get("key").map(self::value) {
                 Some(Some(key)) => Ok((key, value)),
                 Some(None) => Err("`:key` is nil".to_owned()),
-                None => Err("`:key` is missing, and other operations have one".to_owned()),
+                None => Err("`:key` is missing, but other operations have one".to_owned()),
             },
             (Keys::Pair, Form::Nil, Some(open)) => Ok((open.clone(), value)),
             (Keys::Pair, Form::List(items), _) if items.len() == 2 => {
@@ -207,7 +207,7 @@ impl Meaning {
                 Ok((key, &items[1]))
             }
             (Keys::Pair, _, _) => {
-                Err(format!("`:value` is not a pair of key and value: {}", value.short()))
+                Err(format!("`:value` should be a [key value] pair, found {}", value.short()))
             }
         }
     }
@@ -223,20 +223,20 @@ impl Meaning {
             (_, Some(kind)) if kind.takes_expect() => {
                 let items = if let Form::List(items) = inner { items.as_slice() } else { &[] };
                 let [from, to] = items else {
-                    return Err(format!("`:{f}` is of [from to], found {}", inner.short()));
+                    return Err(format!("the value of `:{f}` should be [from to], found {}", inner.short()));
                 };
-                let to = value(to).ok_or_else(|| format!("`:{f}` to nil is not known"))?;
+                let to = value(to).ok_or_else(|| format!("`:{f}` with a new value of nil is not supported"))?;
                 kind.op(key, value(from), to)
             }
             (_, Some(kind)) if kind.takes_value() => {
-                let value = value(inner).ok_or_else(|| format!("`:{f}` of nil writes nothing"))?;
+                let value = value(inner).ok_or_else(|| format!("`:{f}` needs a value, found nil"))?;
                 kind.op(key, None, value)
             }
             (_, Some(kind)) => kind.op(key, None, Value::new()),
             (_, None) => {
                 let names = OpKind::ALL.map(name_of).join(", ");
                 return Err(format!(
-                    "there is no operation `:{f}`: expected {names}, acquire or release"
+                    "unknown operation `:{f}`: expected {names}, acquire or release"
                 ));
             }
         };
@@ -245,7 +245,7 @@ impl Meaning {
             other => other.has(&op),
         };
         if let Some(model) = self.model.filter(|model| !has_op(model)) {
-            return Err(format!("model {} has no operation `:{f}`", model.name()));
+            return Err(format!("model `{}` does not support `:{f}`", model.name()));
         }
         self.has_locks |= matches!(f, "acquire" | "release");
         self.asked.insert(op.kind());
@@ -265,16 +265,16 @@ impl Meaning {
         });
         if !agrees {
             let open = open.map_or("", Op::name);
-            return Err(format!("`:{f}` returns, but what is open is a {open}"));
+            return Err(format!("found a completion of `:{f}`, but the open operation is `{open}`"));
         }
         let (key, inner) = self.parts(form, open.map(Op::key))?;
         if let Some(open) = open
             && *open.key() != key
         {
-            return Err("the key is not the one that was asked for".to_owned());
+            return Err("the key differs from the invocation".to_owned());
         }
         if open.is_some_and(|open| !repeats(open, inner)) {
-            return Err(format!("the value is not the one that was asked for: {}", inner.short()));
+            return Err(format!("the value differs from the invocation: {}", inner.short()));
         }
         Ok(match (open.map(Op::answer), value(inner)) {
             (Some(Answer::Value), None) if !self.nil_is_absence => EventKind::Info,

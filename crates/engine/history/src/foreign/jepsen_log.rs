@@ -34,12 +34,12 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
     }
     let (history, timed) = events.finish(hints.initial.clone().map(Bytes::from));
     if history.operations.is_empty() {
-        return Err(HistoryProblem::new(0, "there is no operation in this history"));
+        return Err(HistoryProblem::new(0, "the history contains no operations"));
     }
     let model = hints.model.unwrap_or(Model::CasRegister);
     if !matches!(model, Model::CasRegister | Model::Register) {
         let name = model.name();
-        return Err(HistoryProblem::new(0, format!("this log is of a cas-register, not a {name}")));
+        return Err(HistoryProblem::new(0, format!("this log describes a cas-register and cannot be checked with model `{name}`")));
     }
     Ok(Foreign { history, format: Format::JepsenLog, model, timed, keyed: false })
 }
@@ -53,7 +53,7 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
     if process.starts_with(':') {
         return Ok(None);
     }
-    let process = process.parse().map_err(|_| format!("`{process}` is not a process"))?;
+    let process = process.parse().map_err(|_| format!("`{process}` is not a process number"))?;
     let kind = words.next().unwrap_or_default();
     let f = words.next().unwrap_or_default();
     let value = words.collect::<Vec<&str>>().join(" ");
@@ -63,7 +63,7 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
         None => matches!(f, ":read" | ":write" | ":cas"),
     };
     if kind != ":invoke" && !is_same {
-        return Err(format!("`{f}` returns, but what is open is a {}", open.map_or("", name)));
+        return Err(format!("found a completion of `{f}`, but the open operation is `{}`", open.map_or("", name)));
     }
     let found = match kind {
         ":invoke" => EventKind::Invoke(op(f, &value)?),
@@ -76,12 +76,12 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
         })),
         ":ok" if f == ":cas" => EventKind::Ok(Output::Swapped(true)),
         ":ok" => EventKind::Ok(Output::Done),
-        other => return Err(format!("`{other}` is not :invoke, :ok, :fail or :info")),
+        other => return Err(format!("expected :invoke, :ok, :fail or :info, found `{other}`")),
     };
     if matches!(kind, ":ok" | ":fail") && !matches!(f, ":read") && value != ":timed-out" {
         let repeated = op(f, &value)?;
         if open.is_some_and(|open| *open != repeated) {
-            return Err("the value is not the one that was asked for".to_owned());
+            return Err("the value differs from the invocation".to_owned());
         }
     }
     Ok(Some((process, found)))
@@ -103,10 +103,10 @@ fn op(f: &str, value: &str) -> Result<Op, String> {
         ":cas" => {
             let pair = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
             let pair = pair.and_then(|pair| pair.split_once(' '));
-            let (from, to) = pair.ok_or_else(|| format!("`{value}` is not [from to]"))?;
+            let (from, to) = pair.ok_or_else(|| format!("expected [from to], found `{value}`"))?;
             Op::Cas { key, expect: Some(integer(from)?), value: integer(to)? }
         }
-        other => return Err(format!("there is no operation `{other}`")),
+        other => return Err(format!("unknown operation `{other}`")),
     })
 }
 

@@ -70,8 +70,8 @@ pub(super) fn read_log(text: &str, hints: &FormatHints) -> Result<Foreign, Histo
         () => message(line).map_or(Line::Other, Line::Operation),
     })?;
     if forms.is_empty() {
-        let message = "there is no operation in this log: expected lines such as `... INFO \
-                       [jepsen worker 3] jepsen.util: 3 :ok :read 4`";
+        let message = "the log contains no operations: expected lines such as `... INFO [jepsen worker 3] \
+             jepsen.util: 3 :ok :read 4`";
         return Err(HistoryProblem::new(0, message));
     }
     jepsen::history(&forms, hints, Format::JepsenLog, false)
@@ -132,7 +132,7 @@ fn operation(fields: &str) -> Result<(Form, bool), String> {
     let mut reader = Reader::new(fields);
     let mut next = |name: &str| match reader.form() {
         Ok(Some(form)) => Ok(form),
-        Ok(None) => Err(format!("the {name} is missing: {}", expected(fields.trim()))),
+        Ok(None) => Err(format!("the `{name}` field is missing: {}", expected(fields.trim()))),
         Err(problem) => Err(problem.message),
     };
     let (process, kind, f) = (next("process")?, next("type")?, next("f")?);

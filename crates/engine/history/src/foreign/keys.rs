@@ -44,7 +44,7 @@ pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys,
         return match known {
             Some(false) => Err(HistoryProblem::new(
                 *line,
-                "`:key` names a key, so this is not a history of one object: leave out --plain",
+                "this operation has a `:key`; remove --plain",
             )),
             _ => Ok(Keys::Field),
         };
@@ -74,8 +74,8 @@ pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys,
 fn contradiction(one: (u64, &Form), pair: (u64, &Form)) -> HistoryProblem {
     let value = |form: &Form| form.get("value").unwrap_or(&Form::Nil).short();
     let message = format!(
-        "`:value` {} has no key, but that of line {} does: {}; --keyed or --plain says whether \
-         values have a key in front",
+        "`:value` {} has no key, but the value on line {} has one: {}; pass --keyed or \
+             --plain to specify whether values are [key value] pairs",
         value(one.1),
         pair.0,
         value(pair.1),
@@ -121,7 +121,7 @@ mod tests {
     fn decided(lines: &[&str]) -> Result<Keys, HistoryProblem> {
         let maps = lines.iter().map(|line| {
             let mut words = line.splitn(3, ' ');
-            let mut word = || words.next().expect("three words");
+            let mut word = || words.next().expect("the line has three fields");
             let (kind, f, value) = (word(), word(), word());
             format!("{{:process 1 :type :{kind} :f :{f} :value {value}}}\n")
         });
@@ -156,7 +156,7 @@ mod tests {
         let problem = decided(&["invoke read [0 nil]", "ok read [0 1]", "invoke read nil"]);
         let problem = problem.expect_err("both");
         assert_eq!(problem.line, 3, "{problem}");
-        assert!(problem.message.contains("nil has no key, but that of line 1 does: [0 nil]"));
+        assert!(problem.message.contains("nil has no key, but the value on line 1 has one: [0 nil]"));
         assert!(decided(&["invoke write 3", "invoke cas [0 [1 2]]"]).is_err());
         assert!(decided(&["invoke read [0 nil]", "ok read 3"]).is_err());
     }

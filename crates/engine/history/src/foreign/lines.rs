@@ -31,7 +31,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
         }
         let wrong = |message: String| HistoryProblem::new(number, message);
         let fields: Map<String, Json> = serde_json::from_str(line).map_err(|error| {
-            wrong(format!("column {}: this is not a JSON object", error.column()))
+            wrong(format!("column {}: expected a JSON object", error.column()))
         })?;
         if let (Some(Json::String(kind)), false) = (fields.get("type"), fields.contains_key("k")) {
             return Err(wrong(other::json(kind, |name| fields.contains_key(name))));
@@ -43,7 +43,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
         state.take(Fields(&fields)).map_err(wrong)?;
     }
     if state.operations.is_empty() {
-        return Err(HistoryProblem::new(0, "there is no operation in this history"));
+        return Err(HistoryProblem::new(0, "the history contains no operations"));
     }
     let initial = hints.initial.clone().map(Bytes::from).or(initial);
     let history = History { initial, operations: state.operations };
@@ -53,17 +53,17 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
 
 fn header(fields: Fields<'_>, line: u64) -> Result<Option<Value>, String> {
     if line != 1 || fields.text("squall")? != "history" {
-        return Err("a line with `squall` is the first one, and says \"history\"".to_owned());
+        return Err("the header must be on the first line and contain `\"squall\":\"history\"`".to_owned());
     }
     let version = fields.text("v")?;
     if !version.starts_with("1.") {
-        return Err(format!("squall.history {version} is not known; this build reads 1.x"));
+        return Err(format!("unsupported history format version {version}; this build reads 1.x"));
     }
     match fields.get("initial") {
         None | Some(Json::Null) => Ok(None),
         Some(value) => match json_bytes(value) {
             Some(bytes) => Ok(Some(bytes.into())),
-            None => Err("field `initial` is null, a string or {\"hex\":\"...\"}".to_owned()),
+            None => Err("field `initial` should be null, a string or {\"hex\":\"...\"}".to_owned()),
         },
     }
 }
@@ -96,15 +96,15 @@ impl State {
             "invoke" => self.invoke(id, line, seq, at),
             "ok" | "fail" | "info" => self.end(id, name, line, seq, at),
             "attempt" | "request" => Ok(()),
-            _ => Err(format!("there are no lines of kind `{kind}` in a history")),
+            _ => Err(format!("unknown event kind `{kind}`")),
         }
     }
 
     fn invoke(&mut self, id: OpId, line: Fields<'_>, seq: u64, at: u64) -> Result<(), String> {
         let op = parse_op(line)?
-            .ok_or_else(|| format!("field `f` is one of {}", OpKind::NAMES.join(", ")))?;
+            .ok_or_else(|| format!("field `f` should be one of {}", OpKind::NAMES.join(", ")))?;
         if self.open.insert(id, self.operations.len()).is_some() {
-            return Err(format!("c{}.{} is open already", id.client, id.number));
+            return Err(format!("operation c{}.{} is already open", id.client, id.number));
         }
         self.operations.push(Operation {
             id,
@@ -127,7 +127,7 @@ impl State {
         at: u64,
     ) -> Result<(), String> {
         let Some(place) = self.open.remove(&id) else {
-            return Err(format!("c{}.{} returns and was not invoked", id.client, id.number));
+            return Err(format!("operation c{}.{} completes but was not invoked", id.client, id.number));
         };
         let operation = &mut self.operations[place];
         operation.returned_at = at;
@@ -152,14 +152,14 @@ fn output(op: &Op, line: Fields<'_>) -> Result<Output, String> {
         (Answer::Value, Some(value)) => match json_bytes(value) {
             Some(bytes) => Ok(Output::Value(Some(bytes.into()))),
             None => {
-                Err(format!("field `out` of a {name} is null, a string or {{\"hex\":\"...\"}}"))
+                Err(format!("field `out` of `{name}` should be null, a string or {{\"hex\":\"...\"}}"))
             }
         },
-        (Answer::Value, None) => Err(format!("field `out` is missing: what did the {name} find?")),
+        (Answer::Value, None) => Err(format!("field `out` is missing: expected the value that `{name}` returned")),
         (Answer::Swapped, Some(Json::Bool(swapped))) => Ok(Output::Swapped(*swapped)),
-        (Answer::Swapped, _) => Err(format!("field `out` of a {name} is true or false")),
+        (Answer::Swapped, _) => Err(format!("field `out` of `{name}` should be true or false")),
         (Answer::Done, None) => Ok(Output::Done),
-        (Answer::Done, Some(_)) => Err(format!("a {name} answers nothing, so there is no `out`")),
+        (Answer::Done, Some(_)) => Err(format!("unexpected field `out`: `{name}` returns no value")),
     }
 }
 
@@ -167,5 +167,5 @@ fn path(line: Fields<'_>) -> Result<ReadPath, String> {
     if line.get("serve").is_none() {
         return Ok(ReadPath::Log);
     }
-    line.parsed("serve", "a way of serving", ReadPath::named)
+    line.parsed("serve", "the name of a read path", ReadPath::named)
 }

@@ -26,7 +26,7 @@ const TRANSACTIONS: Workload = Workload {
 const ELLE: &str = "elle-cli";
 
 /// The recommendation for workloads that no tool has a built-in model for.
-const OWN_MODEL: &str = "Porcupine, with a model of your own,";
+const OWN_MODEL: &str = "Porcupine with a custom model";
 
 /// No operation or model name may appear in more than one entry.
 const WORKLOADS: [Workload; 6] = [
@@ -38,13 +38,13 @@ const WORKLOADS: [Workload; 6] = [
         models: &["bank"],
     },
     Workload {
-        objects: "counters that go up and down",
+        objects: "counters with increments and decrements",
         judge: OWN_MODEL,
         operations: &["increment", "decrement"],
         models: &[],
     },
     Workload {
-        objects: "queues that are emptied at the end",
+        objects: "queues with a final drain",
         judge: "Jepsen's total-queue checker",
         operations: &["drain"],
         models: &["total-queue"],
@@ -60,15 +60,15 @@ const WORKLOADS: [Workload; 6] = [
 
 /// Magic numbers of common binary formats, each with a description and advice.
 const BINARY: [(&[u8], &str); 9] = [
-    (&[0x1f, 0x8b], "gzip: `gunzip -c FILE | squall check -` reads what is in it"),
-    (b"PK\x03\x04", "a zip archive: `unzip -p FILE NAME | squall check -` reads a history in it"),
-    (b"BZh", "bzip2: `bunzip2 -c FILE | squall check -` reads what is in it"),
-    (b"\xfd7zXZ\0", "xz: `xz -dc FILE | squall check -` reads what is in it"),
-    (&[0xff, 0xfe], "UTF-16: `iconv -f UTF-16 -t UTF-8 FILE | squall check -` reads it"),
-    (&[0xfe, 0xff], "UTF-16: `iconv -f UTF-16 -t UTF-8 FILE | squall check -` reads it"),
-    (b"JEPSEN", "Jepsen's test.jepsen: check the history.edn or history.txt next to it"),
-    (b"\x89PNG", "a picture: check the history of which it is"),
-    (b"%PDF", "a PDF: check the history of which it is"),
+    (&[0x1f, 0x8b], "a gzip file; run `gunzip -c FILE | squall check -`"),
+    (b"PK\x03\x04", "a zip archive; run `unzip -p FILE NAME | squall check -`"),
+    (b"BZh", "a bzip2 file; run `bunzip2 -c FILE | squall check -`"),
+    (b"\xfd7zXZ\0", "an xz file; run `xz -dc FILE | squall check -`"),
+    (&[0xff, 0xfe], "UTF-16 text; run `iconv -f UTF-16 -t UTF-8 FILE | squall check -`"),
+    (&[0xfe, 0xff], "UTF-16 text; run `iconv -f UTF-16 -t UTF-8 FILE | squall check -`"),
+    (b"JEPSEN", "Jepsen's test.jepsen; check history.edn or history.txt in the same directory"),
+    (b"\x89PNG", "a PNG image, not a history"),
+    (b"%PDF", "a PDF document, not a history"),
 ];
 
 /// Returns an error message if `bytes` is binary data.
@@ -84,8 +84,8 @@ pub(super) fn binary(bytes: &[u8]) -> Option<String> {
         Err(error) => error.error_len().is_none() && !head.contains(&0),
     };
     (!is_text).then(|| {
-        "this is binary, and not a trace: of a store of Jepsen's (test.fressian, test.jepsen) check \
-         history.edn or history.txt"
+        "this is binary data, not a trace or history; if it is Jepsen's test.fressian or \
+             test.jepsen, check history.edn or history.txt instead"
             .to_owned()
     })
 }
@@ -95,19 +95,21 @@ pub(super) fn text(head: &str) -> Option<&'static str> {
     let lower = head.trim_start().to_ascii_lowercase();
     if lower.starts_with('<') {
         return Some(if lower.contains("<testsuite") {
-            "this is a JUnit report: it holds verdicts, not operations; check the trace or history"
+            "this is a JUnit report, which contains no operations; check the trace or \
+                 history instead"
         } else if lower.contains("<html") {
-            "this is HTML: it shows operations, but is not a history; check the trace or history"
+            "this is HTML, not a history; check the trace or history instead"
         } else {
-            "this is XML, and not a history: check the trace or history"
+            "this is XML, not a history; check the trace or history instead"
         });
     }
     if is_toml(head) {
         return Some(if head.contains("squall-case") {
-            "this is a case file: `squall run FILE` runs it, and `--trace` keeps its trace"
+            "this is a case file; run it with `squall run FILE`, adding `--trace` to save a \
+                 trace"
         } else {
-            "this is TOML, as scenarios are: `squall run FILE` runs one, and `--trace` keeps its \
-             trace"
+            "this is TOML, not a history; if it is a scenario, run it with `squall run \
+                 FILE`, adding `--trace` to save a trace"
         });
     }
     None
@@ -131,13 +133,13 @@ fn is_toml(head: &str) -> bool {
 /// and `has` tests for other fields.
 pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
     if has("process") {
-        return "this is a history in JSON, as elle-cli reads it: write it in EDN, or let elle-cli \
-                judge it"
+        return "this is a Jepsen history in JSON, which is not supported; convert it to EDN or \
+             check it with elle-cli"
             .to_owned();
     }
     format!(
-        "this is a `{kind}` that `squall run` or `squall sweep` wrote: it holds verdicts, not \
-         operations; check a trace, as `squall run --trace FILE` writes it"
+        "this is a `{kind}` record from `squall run` or `squall sweep`, which contains no \
+             operations; check a trace from `squall run --trace FILE` instead"
     )
 }
 
@@ -147,8 +149,8 @@ pub(super) fn operation(f: &str, value: Option<&Form>) -> Option<String> {
     let workload = named.or_else(|| is_transaction(value).then_some(&TRANSACTIONS))?;
     let Workload { objects, judge, .. } = workload;
     Some(format!(
-        "`:{f}` is an operation on {objects}: squall judges registers, stores, locks, \
-         queues, sets and counters; {judge} takes this history"
+        "`:{f}` is an operation on {objects}, but squall only checks registers, key-value \
+             stores, locks, queues, sets and counters; use {judge}"
     ))
 }
 
@@ -164,7 +166,7 @@ fn is_transaction(value: Option<&Form>) -> bool {
 pub(super) fn model(name: &str) -> Option<String> {
     let workload = WORKLOADS.iter().find(|workload| workload.models.contains(&name))?;
     let Workload { objects, judge, .. } = workload;
-    Some(format!("{objects} are not judged here; {judge} takes them"))
+    Some(format!("squall does not check {objects}; use {judge}"))
 }
 
 /// Returns whether `form` looks like the content of Jepsen's `results.edn`.

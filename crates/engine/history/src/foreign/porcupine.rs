@@ -23,11 +23,11 @@ use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let array: Vec<Map<String, Json>> = serde_json::from_str(text).map_err(|error| {
-        let message = format!("column {}: this is not an array of operations", error.column());
+        let message = format!("column {}: expected a JSON array of operations", error.column());
         HistoryProblem::new(error.line() as u64, message)
     })?;
     if array.is_empty() {
-        return Err(HistoryProblem::new(0, "there is no operation in this history"));
+        return Err(HistoryProblem::new(0, "the history contains no operations"));
     }
     let mut operations = Vec::with_capacity(array.len());
     for (place, fields) in array.iter().enumerate() {
@@ -80,7 +80,7 @@ fn operation(fields: Fields<'_>) -> Result<Operation, String> {
     let is_missing = |name| matches!(fields.get(name), None | Some(Json::Null));
     let (outcome, returned) = if is_missing("Output") {
         if fields.get("Output").is_none() && !is_missing("Return") {
-            return Err("it has a `Return`, but no `Output`: null is an unknown one".to_owned());
+            return Err("found `Return` but no `Output`; use `\"Output\": null` for an unknown outcome".to_owned());
         }
         (Outcome::Unknown("open".into()), u64::MAX)
     } else {
@@ -88,7 +88,7 @@ fn operation(fields: Fields<'_>) -> Result<Operation, String> {
         (Outcome::Ok { output, path: ReadPath::Log, index: 0 }, fields.number("Return")?)
     };
     if returned < call {
-        return Err(format!("it returns at {returned}, before its call at {call}"));
+        return Err(format!("`Return` ({returned}) is earlier than `Call` ({call})"));
     }
     Ok(Operation {
         id: OpId { client: fields.number("ClientId")?, number: 0 },
@@ -120,7 +120,7 @@ fn op(input: Fields<'_>) -> Result<Op, String> {
     let key = text(input, "Key")?.ok_or("field `Key` is null")?;
     let name = input.text("Op")?;
     let kind = OpKind::named(name)
-        .ok_or_else(|| format!("`Op` is one of {}, found `{name}`", OpKind::NAMES.join(", ")))?;
+        .ok_or_else(|| format!("`Op` should be one of {}, found `{name}`", OpKind::NAMES.join(", ")))?;
     let expect = if kind.takes_expect() { text(input, "Expect")? } else { None };
     let value = match kind.takes_value() {
         true => text(input, "Value")?.ok_or("field `Value` is null")?,

@@ -5,7 +5,7 @@ use crate::linearizability::{Decision, Limits};
 
 #[track_caller]
 fn refused(bytes: &[u8]) -> String {
-    read(bytes, &FormatHints::default()).expect_err("it is no history").to_string()
+    read(bytes, &FormatHints::default()).expect_err("the input should be rejected").to_string()
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn what_is_no_history_is_named_with_who_takes_it() {
         ),
         (&op("push", "7"), "line 2: `:push` is an operation on stacks", "Porcupine"),
         (&op("drain", "nil"), "line 2: `:drain` is an operation on queues", "total-queue checker"),
-        (&op("swap", "7"), "line 2: there is no operation `:swap`", "expected read, write"),
+        (&op("swap", "7"), "line 2: unknown operation `:swap`", "expected read, write"),
         (
             "0\t:invoke\t:txn\t[[:r 1 nil]]\n",
             "line 1: `:txn` is an operation on transactions",
@@ -64,7 +64,7 @@ fn what_is_no_history_is_named_with_who_takes_it() {
     for (text, what, who) in cases {
         let problem = refused(text.as_bytes());
         assert!(problem.contains(what) && problem.contains(who), "{text}: {problem}");
-        assert!(!problem.contains('\n'), "one sentence: {problem}");
+        assert!(!problem.contains('\n'), "the message should be a single line: {problem}");
     }
 }
 
@@ -123,7 +123,7 @@ fn operations_that_a_model_does_not_have_are_refused_in_every_format() {
     for text in [lines, log, json, txt] {
         let hints = FormatHints { model: Some(Model::Register), ..FormatHints::default() };
         let problem = read(text.as_bytes(), &hints).expect_err(text);
-        assert!(problem.message.contains("model register has no operation"), "{text}: {problem}");
+        assert!(problem.message.contains("model `register` does not support"), "{text}: {problem}");
     }
     assert!(Model::all().all(|model| Model::of_others(model.name()).is_none()));
 }
@@ -134,12 +134,12 @@ fn a_model_and_its_operations_are_sent_to_the_same_tool() {
         ("bank", "transfer", "elle-cli"),
         ("list-append", "txn", "elle-cli"),
         ("total-queue", "drain", "Jepsen's total-queue checker"),
-        ("stack", "push", "Porcupine, with a model of your own,"),
+        ("stack", "push", "Porcupine with a custom model"),
     ] {
-        let problem = Model::of_others(model).expect("others have it");
-        assert!(problem.ends_with(&format!("; {who} takes them")), "{problem}");
+        let problem = Model::of_others(model).expect("the model should be recognized");
+        assert!(problem.ends_with(&format!("; use {who}")), "{problem}");
         let problem = refused(format!("{{:process 0 :type :invoke :f :{operation}}}").as_bytes());
-        assert!(problem.ends_with(&format!("; {who} takes this history")), "{problem}");
+        assert!(problem.ends_with(&format!("; use {who}")), "{problem}");
     }
     for operation in ["increment", "decrement"] {
         let problem = refused(format!("{{:process 0 :type :invoke :f :{operation}}}").as_bytes());
@@ -155,7 +155,7 @@ fn judged(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'sta
     });
     let model = model.and_then(|name| Model::all().find(|model| model.name() == name));
     let hints = FormatHints { model, ..FormatHints::default() };
-    let found = read(lines.collect::<String>().as_bytes(), &hints).expect("a history");
+    let found = read(lines.collect::<String>().as_bytes(), &hints).expect("the history should parse");
     let decision = crate::linearizability::decide(&found.history, Limits::new(100_000));
     (found.model.name(), decision == Decision::Yes)
 }

@@ -103,7 +103,7 @@ impl<'a> Fields<'a> {
     /// Reads an array of node ids.
     pub fn nodes(self, key: &str) -> Result<NodeSet, String> {
         let value = self.need(key)?;
-        nodes(value).ok_or_else(|| wrong(key, "an array of nodes n1 to n63", value))
+        nodes(value).ok_or_else(|| wrong(key, "an array of node ids from \"n1\" to \"n63\"", value))
     }
 
     /// Reads a string of 16 hex digits as a number.

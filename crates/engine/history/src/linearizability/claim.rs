@@ -157,37 +157,38 @@ impl Claim {
                 format!(", before {} was invoked at {}", whose(write), time(write.invoked_at))
             }
             Claim::Failed(write) if write.returned_seq < last.returned_seq => {
-                format!(", though {} had failed", whose(write))
+                format!(", although {} had failed", whose(write))
             }
-            Claim::Failed(write) => format!(", though {} failed", whose(write)),
+            Claim::Failed(write) => format!(", although {} failed", whose(write)),
             Claim::Repeated { appends, times } => repeated(last, appends, *times, words),
-            Claim::BothSwapped { other, .. } => format!(", as {} did", whose(other)),
+            Claim::BothSwapped { other, .. } => format!(", but so did {}", whose(other)),
             Claim::Replaced { by, kind, .. } => replaced(last, by, *kind, words),
             Claim::Beside { other, .. } => {
                 format!(", but {} at {}", words.told_short(other), time(other.returned_at))
             }
-            Claim::Unchanged(None) => ", but no client wrote one".to_owned(),
+            Claim::Unchanged(None) => ", but no client had changed the key".to_owned(),
             Claim::Unchanged(Some(by)) => replaced(last, by, Kind::StaleRead, words),
             Claim::Held(holder) => {
                 let who = id(holder.id);
-                format!(", while {who} held it since {}", time(holder.returned_at))
+                format!(", but {who} had held it since {}", time(holder.returned_at))
             }
-            Claim::NotHeld(None) => ", which no client held".to_owned(),
+            Claim::NotHeld(None) => ", but no client held it".to_owned(),
             Claim::NotHeld(Some(other)) => {
                 let (who, at) = (id(other.id), time(other.returned_at));
-                format!(", as {who} did at {at}, and no client acquired it in between")
+                format!(", but {who} had released it at {at} and no client acquired it in between")
             }
             Claim::NotInOrder(held) => {
                 let held = held.as_deref().map_or("nothing".to_owned(), text);
-                format!(", which no order explains: the longest leaves the object with {held}")
+                format!(", which no order of the calls explains; after the longest valid order, the \
+                     object holds {held}")
             }
             Claim::NoOrder(others) => match others.as_slice() {
-                [] => ", which no order explains".to_owned(),
+                [] => ", which no order of the operations explains".to_owned(),
                 others if others.len() <= NAMED_MAX => {
                     let others: Vec<String> = others.iter().map(whose).collect();
-                    format!(", which no order with {} explains", others.join(", "))
+                    format!(", which is impossible in any order with {}", others.join(", "))
                 }
-                others => format!(", which no order with {} others explains", others.len()),
+                others => format!(", which is impossible in any order with the {} other operations", others.len()),
             },
         }
     }
@@ -208,14 +209,14 @@ fn repeated(last: &Operation, appends: &[Operation], times: usize, words: Vocabu
     let place = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
     let asked = words.asked(first);
     match appends {
-        [one] => format!(", {place} {}'s {asked} shows {times} times", id(one.id)),
+        [one] => format!(", {place} {}'s {asked} appears {times} times", id(one.id)),
         many if many.len() <= NAMED_MAX => {
             let who: Vec<String> = many.iter().map(|one| id(one.id)).collect();
             let who = who.join(", ");
-            format!(", {place} {asked} shows {times} times, and only {who} asked for it")
+            format!(", {place} {asked} appears {times} times, although only {who} requested it")
         }
         many => {
-            format!(", {place} {asked} shows {times} times, and only {} asked for it", many.len())
+            format!(", {place} {asked} appears {times} times, although it was requested only {} times", many.len())
         }
     }
 }
@@ -227,7 +228,7 @@ fn replaced(last: &Operation, by: &Operation, kind: Kind, words: Vocabulary) -> 
     match kind {
         Kind::ValueCameBack if last.op.is_read() => format!(" again, after {seen} at {at}"),
         Kind::ValueCameBack => format!(", after {seen} at {at}"),
-        Kind::NonMonotonicReads => format!(", though {seen} at {at}"),
+        Kind::NonMonotonicReads => format!(", although {seen} at {at}"),
         _ if completed || super::origin::swapped_from(by).is_some() => {
             format!(", but {}'s {} had completed at {at}", id(by.id), words.asked(by))
         }

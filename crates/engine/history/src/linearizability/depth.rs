@@ -157,7 +157,7 @@ impl<'a> Depth<'a> {
         let all = self.model.endpoints.len() as u64;
         while let Some(frame) = self.frames.last_mut() {
             if frame.next == self.choices.len() {
-                let frame = self.frames.pop().expect("it is the last one");
+                let frame = self.frames.pop().expect("the stack is not empty");
                 self.choices.truncate(frame.choices);
                 self.back_to(frame.before);
                 continue;
@@ -201,7 +201,7 @@ impl<'a> Depth<'a> {
                 let before = self.before(None);
                 let action = self.model.steps[step as usize].action;
                 self.take(step);
-                self.state = self.apply(action).expect("only what can take effect is a choice");
+                self.state = self.apply(action).expect("every choice is applicable");
                 self.is_owed = false;
                 before
             }
@@ -209,7 +209,7 @@ impl<'a> Depth<'a> {
                 let before = self.before(Some(group));
                 let action = self.optional.groups[group as usize].action;
                 self.optional.take(group);
-                self.state = self.apply(action).expect("only what can take effect is a choice");
+                self.state = self.apply(action).expect("every choice is applicable");
                 self.is_owed = true;
                 before
             }
@@ -219,7 +219,7 @@ impl<'a> Depth<'a> {
     /// Undoes a choice, along with the reads and mismatches that were linearized after it.
     fn back_to(&mut self, before: Undo) {
         while self.taken.len() > before.taken {
-            let step = self.taken.pop().expect("there are more than before");
+            let step = self.taken.pop().expect("the list is not empty");
             let Step { call, deadline, .. } = self.model.steps[step as usize];
             self.pending.put_back(call, deadline);
         }

@@ -236,15 +236,15 @@ fn judge_keys<'a>(
             }
             SearchResult::Spent => {
                 let spent = limits.configurations_max;
-                unknown = Some(format!("key {}: not decided within {spent} configurations", key()));
+                unknown = Some(format!("key {}: undecided after exploring {spent} configurations", key()));
             }
             SearchResult::Stopped => {
-                unknown = Some(format!("key {}: not decided within the time limit", key()));
+                unknown = Some(format!("key {}: undecided at the time limit", key()));
                 break;
             }
             SearchResult::Full | SearchResult::TooOpen => {
                 let mib = limits.bytes_max >> 20;
-                unknown = Some(format!("key {}: not decided within {mib} MiB of memory", key()));
+                unknown = Some(format!("key {}: undecided at the limit of {mib} MiB of memory", key()));
             }
         }
     }

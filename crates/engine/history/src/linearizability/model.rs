@@ -141,7 +141,7 @@ impl<'a> Values<'a> {
     }
 
     fn suffix(&self, value: &[u8]) -> u32 {
-        self.suffixes.find(VALUES, Some(value)).expect("every suffix is known")
+        self.suffixes.find(VALUES, Some(value)).expect("every suffix was interned")
     }
 }
 

@@ -109,7 +109,7 @@ impl Search<'_> {
         let mut last = 0;
         while let Some(step) = steps.last_mut() {
             let Some(next) = step.choices.pop() else {
-                let step = steps.pop().expect("it is the last");
+                let step = steps.pop().expect("the stack is not empty");
                 if let Some(place) = self.order.pop() {
                     self.left.insert(place);
                     (self.held, last) = (step.held, step.last);
@@ -192,12 +192,12 @@ pub(super) fn proof(initial: Option<&[u8]>, operations: &[&Operation], longest: 
     let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
     let answers = operations.iter().filter(is_answer);
     let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
-    let next = *next.expect("an operation that returned is not in the order");
+    let next = *next.expect("the search was blocked by a completed operation");
     let mut held = initial.map(Value::copy_from_slice);
     let mut order = Vec::new();
     for place in &longest.order {
         let operation = operations[*place];
-        held = operation.apply(held.as_ref(), true).expect("the order explains it");
+        held = operation.apply(held.as_ref(), true).expect("the search has already applied this order");
         order.push((operation, held.clone()));
     }
     let shown = &order[order.len().saturating_sub(SHOWN)..];

@@ -282,7 +282,7 @@ impl<'a> Search<'a> {
         if !self.call_spare() {
             return Err(SearchResult::TooOpen);
         }
-        let place = self.open.iter().position(|open| open.step == step).expect("it was invoked");
+        let place = self.open.iter().position(|open| open.step == step).expect("an operation is invoked before it returns");
         let returning = self.open[place];
         let next = loop {
             let mut next = Frontier::default();

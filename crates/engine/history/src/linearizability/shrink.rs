@@ -71,7 +71,7 @@ impl<'a> Part<'a> {
         returned
             .filter(|o| matches!(o.outcome, Outcome::Ok { .. }))
             .max_by_key(|o| o.returned_seq)
-            .expect("a history without answers is linearizable")
+            .expect("a non-linearizable history has at least one response")
     }
 
     pub(super) fn contains(&self, operation: &Operation) -> bool {

@@ -75,7 +75,7 @@ pub(super) fn operations(part: &Part<'_>) -> Vec<Operation> {
     let mut operations: Vec<Operation> = writes.cloned().collect();
     for operation in &mut operations {
         if !matches!(operation.outcome, Outcome::Failed(_)) {
-            operation.outcome = Outcome::Unknown("under way".into());
+            operation.outcome = Outcome::Unknown("in flight".into());
             operation.returned_seq = u64::MAX;
         }
     }

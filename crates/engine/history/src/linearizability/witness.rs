@@ -45,8 +45,8 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
                 let Some(place) = place else { return false };
                 let between = unknown.swap_remove(place);
                 latest_call = latest_call.max(between.invoked_seq);
-                let after = between.apply(held.as_ref(), true).expect("it was tried");
-                operation.apply(after.as_ref(), true).expect("it was tried")
+                let after = between.apply(held.as_ref(), true).expect("this step succeeded above");
+                operation.apply(after.as_ref(), true).expect("this step succeeded above")
             }
         };
         if latest_call > operation.returned_seq {

@@ -80,14 +80,14 @@ impl Vocabulary {
             }
             Outcome::Ok { output: Output::Value(answer), .. } if op.call().is_some() => {
                 let answer = answer.as_deref().map_or("nothing".to_owned(), text);
-                format!("{who}'s {} answered {answer}", self.asked(operation))
+                format!("{who}'s {} returned {answer}", self.asked(operation))
             }
             _ if op.is_read() => {
                 let seen = seen_by(operation).flatten().map_or("nothing".to_owned(), text);
                 format!("{who} read {key} and got {seen}")
             }
             Outcome::Ok { output: Output::Swapped(swapped), .. } => {
-                let found = if *swapped { "swapped" } else { "found another value" };
+                let found = if *swapped { "swapped" } else { "found a different value" };
                 format!("{who}'s {} {found}", self.asked(operation))
             }
             _ => format!("{who}'s {} completed", self.asked(operation)),

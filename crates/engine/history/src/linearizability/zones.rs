@@ -199,5 +199,5 @@ pub(super) fn of_model(model: &Model) -> KeyDecision {
             Action::Swap(..) | Action::Append(_) => return KeyDecision::Hard,
         }
     }
-    clusters.decide().pop().expect("one key")
+    clusters.decide().pop().expect("a model has exactly one key")
 }

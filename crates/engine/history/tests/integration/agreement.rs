@@ -31,7 +31,7 @@ fn compare(history: &History, tally: &mut Tally) {
     let expected = wing_gong_lowe(history);
     let say = || format!("{:#?}", history.operations);
     if history.operations.len() <= BRUTE_MAX {
-        assert_eq!(brute_force(history), expected, "the references differ: {}", say());
+        assert_eq!(brute_force(history), expected, "the reference checkers disagree: {}", say());
     }
     assert_eq!(answer(history, Method::Search), Some(expected), "search: {}", say());
     assert_eq!(answer(history, Method::Both), Some(expected), "both: {}", say());
@@ -221,7 +221,7 @@ fn stores_with_many_equal_unknown_operations() {
         *if expected { &mut right } else { &mut wrong } += 1;
     }
     assert!(right > HISTORIES / 10 && wrong > HISTORIES / 20, "{right} {wrong}");
-    println!("{right} right, {wrong} wrong, {unknown} undecided");
+    println!("{right} linearizable, {wrong} not linearizable, {unknown} undecided");
     assert!(unknown < HISTORIES / 100, "{unknown}");
 }
 
@@ -235,7 +235,7 @@ fn unknown_operations_that_wait_have_their_turn() {
     for turn in 0..13 {
         let at = 100 + turn * 10;
         let value = [Some("a"), Some("b")][turn as usize % 2].map(Bytes::from);
-        let put = Op::Put { key: key(), value: value.clone().expect("a value") };
+        let put = Op::Put { key: key(), value: value.clone().expect("both values are present") };
         operations.push(operation(put, at, Some(at + 1), Output::Done));
         for (place, seen) in [(2, value), (4, None)] {
             let get = Op::Get { key: key() };

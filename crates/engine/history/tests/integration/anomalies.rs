@@ -42,7 +42,7 @@ fn parse(what: &str) -> (Op, Outcome) {
         }
         other => panic!("unknown operation {other}"),
     };
-    let outcome = match *words.last().expect("a word") {
+    let outcome = match *words.last().expect("the operation is not empty") {
         "?" => Outcome::Unknown("timeout".into()),
         "!" => Outcome::Failed("refused".into()),
         "-" => Outcome::Ok { output: Output::Swapped(false), path: ReadPath::Log, index: 0 },
@@ -108,7 +108,7 @@ fn two_swaps_of_one_value() {
         &[(1, "put 1", 10, 20), (2, "cas 1 2", 30, 50), (3, "cas 1 3", 35, 55)],
         "lost-update",
         3,
-        "c3.1's cas x 1->3 swapped at 0.055s, as c2.1's cas x 1->2 did",
+        "c3.1's cas x 1->3 swapped at 0.055s, but so did c2.1's cas x 1->2",
     );
     explains(&[
         (1, "put 1", 10, 20),
@@ -139,7 +139,7 @@ fn a_swap_of_a_value_never_written() {
     );
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
-    let Linearizable::No(violation) = linearizable(&history, 100_000) else { panic!("no order") };
+    let Linearizable::No(violation) = linearizable(&history, 100_000) else { panic!("expected a violation") };
     // With 7 as the initial value, the anomaly is that it had been overwritten.
     assert_eq!(violation.kind, "stale-read");
 }
@@ -194,13 +194,13 @@ fn two_who_look_at_once_see_the_same() {
 #[test]
 fn a_comparison_that_should_have_swapped() {
     let lines = [(1, "put 1", 10, 20), (2, "cas 1 2 -", 30, 40)];
-    let message = "c2.1's cas x 1->2 found another value at 0.040s, but c1.1's put x=1 had \
-                   completed at 0.020s";
+    let message = "c2.1's cas x 1->2 found a different value at 0.040s, but c1.1's put x=1 had completed \
+         at 0.020s";
     shows(&lines, "stale-read", 2, message);
     let mut history = history(&lines[1..]);
     history.initial = Some("1".into());
-    let Linearizable::No(found) = linearizable(&history, 100_000) else { panic!("no order") };
-    let message = "c2.1's cas x 1->2 found another value at 0.040s, but no client wrote one";
+    let Linearizable::No(found) = linearizable(&history, 100_000) else { panic!("expected a violation") };
+    let message = "c2.1's cas x 1->2 found a different value at 0.040s, but no client had changed the key";
     assert_eq!((found.kind.as_str(), found.message.as_str()), ("value-never-written", message));
 }
 
@@ -219,14 +219,14 @@ fn a_lock_has_two_holders_or_none() {
         (2, "cas free held", 50, 70),
         (3, "cas free held", 60, 90),
     ];
-    let two = locks(&lines, "c3.1 acquired the lock at 0.090s, while c2.1 held it since 0.070s");
+    let two = locks(&lines, "c3.1 acquired the lock at 0.090s, but c2.1 had held it since 0.070s");
     assert_eq!(two, ("two-holders".to_owned(), 4));
     lines.truncate(2);
     lines.push((2, "cas held free", 50, 60));
-    let none = "c2.1 released the lock at 0.060s, as c1.2 did at 0.040s, and no client acquired it \
-                in between";
+    let none = "c2.1 released the lock at 0.060s, but c1.2 had released it at 0.040s and no client \
+         acquired it in between";
     assert_eq!(locks(&lines, none), ("not-held".to_owned(), 3));
-    let first = "c1.1 released the lock at 0.040s, which no client held";
+    let first = "c1.1 released the lock at 0.040s, but no client held it";
     assert_eq!(locks(&lines[1..2], first), ("not-held".to_owned(), 1));
 }
 
@@ -236,7 +236,7 @@ fn dirty_read() {
         &[(1, "put 9 !", 10, 20), (2, "get 9", 30, 40)],
         "dirty-read",
         2,
-        "c2.1 read x and got 9 at 0.040s, though c1.1's put x=9 had failed",
+        "c2.1 read x and got 9 at 0.040s, although c1.1's put x=9 had failed",
     );
 }
 
@@ -262,7 +262,7 @@ fn duplicate_application() {
         &[(1, "append a", 10, 20), (2, "append b", 30, 40), (3, "get aba", 50, 60)],
         "duplicate-application",
         3,
-        "c3.1 read x and got aba at 0.060s, in which c1.1's append x+a shows 2 times",
+        "c3.1 read x and got aba at 0.060s, in which c1.1's append x+a appears 2 times",
     );
     explains(&[(1, "append a", 10, 20), (2, "append a ?", 30, 40), (3, "get aa", 50, 60)]);
 }
@@ -298,6 +298,6 @@ fn of_a_lock_that_two_took_only_these_two_are_shown() {
     lines.push((6, "cas free held", 10_000, 10_010));
     explains(&lines);
     lines.push((7, "cas free held", 10_020, 10_030));
-    let message = "c7.1's cas x free->held swapped at 10.030s, as c6.1's cas x free->held did";
+    let message = "c7.1's cas x free->held swapped at 10.030s, but so did c6.1's cas x free->held";
     shows(&lines, "lost-update", 2, message);
 }

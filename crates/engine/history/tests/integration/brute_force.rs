@@ -27,7 +27,7 @@ fn value(number: u8) -> Option<bytes::Bytes> {
 
 fn operation(number: u64, drawn: &Drawn, unknown: u8) -> Operation {
     let key = bytes::Bytes::from_static(b"x");
-    let some = |number: u8| value(number % 7).expect("seven values");
+    let some = |number: u8| value(number % 7).expect("indexes below 7 have a value");
     let (op, output) = match drawn.what {
         0..=3 => (Op::Get { key }, Output::Value(value(drawn.seen))),
         4..=5 => (Op::Put { key, value: some(drawn.value) }, Output::Done),
@@ -98,7 +98,7 @@ fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
             }
         }
         if one.luck != 9 {
-            held = apply(&asked, &held).expect("an unknown answer is never wrong");
+            held = apply(&asked, &held).expect("an unknown outcome is always applicable");
         }
     }
     let operations = (0..).zip(&drawn).map(|(n, d)| operation(n, d, unknown)).collect();
@@ -108,14 +108,14 @@ fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
 fn same_answer(history: &History) -> Result<bool, TestCaseError> {
     let expected = brute_force(history);
     match linearizable(history, 1_000_000) {
-        Linearizable::Yes => prop_assert!(expected, "yes, but there is no order"),
+        Linearizable::Yes => prop_assert!(expected, "the checker accepted a non-linearizable history"),
         Linearizable::No(violation) => {
-            prop_assert!(!expected, "no, but there is an order");
+            prop_assert!(!expected, "the checker rejected a linearizable history");
             // The reported operations must be non-linearizable by themselves.
             let shown = &violation.ops;
             let operations = history.operations.iter().filter(|o| shown.contains(&o.id));
             let part = History { initial: None, operations: operations.cloned().collect() };
-            prop_assert!(!brute_force(&part), "the counterexample has an order: {shown:?}");
+            prop_assert!(!brute_force(&part), "the counterexample is linearizable: {shown:?}");
         }
         Linearizable::Unknown(reason) => prop_assert!(false, "{reason}"),
     }

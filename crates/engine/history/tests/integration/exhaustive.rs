@@ -210,7 +210,7 @@ fn all(op_set: OpSet, all: usize, sampled: usize, stride: u64) {
     let mut making = Making::new(op_set, all, sampled, stride);
     making.go_on();
     assert!(making.right > 10_000 && making.wrong > 10_000, "{} {}", making.right, making.wrong);
-    println!("{} right, {} wrong", making.right, making.wrong);
+    println!("{} linearizable, {} not linearizable", making.right, making.wrong);
 }
 
 #[test]
@@ -235,5 +235,5 @@ fn walks_through_histories_of_four_operations_of_each_client() {
         wrong += making.wrong;
     }
     assert!(right > 10_000 && wrong > 5_000, "{right} {wrong}");
-    println!("{right} right, {wrong} wrong");
+    println!("{right} linearizable, {wrong} not linearizable");
 }

@@ -39,7 +39,7 @@ fn shape(operations: u64, keys: u64, seed: u64) -> Shape {
 fn a_long_history_stays_small() {
     let (rest, most) = folded(&history(&shape(20_000, 5, 1)), 400, 200);
     assert!(passes(&rest));
-    assert!(most < 1000, "{most} operations were held");
+    assert!(most < 1000, "{most} operations were retained");
 }
 
 #[test]
@@ -62,5 +62,5 @@ fn no_wrong_answer_is_folded_away_whatever_the_indexes_say() {
         wrong += u64::from(!is_right);
         confirmed += u64::from(is_confirmed && rest.operations.len() < 30);
     }
-    assert!(wrong > 2000 && confirmed > 2000, "{wrong} were wrong, {confirmed} confirmed");
+    assert!(wrong > 2000 && confirmed > 2000, "{wrong} histories had violations, {confirmed} passed after pruning");
 }

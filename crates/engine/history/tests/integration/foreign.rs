@@ -150,13 +150,13 @@ fn one_value_of_nil_and_no_reads_at_all_leave_a_file_keyed() {
 #[test]
 fn who_knows_whether_there_are_keys_says_so() {
     let known = |keyed| FormatHints { keyed: Some(keyed), ..FormatHints::default() };
-    let found = foreign::read(TIMED_OUT.as_bytes(), &known(false)).expect("pairs are values");
+    let found = foreign::read(TIMED_OUT.as_bytes(), &known(false)).expect("pairs are valid values of a single register");
     assert!(!found.keyed && found.history.operations.iter().all(|o| *o.op.key() == "x"));
-    let problem = foreign::read(EDN.as_bytes(), &known(true)).expect_err("no pairs");
-    assert_eq!((problem.line, problem.message.contains("not a pair of key and value")), (2, true));
+    let problem = foreign::read(EDN.as_bytes(), &known(true)).expect_err("the values are not pairs");
+    assert_eq!((problem.line, problem.message.contains("should be a [key value] pair")), (2, true));
     for (text, keyed) in [(LINES, false), (JSON, false), (KV, false), (LOG, true)] {
         let problem = foreign::read(text.as_bytes(), &known(keyed)).expect_err(text);
-        let flag = if keyed { "leave out --keyed" } else { "leave out --plain" };
+        let flag = if keyed { "remove --keyed" } else { "remove --plain" };
         assert!(problem.message.contains(flag), "{text}: {problem}");
     }
 }
@@ -227,14 +227,14 @@ fn a_line_of_text_that_is_no_operation_is_refused_with_its_line() {
     let cases = [
         ("hello\n", "expected `PROCESS"),
         ("0\t:inv\n", "expected `PROCESS"),
-        ("0\t:ok\n", "the f is missing"),
-        ("0\t:ok\t:write\n", "the value is missing"),
-        ("0\t:ok\t:write\t[3\n", "`]` is missing"),
+        ("0\t:ok\n", "the `f` field is missing"),
+        ("0\t:ok\t:write\n", "the `value` field is missing"),
+        ("0\t:ok\t:write\t[3\n", "missing `]`"),
         ("0\t:ok\t:write\t3 4\n", "expected the end of the line"),
-        ("0\t:ok\t:write\t4\n", "not the one that was asked for"),
-        ("0\t:invoke\t:write\t4\n", "while its operation of line 1 is open"),
+        ("0\t:ok\t:write\t4\n", "differs from the invocation"),
+        ("0\t:invoke\t:write\t4\n", "while the one from line 1 is still open"),
         ("4\t:ok\t:write\t3\n", "did not invoke"),
-        ("0\t:ok\twrite\t3\n", "`:f` is missing, or no keyword"),
+        ("0\t:ok\twrite\t3\n", "`:f` is missing or is not a keyword"),
     ];
     for (line, reason) in cases {
         for front in ["", entry] {
@@ -260,7 +260,7 @@ fn a_line_of_text_that_is_no_operation_is_refused_with_its_line() {
     }
     let nothing = "2024-05-01 12:00:00,000{GMT}\tINFO\t[main] jepsen.cli: Test options:\n{:a 1}\n";
     let problem = foreign::read(nothing.as_bytes(), &FormatHints::default()).expect_err(nothing);
-    assert!(problem.message.contains("no operation in this log"), "{problem}");
+    assert!(problem.message.contains("the log contains no operations"), "{problem}");
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn of_an_unknown_operation_the_return_means_nothing() {
     }
     for (end, reason) in [
         (r#""Output":{}"#, "`Return` is missing"),
-        (r#""Output":{},"Return":3"#, "before its call"),
+        (r#""Output":{},"Return":3"#, "is earlier than `Call`"),
         (r#""Return":99"#, "but no `Output`"),
     ] {
         let text = JSON.replace(r#""Output":null,"Return":99"#, end);
@@ -310,24 +310,24 @@ fn operations_that_touch_overlap() {
 fn what_is_wrong_is_refused_with_its_line() {
     let twice = format!("{MUTEX}{MUTEX}").replace(":ok", ":invoke");
     let cases: [(&str, u64, &str); 19] = [
-        (&EDN.replace(":ok, :f :write, :value 3", ":ok, :f :write, :value 4"), 6, "asked for: 4"),
-        (&UNREAD.replacen("[nil 1]", "[nil 2]", 1), 2, "asked for: [nil 1]"),
+        (&EDN.replace(":ok, :f :write, :value 3", ":ok, :f :write, :value 4"), 6, "differs from the invocation: 4"),
+        (&UNREAD.replacen("[nil 1]", "[nil 2]", 1), 2, "differs from the invocation: [nil 1]"),
         (&UNREAD.replacen("[1 2]", "2", 1), 3, "--keyed or --plain"),
         (&INDEPENDENT.replacen(":value", ":key 0 :value", 1), 2, "`:key` is missing"),
-        ("[{:process :nemesis :type :info :f :start}]", 0, "no operation of a client"),
-        ("hello", 1, "this is not a history"),
+        ("[{:process :nemesis :type :info :f :start}]", 0, "no operations by clients"),
+        ("hello", 1, "unrecognized history format"),
         ("{\"k\":\"op.ok\",\"op\":\"c1.1\"}", 1, "was not invoked"),
         ("{\"k\":\"op.invoke\",\"op\":\"c1.1\",\"f\":\"get\"}", 1, "`key` is missing"),
         ("{\"k\":\"msg.send\"}", 1, "expected `op.invoke`"),
-        ("{\"k\":\"op.invoke\"", 1, "not a JSON object"),
-        (&twice, 2, "invokes while its operation of line 1 is open"),
-        ("[{:process 1 :type :invoke :f :read}", 1, "`]` is missing"),
+        ("{\"k\":\"op.invoke\"", 1, "expected a JSON object"),
+        (&twice, 2, "while the one from line 1 is still open"),
+        ("[{:process 1 :type :invoke :f :read}", 1, "missing `]`"),
         ("[\n{:process 1 :type :ok :f :read :value 1}]", 2, "did not invoke"),
-        ("[\n{:process 1 :type :invoke :f :write}]", 2, "writes nothing"),
-        ("[\n\n{:process 1 :type :sure :f :read}]", 3, "invoke, ok, fail or info"),
+        ("[\n{:process 1 :type :invoke :f :write}]", 2, "needs a value"),
+        ("[\n\n{:process 1 :type :sure :f :read}]", 3, ":invoke, :ok, :fail or :info"),
         ("[{:process 1 :f :read}]", 1, "`:type` is missing"),
         (&LOG.replace("[2 4]", "[2 four]"), 3, "`four` is not an integer"),
-        (&LOG.replace(":read\tnil", ":look\tnil"), 1, "there is no operation `:look`"),
+        (&LOG.replace(":read\tnil", ":look\tnil"), 1, "unknown operation `:look`"),
         (&JSON.replace("\"Call\":12", "\"Call\":\"x\""), 4, "`Call` should be an unsigned integer"),
     ];
     for (text, line, reason) in cases {
@@ -339,8 +339,8 @@ fn what_is_wrong_is_refused_with_its_line() {
     let problem = foreign::read(deep.as_bytes(), &FormatHints::default()).expect_err("too deep");
     assert!(problem.message.contains("deep"), "{problem}");
     let known = FormatHints { model: Some(Model::Register), ..FormatHints::default() };
-    let problem = foreign::read(EDN.as_bytes(), &known).expect_err("a cas");
-    assert_eq!((problem.line, problem.message.contains("has no operation")), (8, true));
+    let problem = foreign::read(EDN.as_bytes(), &known).expect_err("a register has no cas");
+    assert_eq!((problem.line, problem.message.contains("does not support")), (8, true));
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn what_is_written_is_read_back() {
     let history = read(LINES).history;
     let mut text = Vec::new();
     write_history_lines(&history, &mut text).expect("memory");
-    let again = foreign::read(&text, &FormatHints::default()).expect("our own lines");
+    let again = foreign::read(&text, &FormatHints::default()).expect("the exported history should parse");
     assert_eq!(outcomes(&again), outcomes(&read(LINES)));
     assert_eq!(again.history.initial, history.initial);
     let times = |found: &Foreign| -> Vec<(u64, u64, u64)> {
@@ -359,11 +359,11 @@ fn what_is_written_is_read_back() {
 
     text.clear();
     write_jepsen_edn(&history, &mut text).expect("memory");
-    let again = foreign::read(&text, &FormatHints::default()).expect("our own EDN");
+    let again = foreign::read(&text, &FormatHints::default()).expect("the exported EDN should parse");
     assert_eq!(outcomes(&again), ["put done", "get 7", "cas unknown", "append failed"]);
 
     text.clear();
     write_porcupine_json(&history, &mut text).expect("memory");
-    let again = foreign::read(&text, &FormatHints::default()).expect("our own JSON");
+    let again = foreign::read(&text, &FormatHints::default()).expect("the exported JSON should parse");
     assert_eq!(outcomes(&again), ["put done", "get 7", "cas unknown"]);
 }

@@ -32,7 +32,7 @@ fn a_register_with_many_unknown_outcomes_is_decided() {
             undecided += u64::from(matches!(frontier, Decision::Unknown(_)));
         }
     }
-    assert!(undecided > 10, "the frontier alone decides too: {undecided} of 30 are left");
+    assert!(undecided > 10, "the histories are too easy: the frontier search left only {undecided} undecided");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn there_is_no_limit_on_open_operations() {
         // Without the first write, there are too few writes of 0 to explain the reads.
         let mut impossible = open_writes(count, |read| read % 5);
         let place = impossible.operations.iter().position(|o| o.id.client == 10);
-        impossible.operations.remove(place.expect("the first write"));
+        impossible.operations.remove(place.expect("the first write exists"));
         let verdict = by(Method::Both, 50_000_000, &impossible);
         assert!(matches!(verdict, Decision::No(_)), "{count}: {verdict:?}");
     }
@@ -111,7 +111,7 @@ fn open_comparisons(seed: u64) -> History {
         text += &line(0, "invoke", "read", "nil".to_owned());
         text += &line(0, "ok", "read", draw.below(8).to_string());
     }
-    foreign::read(text.as_bytes(), &FormatHints::default()).expect("a history").history
+    foreign::read(text.as_bytes(), &FormatHints::default()).expect("the history should parse").history
 }
 
 #[test]
@@ -122,17 +122,17 @@ fn what_is_shown_of_a_contradiction_costs_no_more_than_finding_it() {
         let explained = explain(&history, Limits::new(10_000_000), &mut |_, _| true);
         shown += u64::from(matches!(explained, Explained::No(_)));
     }
-    assert!(shown > 2, "{shown} of 8 are contradictions");
+    assert!(shown > 2, "only {shown} of 8 histories have a violation");
 }
 
 #[test]
 fn a_budget_that_is_spent_is_no_answer() {
     let history = history(&shape(1_000, 100_000, REGISTER, 5, 1));
     let Decision::Unknown(why) = by(Method::Both, 10_000, &history) else {
-        panic!("it is decided")
+        panic!("expected an unknown result")
     };
-    assert!(why.contains("not decided within 10000 configurations"), "{why}");
+    assert!(why.contains("undecided after exploring 10000 configurations"), "{why}");
     let limits = Limits { bytes_max: 1_000, ..Limits::new(u64::MAX) };
-    let Decision::Unknown(why) = decide(&history, limits) else { panic!("it is decided") };
+    let Decision::Unknown(why) = decide(&history, limits) else { panic!("expected an unknown result") };
     assert!(why.contains("of memory"), "{why}");
 }

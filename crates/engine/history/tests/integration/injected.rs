@@ -48,7 +48,7 @@ fn assert_minimal(history: &History, ops: &[squall_history::OpId], horizon: u64)
     if part.operations.len() > 12 {
         return;
     }
-    assert!(!wing_gong_lowe(&part), "what is shown has an order: {part:#?}");
+    assert!(!wing_gong_lowe(&part), "the counterexample is linearizable: {part:#?}");
 }
 
 #[test]
@@ -61,13 +61,13 @@ fn every_lie_is_found_named_and_small() {
             let mut history = history(&shape(lie, seed + 1000 * more));
             inject(&mut history, lie).then_some(history)
         });
-        let history = found.unwrap_or_else(|| panic!("no place for {lie:?}, seed {seed}"));
+        let history = found.unwrap_or_else(|| panic!("could not inject {lie:?}, seed {seed}"));
         let Explained::No(proof) = explain(&history, limits(), &mut |_, _| true) else {
-            panic!("{lie:?}, seed {seed}: not found");
+            panic!("{lie:?}, seed {seed}: not detected");
         };
         let violation = &proof.violation;
         sizes.push(violation.ops.len());
-        let horizon = *violation.core.last().expect("a core");
+        let horizon = *violation.core.last().expect("the violation has evidence");
         assert_minimal(&history, &proof.part, horizon);
         if violation.kind != lie.kind() {
             misnamed
@@ -76,6 +76,6 @@ fn every_lie_is_found_named_and_small() {
     }
     sizes.sort_unstable();
     let median = sizes[sizes.len() / 2];
-    assert!(median <= MEDIAN_MAX, "a median of {median} operations: {sizes:?}");
-    assert!(misnamed.is_empty(), "{} misnamed:\n{}", misnamed.len(), misnamed.join("\n"));
+    assert!(median <= MEDIAN_MAX, "the median counterexample has {median} operations: {sizes:?}");
+    assert!(misnamed.is_empty(), "{} anomalies were misclassified:\n{}", misnamed.len(), misnamed.join("\n"));
 }

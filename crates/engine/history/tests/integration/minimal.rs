@@ -78,14 +78,14 @@ fn shown(history: &History) -> Option<History> {
         return None;
     };
     let violation = &proof.violation;
-    let horizon = *violation.core.last().expect("a core");
+    let horizon = *violation.core.last().expect("the violation has evidence");
     let is_shown = |o: &&Operation| proof.part.contains(&o.id);
     let mut operations: Vec<Operation> =
         history.operations.iter().filter(is_shown).cloned().collect();
     let witnesses = proof.claim.witnesses();
     for id in &violation.ops {
         let is_witness = witnesses.iter().any(|witness| witness.id == *id);
-        assert!(is_witness || proof.part.contains(id), "nothing else is listed");
+        assert!(is_witness || proof.part.contains(id), "the violation lists an unrelated operation");
     }
     for operation in &mut operations {
         if operation.returned_seq > horizon {
@@ -105,7 +105,7 @@ fn window(part: &History, start: u64) -> History {
     });
     for operation in operations.iter_mut().filter(|o| o.invoked_seq <= start) {
         operation.returned_seq = u64::MAX;
-        operation.outcome = Outcome::Unknown("under way".into());
+        operation.outcome = Outcome::Unknown("in flight".into());
     }
     History { initial: None, operations }
 }
@@ -138,7 +138,7 @@ fn all_are_needed(part: &History, explained: impl Fn(&History) -> bool) -> bool 
 
 /// Returns whether `part` is a minimal non-linearizable window for some start.
 fn is_minimal_window(part: &History) -> bool {
-    let first_return = part.operations.iter().map(|o| o.returned_seq).min().expect("an operation");
+    let first_return = part.operations.iter().map(|o| o.returned_seq).min().expect("the counterexample is not empty");
     (0..first_return).any(|start| {
         let explained = |rest: &History| from_anywhere(&window(rest, start));
         !explained(part) && all_are_needed(part, explained)
@@ -148,9 +148,9 @@ fn is_minimal_window(part: &History) -> bool {
 fn assert_minimal(history: &History, what: &str) -> Option<usize> {
     let part = shown(history)?;
     assert!(part.operations.len() <= OPERATIONS_MAX, "{what}: {}", part.operations.len());
-    assert!(!wing_gong_lowe(&part), "{what}: what is shown has an order: {part:#?}");
+    assert!(!wing_gong_lowe(&part), "{what}: the counterexample is linearizable: {part:#?}");
     let is_minimal = all_are_needed(&part, wing_gong_lowe) || is_minimal_window(&part);
-    assert!(is_minimal, "{what}: not all is needed of {part:#?}");
+    assert!(is_minimal, "{what}: the counterexample is not minimal: {part:#?}");
     Some(part.operations.len())
 }
 

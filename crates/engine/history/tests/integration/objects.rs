@@ -38,7 +38,7 @@ impl State {
             "counter" => State::Counter(0),
             "lock" => State::Lock(None),
             "multi-register" => State::Registers(BTreeMap::new()),
-            other => panic!("{other} has no reference"),
+            other => panic!("model {other} has no reference implementation"),
         }
     }
 
@@ -68,7 +68,7 @@ impl State {
             State::Counter(sum) => {
                 match call {
                     "next" => *sum += 1,
-                    "add" => *sum += argument.parse::<i64>().expect("a number"),
+                    "add" => *sum += argument.parse::<i64>().expect("the argument is a number"),
                     _ => {}
                 }
                 if call == "add" { String::new() } else { sum.to_string() }
@@ -113,7 +113,7 @@ fn has_order(state: &State, left: &[&Operation]) -> bool {
     }
     let can_be_next = |o: &&&Operation| o.invoked_seq < first_return;
     left.iter().filter(can_be_next).any(|next| {
-        let call = next.op.call().expect("a call");
+        let call = next.op.call().expect("the operation is a call");
         let mut state = state.clone();
         let right = state.call(call.kind.name, call.argument);
         let is_right = match &next.outcome {
@@ -147,7 +147,7 @@ fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
             _ => model.draw(draw, client, number),
         };
         let text = Call::text(model, &asked);
-        let call = Call::parse(&text).expect("a call");
+        let call = Call::parse(&text).expect("the operation is a call");
         // Calls execute in loop order. That may contradict real-time order, which yields further
         // violations.
         let mut answer = state.call(call.kind.name, call.argument);
@@ -191,7 +191,7 @@ fn every_model_agrees_with_the_definition() {
             assert_eq!(is_yes, right, "{model:?}: {history:#?}");
             count[usize::from(right)] += 1;
         }
-        assert!(count.iter().all(|count| *count > 200), "{model:?}: {count:?} are one-sided");
+        assert!(count.iter().all(|count| *count > 200), "{model:?}: one verdict is too rare: {count:?}");
     }
 }
 
@@ -210,7 +210,7 @@ fn calls_are_read_back_from_edn() {
             foreign::write_jepsen_edn(&history, &mut text).expect("memory");
             let model = Some(foreign::Model::Object(model));
             let hints = FormatHints { model, ..FormatHints::default() };
-            let again = foreign::read(&text, &hints).expect("our own EDN").history;
+            let again = foreign::read(&text, &hints).expect("the exported EDN should parse").history;
             let known = |history: &History| -> Vec<(Op, Option<Outcome>)> {
                 let is_known = |o: &Operation| matches!(o.outcome, Outcome::Ok { .. });
                 let known = |o: &Operation| is_known(o).then(|| o.outcome.clone());
@@ -244,12 +244,12 @@ fn the_proof_shows_what_the_object_held() {
     });
     let history = History { initial: None, operations: operations.collect() };
     let Explained::No(proof) = explain(&history, Limits::new(1_000), &mut |_, _| true) else {
-        panic!("a queue gives what came first");
+        panic!("dequeuing out of order should be a violation");
     };
     assert_eq!(
         proof.violation.message,
-        "c1.3's dequeue on q answered 2 at 3.001s, which no order explains: the longest leaves the \
-         object with 1 2"
+        "c1.3's dequeue on q returned 2 at 3.001s, which no order of the calls explains; \
+             after the longest valid order, the object holds 1 2"
     );
     assert_eq!((proof.explained, proof.answers, proof.next.number), (2, 4, 3));
     assert_eq!(proof.order.last().and_then(|last| last.held.clone()), Some(b"1 2".to_vec()));

@@ -53,7 +53,7 @@ impl Disk {
     ///
     /// Panics in the same cases as [`Disk::perform`].
     pub fn call(&mut self, effect: &FileEffect) -> DiskAnswer {
-        assert!(effect.is_disk(), "{} is not about a file", effect.name());
+        assert!(effect.is_disk(), "{} is not a file operation", effect.name());
         let draws = OperationDraws::draw(&mut self.fates);
         let mut ahead = match self.calls.ahead.take() {
             Some(ahead) => ahead,
@@ -99,8 +99,8 @@ impl Disk {
     ) -> Result<u64, DiskError> {
         // An injected bug may have removed calls from the node's effect queue. Skip their records.
         let answered = loop {
-            let next = self.calls.answered.pop_front().expect("a call that was answered");
-            assert!(next.number <= called.number, "call {} is performed late", called.number);
+            let next = self.calls.answered.pop_front().expect("every performed call has a record");
+            assert!(next.number <= called.number, "call {} was performed out of order", called.number);
             if next.number == called.number {
                 break next;
             }
@@ -116,7 +116,7 @@ impl Disk {
         self.limit = now;
         if !crashes {
             let error = result.err();
-            assert!(error == called.error, "{:?} was answered, now {error:?}", called.error);
+            assert!(error == called.error, "the call returned {:?}, but performing it gave {error:?}", called.error);
             // The fault may have ended since the call, so report what was recorded then.
             self.injected.truncate(struck);
             self.injected.extend(injected);

@@ -59,16 +59,16 @@ impl Kind {
         match self {
             Kind::Write { start, end, old_len, bytes } => {
                 let expected = (*old_len).max(*end);
-                assert_eq!(data.len(), expected, "the last change is undone first");
+                assert_eq!(data.len(), expected, "changes must be undone in reverse order");
                 let written = data[*start..*end].to_vec();
                 data[*start..*start + bytes.len()].copy_from_slice(bytes);
                 data.truncate(*old_len);
-                assert_eq!(data.len(), *old_len, "a write that is undone leaves no trace");
+                assert_eq!(data.len(), *old_len, "undoing a write must restore the length");
                 *bytes = written;
             }
             Kind::Truncate { len, tail } => {
-                assert_eq!(data.len(), *len, "the last change is undone first");
-                assert!(!tail.is_empty(), "a cut to {len} bytes took nothing");
+                assert_eq!(data.len(), *len, "changes must be undone in reverse order");
+                assert!(!tail.is_empty(), "a truncation to {len} bytes removed nothing");
                 data.append(tail);
             }
         }
@@ -97,7 +97,7 @@ impl Kind {
             (Kind::Write { start, bytes, .. }, Survival::Whole) => put(data, *start, bytes),
             (Kind::Write { start, bytes, .. }, Survival::Torn(tear)) => {
                 let (all, written) = (self.bytes(), bytes.len() as u64);
-                assert!(all == written, "a write of {all} bytes was not undone, but {written}");
+                assert!(all == written, "a write of {all} bytes has {written} saved bytes; it must be undone first");
                 let kept = put_torn(data, *start, bytes, sector, tear);
                 loss.lost_bytes += (bytes.len() - kept) as u64;
                 loss.torn_writes += u32::from(kept > 0 && kept < bytes.len());
@@ -140,6 +140,6 @@ fn put_torn(data: &mut Vec<u8>, start: usize, bytes: &[u8], sector: usize, tear:
             kept += to - from;
         }
     }
-    assert!(kept <= bytes.len(), "{kept} bytes are left of {}", bytes.len());
+    assert!(kept <= bytes.len(), "{kept} bytes survived from a write of {}", bytes.len());
     kept
 }

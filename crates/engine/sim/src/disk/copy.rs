@@ -29,7 +29,7 @@ impl Disk {
         }
         self.count_used();
         self.assert_files();
-        assert!(self.dirty_bytes == 0, "{} bytes of a copy are not durable", self.dirty_bytes);
+        assert!(self.dirty_bytes == 0, "{} bytes are dirty after a restore", self.dirty_bytes);
         self.record_fault(DiskFault::Restore, String::new().into(), self.used);
     }
 }
@@ -47,7 +47,7 @@ mod tests {
     fn write(disk: &mut Disk, path: &str, data: &[u8]) {
         let (path, data) = (FilePath::from(path), data.to_vec());
         for act in [Act::Append { path: path.clone(), data }, Act::Sync { path }] {
-            disk.perform(&act).expect("nothing is wrong");
+            disk.perform(&act).expect("no fault is active");
         }
     }
 
@@ -58,7 +58,7 @@ mod tests {
         write(&mut disk, "wal", b"old");
         let copy = disk.copy();
         disk.restore(&copy);
-        assert!(!disk.has_lost_silently(), "the copy is what the disk holds");
+        assert!(!disk.has_lost_silently(), "restoring identical files loses nothing");
         write(&mut disk, "wal", b", new");
         write(&mut disk, "snap/1", b"state");
         disk.restore(&copy);
@@ -74,10 +74,10 @@ mod tests {
             DiskOptions { write, sync, bandwidth: Some(1_000_000), ..DiskOptions::default() };
         let mut disk = Disk::new(options, 1, &Chance::new(1));
         let (path, data) = (FilePath::from("wal"), vec![7; 2_000]);
-        disk.perform(&Act::Append { path: path.clone(), data }).expect("nothing is wrong");
+        disk.perform(&Act::Append { path: path.clone(), data }).expect("no fault is active");
         let sync = Act::Sync { path };
         assert_eq!(disk.latency(&sync), 2_000_005);
-        disk.perform(&sync).expect("nothing is wrong");
-        assert_eq!(disk.latency(&sync), 5, "all is durable");
+        disk.perform(&sync).expect("no fault is active");
+        assert_eq!(disk.latency(&sync), 5, "no dirty bytes remain");
     }
 }

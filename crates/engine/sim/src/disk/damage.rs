@@ -53,7 +53,7 @@ impl Disk {
     ///
     /// Panics if `number` is 0 or a rate exceeds one million.
     pub fn set_fault(&mut self, number: u32, trouble: Trouble) {
-        assert!(number > 0, "0 is the number of the disk's own options");
+        assert!(number > 0, "fault number 0 is reserved for the disk's own options");
         let limit = trouble.room.map(|room| self.used.saturating_add(room));
         self.faults.push(ActiveFault { number, trouble, has_slowed: false, limit });
         self.settle_faults();
@@ -74,7 +74,7 @@ impl Disk {
         self.options.capacity = None;
         self.settle_faults();
         let is_sound = self.rates == Rates::default() && self.limit == u64::MAX;
-        assert!(is_sound, "a healed disk has {:?} and room for {} bytes", self.rates, self.limit);
+        assert!(is_sound, "a healed disk still has {:?} and a limit of {} bytes", self.rates, self.limit);
     }
 
     /// Returns whether any fault from [`Disk::set_fault`] is active.
@@ -240,7 +240,7 @@ impl Disk {
             self.inode_mut(victim).overwrite(byte / sector * sector, data);
         }
         let (now, grown) = (self.inode(id).content().len() as u64, len.max(end));
-        assert!(data.is_empty() || now == grown, "{path} has {now} bytes instead of {grown}");
+        assert!(data.is_empty() || now == grown, "{path} has {now} bytes, expected {grown}");
         self.lost_silently = true;
         self.record_fault(DiskFault::Misdirect, path.clone(), data.len() as u64);
     }
@@ -250,7 +250,7 @@ impl Disk {
     pub(super) fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
         let dirty = self.inode(id).dirty_bytes();
         let all = self.dirty_bytes;
-        assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, of all files {all}");
+        assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, but the disk total is {all}");
         if evicts {
             let options = self.options;
             let mut loss = Loss::default();
@@ -297,13 +297,13 @@ impl Disk {
             return None;
         }
         let mut at = scale(bits, total);
-        assert!(at < total, "byte {at} of {total} is drawn");
+        assert!(at < total, "byte {at} is out of range for {total} bytes");
         for (path, id, len) in files() {
             if at < len {
                 return Some((path.clone(), id, at as usize));
             }
             at -= len;
         }
-        panic!("the files have fewer than {total} bytes")
+        panic!("the files hold fewer than {total} bytes")
     }
 }

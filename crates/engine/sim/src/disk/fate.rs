@@ -155,7 +155,7 @@ impl Fate {
             Fate::Fails(_) => 0,
             _ => len,
         };
-        assert!(prefix <= len, "{prefix} of {len} bytes are written");
+        assert!(prefix <= len, "the prefix of {prefix} bytes exceeds the write of {len}");
         prefix
     }
 

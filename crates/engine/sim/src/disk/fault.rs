@@ -95,7 +95,7 @@ impl Rates {
     pub(super) fn assert_valid(&self) {
         for what in DiskFault::ALL {
             let rate = self.of(what);
-            assert!(rate <= MILLION, "{} strikes {rate} of a million operations", what.name());
+            assert!(rate <= MILLION, "the {} rate of {rate} ppm exceeds one million", what.name());
         }
     }
 

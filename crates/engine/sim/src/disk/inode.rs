@@ -41,7 +41,7 @@ impl Inode {
     pub(super) fn assert_counted(&self) {
         let dirty = self.dirty.iter().filter(|change| change.state == State::Dirty);
         let (bytes, counted) = (dirty.map(|change| change.kind.bytes()).sum(), self.dirty_bytes);
-        assert!(counted >= bytes, "{bytes} bytes are dirty, {counted} are counted");
+        assert!(counted >= bytes, "{bytes} bytes are dirty, but the counter says {counted}");
     }
 
     /// Writes `data` at `offset`, filling any gap with zeros. An empty write does nothing.
@@ -51,7 +51,7 @@ impl Inode {
             return;
         }
         let bytes_max = FILE_BYTES_MAX - data.len() as u64;
-        assert!(offset <= bytes_max, "{} bytes at {offset} are beyond a file", data.len());
+        assert!(offset <= bytes_max, "writing {} bytes at offset {offset} exceeds the maximum file size", data.len());
         let start = offset as usize;
         let [end, old_len] = [start + data.len(), self.data.len()];
         let bytes = match start < old_len {
@@ -60,7 +60,7 @@ impl Inode {
         };
         put(&mut self.data, start, data);
         self.dirty_bytes += data.len() as u64;
-        debug_assert!(self.data[start..end] == *data, "{start}..{end} does not hold the write");
+        debug_assert!(self.data[start..end] == *data, "{start}..{end} does not contain the written data");
         self.push(draws, Kind::Write { start, end, old_len, bytes });
     }
 
@@ -121,7 +121,7 @@ impl Inode {
     /// Overwrites existing bytes, bypassing the undo log. Never extends the file.
     pub(super) fn overwrite(&mut self, start: usize, bytes: &[u8]) {
         let (end, len) = ((start + bytes.len()).min(self.data.len()), self.data.len());
-        assert!(start <= len, "byte {start} of {len} is overwritten");
+        assert!(start <= len, "offset {start} is beyond the end of a file of {len} bytes");
         if start < end {
             self.data[start..end].copy_from_slice(&bytes[..end - start]);
         }
@@ -129,14 +129,14 @@ impl Inode {
 
     /// Flips one bit, bypassing the undo log.
     pub(super) fn rot(&mut self, byte: usize, bit: u32) {
-        assert!(bit < 8, "a byte has no bit {bit}");
+        assert!(bit < 8, "bit index {bit} is out of range");
         self.data[byte] ^= 1 << bit;
     }
 
     /// Makes a sector unreadable until it is overwritten.
     pub(super) fn lose_sector(&mut self, sector: usize, sector_bytes: usize) {
         let len = self.data.len();
-        assert!(sector * sector_bytes < len, "sector {sector} is beyond a file of {len} bytes");
+        assert!(sector * sector_bytes < len, "sector {sector} is beyond the end of a file of {len} bytes");
         self.unreadable.insert(sector);
     }
 
@@ -165,7 +165,7 @@ impl Inode {
                 bytes += change.kind.bytes();
             }
         }
-        assert!(bytes <= self.dirty_bytes, "{bytes} of {} dirty bytes synced", self.dirty_bytes);
+        assert!(bytes <= self.dirty_bytes, "synced {bytes} bytes, but only {} were dirty", self.dirty_bytes);
         bytes
     }
 
@@ -191,7 +191,7 @@ impl Inode {
             loss.broken_promises += u32::from(change.promised && !whole);
         }
         let beyond = self.data.len() as u64 > FILE_BYTES_MAX;
-        assert!(!beyond, "a loss of power made a file of {} bytes", self.data.len());
+        assert!(!beyond, "a power failure grew a file to {} bytes", self.data.len());
         changes.clear();
         self.dirty = changes;
         self.dirty_bytes = 0;

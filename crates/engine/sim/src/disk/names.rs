@@ -67,25 +67,25 @@ impl Names {
     }
 
     pub(super) fn create(&mut self, path: &FilePath, inode: InodeId, draws: OperationDraws) {
-        assert!(!self.refers_to(inode), "the new file {path} is inode {inode}, which has a name");
+        assert!(!self.refers_to(inode), "cannot create {path}: inode {inode} already has a name");
         let before = self.names.insert(path.clone(), inode);
-        assert!(before.is_none(), "{path} is there already");
+        assert!(before.is_none(), "{path} already exists");
         self.push(draws, inode, Kind::Create { path: path.clone() });
     }
 
     /// Adds a name that is already durable.
     pub(super) fn hold(&mut self, path: &FilePath, inode: InodeId) {
         let before = self.names.insert(path.clone(), inode);
-        assert!(before.is_none(), "{path} is there already");
+        assert!(before.is_none(), "{path} already exists");
     }
 
     /// Renames an existing file within its directory.
     pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, draws: OperationDraws) {
-        assert_eq!(directory(from), directory(to), "a rename leaves its directory");
-        assert_ne!(from, to, "a file is renamed to its own name");
-        let inode = self.names.remove(from).expect("the name to be changed is there");
+        assert_eq!(directory(from), directory(to), "cannot rename across directories");
+        assert_ne!(from, to, "cannot rename a file to its own name");
+        let inode = self.names.remove(from).expect("the source of a rename exists");
         let replaced = self.names.insert(to.clone(), inode);
-        assert_ne!(replaced, Some(inode), "{from} and {to} were the same file");
+        assert_ne!(replaced, Some(inode), "{from} and {to} referred to the same inode");
         self.push(draws, inode, Kind::Rename { from: from.clone(), to: to.clone(), replaced });
     }
 
@@ -171,7 +171,7 @@ impl Names {
     pub(super) fn assert_single(&self) {
         let mut inodes: Vec<InodeId> = self.names.values().copied().collect();
         inodes.sort_unstable();
-        assert!(inodes.is_sorted_by(|a, b| a < b), "a file has two names: {:?}", self.names);
+        assert!(inodes.is_sorted_by(|a, b| a < b), "an inode has two names: {:?}", self.names);
     }
 
     fn push(&mut self, draws: OperationDraws, inode: InodeId, kind: Kind) {
@@ -183,20 +183,20 @@ impl Names {
         match &change.kind {
             Kind::Create { path } => {
                 let undone = self.names.remove(path);
-                assert_eq!(undone, Some(inode), "the last change is undone first");
+                assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
             }
             Kind::Rename { from, to, replaced } => {
                 let undone = self.names.remove(to);
-                assert_eq!(undone, Some(inode), "the last change is undone first");
+                assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
                 if let Some(replaced) = *replaced {
                     self.names.insert(to.clone(), replaced);
                 }
                 let before = self.names.insert(from.clone(), inode);
-                assert!(before.is_none(), "the last change is undone first");
+                assert!(before.is_none(), "changes must be undone in reverse order");
             }
             Kind::Remove { path } => {
                 let before = self.names.insert(path.clone(), inode);
-                assert!(before.is_none(), "the last change is undone first");
+                assert!(before.is_none(), "changes must be undone in reverse order");
             }
         }
     }

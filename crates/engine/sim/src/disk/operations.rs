@@ -115,7 +115,7 @@ impl Disk {
         }
         assert!(
             self.used <= self.limit.max(used),
-            "a write fills the disk from {used} to {} bytes, of {}",
+            "a write increased usage from {used} to {} bytes, beyond the limit of {}",
             self.used,
             self.limit
         );
@@ -137,7 +137,7 @@ impl Disk {
         inode.remap(offset as usize, data.len(), sector);
         let [after, end] = [inode.content().len(), offset as usize + data.len()];
         let expected = if data.is_empty() { before } else { before.max(end) };
-        assert!(after == expected, "{before} bytes written up to {end} became {after}");
+        assert!(after == expected, "a file of {before} bytes has {after} after a write up to offset {end}");
         let grown = inode.content().len() - before;
         self.used += grown as u64;
         self.dirty_bytes += data.len() as u64;
@@ -155,7 +155,7 @@ impl Disk {
             let before = self.inode(id).content().len() as u64;
             self.inode_mut(id).truncate(len, draws);
             let after = self.inode(id).content().len() as u64;
-            assert!(after == before.min(len), "{before} bytes cut to {len} became {after}");
+            assert!(after == before.min(len), "a file of {before} bytes has {after} after truncation to {len}");
             self.used -= before.saturating_sub(len);
         }
         Ok(0)
@@ -165,7 +165,7 @@ impl Disk {
         let id = self.find(path).ok_or(DiskError::NotFound)?;
         let dirty = self.inode(id).dirty_bytes();
         let all = self.dirty_bytes;
-        assert!(dirty <= all, "{dirty} bytes of {path} are dirty, of all files {all}");
+        assert!(dirty <= all, "{path} has {dirty} dirty bytes, but the disk total is {all}");
         match fate {
             Fate::Inside(bits) => return Ok(self.inode_mut(id).sync_some(bits)),
             Fate::Fails(_) => return Err(self.fails(DiskFault::IoError, path, dirty)),
@@ -238,7 +238,7 @@ impl Disk {
             (self.inodes.len() - 1) as InodeId
         });
         let slot = &mut self.inodes[id as usize];
-        assert!(slot.is_none(), "inode {id} is in use");
+        assert!(slot.is_none(), "inode {id} is already in use");
         *slot = Some(Inode::default());
         self.names.create(path, id, draws.of_name());
         self.recent = Some((path.clone(), id));
@@ -249,10 +249,10 @@ impl Disk {
     pub(super) fn release(&mut self, id: InodeId) {
         let slot = &mut self.inodes[id as usize];
         if slot.is_some() && !self.names.refers_to(id) {
-            let inode = slot.take().expect("the slot is taken");
+            let inode = slot.take().expect("the inode is in use");
             let (dirty, all) = (inode.dirty_bytes(), self.dirty_bytes);
-            assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, of all files {all}");
-            assert!(!self.free.contains(&id), "inode {id} is free already");
+            assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, but the disk total is {all}");
+            assert!(!self.free.contains(&id), "inode {id} is already free");
             self.dirty_bytes -= inode.dirty_bytes();
             self.used = self.used.saturating_sub(inode.content().len() as u64);
             self.free.push(id);

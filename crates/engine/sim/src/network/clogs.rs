@@ -29,7 +29,7 @@ impl Clogs {
         end: Nanos,
     ) {
         let known = self.ends.iter().find(|&&(other, _)| other == fault);
-        assert!(known.is_none(), "fault {fault} clogs until {end}, and already: {known:?}");
+        assert!(known.is_none(), "fault {fault} cannot clog until {end}: it already has the clog {known:?}");
         self.ends.push((fault, end));
         self.links.add(fault, pairs);
     }
@@ -38,6 +38,6 @@ impl Clogs {
         self.ends.retain(|&(other, _)| other != fault);
         self.links.remove(fault);
         let (clogs, layers) = (self.ends.len(), self.links.len());
-        assert!(clogs == layers, "{clogs} faults clog links, but {layers} have links");
+        assert!(clogs == layers, "{clogs} clogs have an end time, but {layers} have links");
     }
 }

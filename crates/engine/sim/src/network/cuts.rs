@@ -19,7 +19,7 @@ impl Cuts {
             return None;
         }
         let layer = self.layers.iter().find(|(_, matrix)| matrix.get(from, to));
-        Some(layer.expect("a layer has each bit of the union").0)
+        Some(layer.expect("every link in the union belongs to a fault").0)
     }
 
     /// Returns the number of faults.
@@ -60,10 +60,10 @@ impl Cuts {
         self.layers.iter().for_each(|(_, layer)| union.merge(layer));
         let count = |matrix: &Matrix| matrix.rows.iter().flatten().map(|w| w.count_ones()).sum();
         let [all, own]: [u32; 2] = [count(&union), count(&self.union)];
-        assert!(all == own, "the layers cut {all} links, their union {own}");
+        assert!(all == own, "the faults cover {all} links, but the cached union has {own}");
         let mut faults: Vec<u32> = self.layers.iter().map(|&(fault, _)| fault).collect();
         faults.sort_unstable();
-        assert!(faults.is_sorted_by(|a, b| a < b), "a fault has two layers: {faults:?}");
+        assert!(faults.is_sorted_by(|a, b| a < b), "a fault appears twice: {faults:?}");
     }
 }
 

@@ -90,10 +90,10 @@ impl Link {
             return None;
         }
         let takes = (u128::from(bytes) * SECOND).div_ceil(u128::from(bandwidth));
-        let takes = Nanos::try_from(takes).expect("4 GiB at one byte per second fit");
+        let takes = Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");
         self.free_at = now.max(self.free_at) + takes;
         let (end, latest) = (self.free_at, now + BACKLOG_MAX + takes);
-        assert!(end <= latest, "a message leaves at {end}, a full buffer at {latest}");
+        assert!(end <= latest, "a message departs at {end}, after the limit of {latest}");
         Some(self.free_at)
     }
 
@@ -121,9 +121,10 @@ impl Link {
         } else if hits(draws.reorder, options.reorder) {
             arrival += between(u64::from(draws.hold) << 32, 1, options.reorder_hold.max(1));
         }
-        assert!(arrival >= departure, "a message arrives before it left");
+        assert!(arrival >= departure, "a message arrives before it departs");
         let is_after = copy.is_none_or(|copy| copy >= departure.max(free_at));
-        assert!(is_after, "left at {departure}, free at {free_at}, copied at {copy:?}");
+        assert!(is_after, "a duplicate arrives at {copy:?}, before its departure at {departure} or the end of \
+             the clog at {free_at}");
         let damage = (options.corrupt > 0).then(|| self.damaged(options.corrupt)).flatten();
         Fate { arrival: Some(arrival), copy, lost: None, damage }
     }
@@ -149,5 +150,5 @@ pub fn damage(bytes: &mut [u8], random: u64) {
             bytes[(bit / 8) as usize] ^= 1 << (bit % 8);
         }
     }
-    assert!((1..=3).contains(&seen.len()), "{} of {bits} bits are flipped", seen.len());
+    assert!((1..=3).contains(&seen.len()), "flipped {} of {bits} bits, expected 1 to 3", seen.len());
 }

@@ -78,7 +78,7 @@ impl Wheel {
     pub(super) fn remove(&mut self, key: Key) {
         let bucket = bucket(key.at());
         let (first, last) = &mut self.buckets[bucket];
-        assert!(first.slot() == key.slot(), "a key is taken before the first one of its bucket");
+        assert!(first.slot() == key.slot(), "only the first key of a bucket can be removed");
         if last.slot() == key.slot() {
             self.used[bucket / 64] &= !(1 << (bucket % 64));
         } else {

@@ -75,7 +75,7 @@ fn chances_come_true_as_often_as_they_say() {
         let hits = (0..1_000_000).filter(|_| stream.chance(ppm)).count() as u64;
         // The square of five standard deviations.
         let spread = 25 * u64::from(ppm) * (1_000_000 - u64::from(ppm)) / 1_000_000;
-        assert!(hits.abs_diff(u64::from(ppm)).pow(2) < spread, "{ppm} ppm hit {hits} times");
+        assert!(hits.abs_diff(u64::from(ppm)).pow(2) < spread, "{hits} hits in a million samples at {ppm} ppm");
     }
 }
 

@@ -54,15 +54,15 @@ fn always(disk: &SharedDisk, what: DiskFault) {
 fn after_power_loss(disk: &SharedDisk, path: &str) -> Option<Vec<u8>> {
     disk.borrow_mut().power_loss();
     disk.borrow_mut().clear_fault(7);
-    disk.borrow_mut().read(path).expect("it is readable")
+    disk.borrow_mut().read(path).expect("the file is readable")
 }
 
 /// Creates the durable file `d/f`, and returns a handle to the disk.
 fn with_file(disk: &SharedDisk, effects: &Effects<()>) -> DiskHandle {
     let handle = effects.disk();
-    handle.append("d/f", b"old.").expect("the disk is sound");
-    handle.sync("d/f").expect("the disk is sound");
-    handle.sync_dir("d").expect("the disk is sound");
+    handle.append("d/f", b"old.").expect("no fault is active");
+    handle.sync("d/f").expect("no fault is active");
+    handle.sync_dir("d").expect("no fault is active");
     perform_all(disk, effects);
     handle
 }
@@ -198,7 +198,7 @@ fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() 
     effects.push(Effect::Sync { path: "d/absent".into() });
     assert_eq!(handle.append("d/f", b"ten."), Err(DiskError::NotFound));
     assert_eq!(handle.sync("d/f"), Err(DiskError::NotFound));
-    assert_eq!(effects.len(), 1, "a call that failed for another effect is not performed");
+    assert_eq!(effects.len(), 1, "a call that failed because of an earlier effect must not be queued");
 }
 
 /// One step of a random test program.
@@ -250,7 +250,7 @@ fn call(handle: &DiskHandle, act: &Act) -> Result<(), DiskError> {
 }
 
 fn files(handle: &DiskHandle) -> Vec<Option<Vec<u8>>> {
-    PATHS.map(|path| handle.read(path).expect("readings do not fail")).into()
+    PATHS.map(|path| handle.read(path).expect("no read errors are injected")).into()
 }
 
 proptest! {

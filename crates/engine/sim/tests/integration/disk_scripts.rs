@@ -43,14 +43,14 @@ impl Script {
         for dir in ["", "d"] {
             for path in self.disk.list(dir)? {
                 let content = match self.disk.read(&path) {
-                    Ok(content) => content.expect("a listed file is there"),
+                    Ok(content) => content.expect("a listed file exists"),
                     Err(error) => {
-                        writeln!(text, "{path}: {}", error.name()).expect("text takes text");
+                        writeln!(text, "{path}: {}", error.name()).expect("writing to a String cannot fail");
                         continue;
                     }
                 };
                 let content = String::from_utf8_lossy(&content).replace('\0', ".");
-                writeln!(text, "{path} = \"{content}\"").expect("text takes text");
+                writeln!(text, "{path} = \"{content}\"").expect("writing to a String cannot fail");
             }
         }
         if text.is_empty() {
@@ -138,8 +138,8 @@ impl Script {
             }
             "sync-dir" => Effect::SyncDir { dir: args.next_pos().unwrap_or_default().into() },
             name => {
-                let path = args.next_pos().ok_or("a path is missing")?.into();
-                let mut next = || args.next_pos().ok_or("an argument is missing");
+                let path = args.next_pos().ok_or("missing path")?.into();
+                let mut next = || args.next_pos().ok_or("missing argument");
                 match name {
                     "append" => Effect::Append { path, data: next()?.into() },
                     "write" => {
@@ -150,7 +150,7 @@ impl Script {
                     "sync" => Effect::Sync { path },
                     "rename" => Effect::Rename { from: path, to: next()?.into() },
                     "remove" => Effect::Remove { path },
-                    other => return Err(format!("no such command: {other}").into()),
+                    other => return Err(format!("unknown command: {other}").into()),
                 }
             }
         };
@@ -166,12 +166,12 @@ fn number<T: FromStr>(args: &mut ArgumentConsumer<'_>, name: &str) -> Result<Opt
 
 #[test]
 fn scripts() {
-    let folder = std::fs::read_dir("tests/scripts").expect("the scripts are there");
-    let mut paths: Vec<_> = folder.map(|entry| entry.expect("a file").path()).collect();
+    let folder = std::fs::read_dir("tests/scripts").expect("the script directory exists");
+    let mut paths: Vec<_> = folder.map(|entry| entry.expect("the directory entry is readable").path()).collect();
     paths.sort();
     assert!(paths.len() > 5, "scripts are missing");
     for path in paths {
         let mut script = Script { disk: disk(0, 0, 0), has_lost: false };
-        goldenscript::run(&mut script, &path).expect("a script is readable");
+        goldenscript::run(&mut script, &path).expect("the script is readable");
     }
 }

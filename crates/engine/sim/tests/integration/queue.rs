@@ -61,7 +61,7 @@ proptest! {
 }
 
 #[test]
-#[should_panic(expected = "due at 4, but it is 5 already")]
+#[should_panic(expected = "cannot schedule an event at 4: the time is already 5")]
 fn nothing_is_due_in_the_past() {
     let mut queue = Queue::default();
     queue.push(5, "now");

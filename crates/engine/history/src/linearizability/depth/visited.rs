@@ -48,7 +48,7 @@ impl Visited {
 
     /// Inserts a configuration and returns `true`, unless a stored one dominates it.
     pub(super) fn insert(&mut self, key: u128, counts: &[u16]) -> bool {
-        assert_eq!(counts.len(), self.width, "a count for each group");
+        assert_eq!(counts.len(), self.width, "expected one count per group");
         if self.is_full() {
             self.grow();
         }

@@ -44,7 +44,7 @@ impl Search<'_> {
                 self.retire(place);
             }
             while !self.waiting[place].steps.is_empty() && self.spare(action) < SPARE_MIN {
-                let step = self.waiting[place].steps.pop().expect("it is not empty");
+                let step = self.waiting[place].steps.pop().expect("the list is not empty");
                 if !self.open(step) {
                     return false;
                 }

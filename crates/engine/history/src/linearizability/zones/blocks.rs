@@ -111,7 +111,7 @@ impl Clusters {
                 zones.add(cluster.first_return, cluster.last_call, place as u32, self);
             } else {
                 tied -= self.tie(place, &next, &mut blocks, decisions);
-                let block = blocks.last().expect("it was tied");
+                let block = blocks.last().expect("chain_block added a block");
                 zones.add(block.first_return, block.last_call, place as u32, self);
             }
         }

@@ -87,7 +87,7 @@ pub(super) fn came_back(operations: &mut Vec<Operation>) -> bool {
             && operations.iter().any(hiding)
     });
     let Some(older) = older else { return false };
-    let value = seen(&operations[older]).cloned().expect("it is a read");
+    let value = seen(&operations[older]).cloned().expect("the operation is a completed read");
     let seq = operations
         .iter()
         .map(|o| o.invoked_seq)

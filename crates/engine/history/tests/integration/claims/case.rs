@@ -72,7 +72,7 @@ fn turns_into(o: &Operation, held: &Held) -> bool {
 
 impl Case<'_> {
     fn seen(&self) -> Held {
-        saw(self.last).expect("the claim is about what was seen")
+        saw(self.last).expect("the failing operation observed a value")
     }
 
     fn others(&self) -> impl Iterator<Item = &Operation> + Clone {
@@ -141,25 +141,25 @@ impl Case<'_> {
     fn never_written(&self) {
         let seen = self.seen();
         let happened = || self.others().filter(|o| !failed(o));
-        assert!(!self.can_build(&seen, happened()), "somebody wrote it");
+        assert!(!self.can_build(&seen, happened()), "the value was written");
     }
 
     fn not_yet_written(&self, write: &Operation) {
         let seen = self.seen();
         let happened = || self.others().filter(|o| !failed(o));
         assert!(write.invoked_seq > self.last.returned_seq && !failed(write));
-        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "it was written");
+        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "the value was written in time");
         let before = |o: &&Operation| o.invoked_seq < write.invoked_seq;
-        assert!(!self.can_build(&seen, happened().filter(before)), "it is not the first");
+        assert!(!self.can_build(&seen, happened().filter(before)), "earlier writes already produce the value");
         let with = |o: &&Operation| o.invoked_seq <= write.invoked_seq;
-        assert!(self.can_build(&seen, happened().filter(with)), "it does not write it");
+        assert!(self.can_build(&seen, happened().filter(with)), "the write does not produce the value");
     }
 
     fn dirty(&self, write: &Operation) {
         let seen = self.seen();
         assert!(failed(write) && write.invoked_seq < self.last.returned_seq);
-        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "another wrote it");
-        assert!(self.can_build(&seen, self.in_time()), "it does not write it");
+        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "a write that did not fail produces the value");
+        assert!(self.can_build(&seen, self.in_time()), "the write does not produce the value");
         // The failed write must be either sufficient or necessary.
         let alone = self.in_time().filter(|o| !failed(o) || o.id == write.id);
         let others = self.in_time().filter(|o| o.id != write.id);
@@ -169,13 +169,13 @@ impl Case<'_> {
     fn repeated(&self, appends: &[Operation], times: usize) {
         let value = |o: &Operation| match &o.op {
             Op::Append { value, .. } => value.to_vec(),
-            other => panic!("{other:?} is no append"),
+            other => panic!("{other:?} is not an append"),
         };
         let back = value(&appends[0]);
         let same = |o: &&Operation| matches!(o.op, Op::Append { .. }) && value(o) == back;
         assert_eq!(appends.len(), self.in_time().filter(|o| !failed(o)).filter(same).count());
         assert!(appends.iter().all(|o| value(o) == back) && times > appends.len());
-        let seen = self.seen().expect("something with appends");
+        let seen = self.seen().expect("the observed value is present");
         // Try every way to build the value that uses each append at most once.
         let happened: Vec<&Operation> = self.in_time().filter(|o| !failed(o)).collect();
         let swapped = |o: &Operation| output(o) != Some(&Output::Swapped(false));
@@ -188,26 +188,26 @@ impl Case<'_> {
         let is_append = |o: &&&Operation| matches!(o.op, Op::Append { .. });
         let backs: Vec<Vec<u8>> = happened.iter().filter(is_append).map(|o| value(o)).collect();
         let is_exact = fronts.into_iter().any(|front| is_made_once(front, &seen, &backs));
-        assert!(!is_exact, "each append once makes it");
+        assert!(!is_exact, "the value needs no repeated append");
     }
 
     fn both_swapped(&self, other: &Operation, seer: Option<&Operation>) {
         let (seen, last) = (self.seen(), self.last);
         for one in [other, last] {
             assert_eq!(output(one), Some(&Output::Swapped(true)));
-            assert!(saw(one).as_ref() == Some(&seen) && denies(one, &seen), "it stays the same");
+            assert!(saw(one).as_ref() == Some(&seen) && denies(one, &seen), "the swap did not replace the value");
         }
         let from = other.invoked_seq.min(last.invoked_seq);
         let until = other.returned_seq.max(last.returned_seq);
         let makers = self.in_time().filter(|o| turns_into(o, &seen)).count();
         let once = makers + usize::from(self.initial == seen) <= 1;
-        assert!(once || self.nobody_brings(&seen, from, until, seer), "it was there twice");
+        assert!(once || self.nobody_brings(&seen, from, until, seer), "the value may have been written twice");
     }
 
     fn replaced(&self, by: &Operation, seer: Option<&Operation>, kind: Kind) {
         let (seen, last) = (self.seen(), self.last);
-        assert!(by.returned_seq < last.invoked_seq, "it is not over before");
-        assert!(denies(by, &seen), "it does not say that another value was there");
+        assert!(by.returned_seq < last.invoked_seq, "the witness did not return before the failing operation started");
+        assert!(denies(by, &seen), "the witness does not rule out the value");
         let (from, until) = (by.invoked_seq, last.returned_seq);
         let part = Case { initial: self.initial.clone(), all: self.part, ..*self };
         let holds =
@@ -218,7 +218,7 @@ impl Case<'_> {
         let took = output(by) == Some(&Output::Swapped(true)) && denies(by, &seen) && is_once;
         let is_of_part = part.all.iter().any(|o| o.id == by.id);
         let in_part = is_of_part && (holds(&part) || took && saw(by).as_ref() == Some(&seen));
-        assert!(holds(self) || in_part, "it was written again");
+        assert!(holds(self) || in_part, "the value may have been written again");
         match kind {
             Kind::StaleRead => {}
             Kind::LostUpdate => {
@@ -231,9 +231,9 @@ impl Case<'_> {
                         assert!(!self.all.iter().filter_map(saw).any(|held| shows(&held)));
                         return;
                     }
-                    Op::Get { .. } | Op::Call { .. } => panic!("it is no update"),
+                    Op::Get { .. } | Op::Call { .. } => panic!("the witness is not a write"),
                 };
-                assert!(!self.all.iter().filter_map(saw).any(|held| held == left), "it was seen");
+                assert!(!self.all.iter().filter_map(saw).any(|held| held == left), "the lost write was observed");
             }
             Kind::ValueCameBack => {
                 assert!(saw(by).is_some_and(|held| held != seen));
@@ -243,18 +243,18 @@ impl Case<'_> {
                         || matches!(&o.op, Op::Cas { value, .. } if Some(bytes(value)) == seen)
                 };
                 let before = |o: &&Operation| o.returned_seq < by.invoked_seq;
-                assert!(self.others().filter(before).any(was_there), "it was not there before");
+                assert!(self.others().filter(before).any(was_there), "the value did not exist before the witness");
             }
             Kind::NonMonotonicReads => {
                 assert!(by.op.is_read() && last.op.is_read());
                 assert_eq!(by.id.client, last.id.client);
             }
-            other => panic!("{other:?} is no replacement"),
+            other => panic!("{other:?} does not describe an overwritten value"),
         }
     }
 
     fn beside(&self, other: &Operation, seers: &[Operation]) {
-        let (mine, theirs) = (self.seen(), saw(other).expect("it saw something"));
+        let (mine, theirs) = (self.seen(), saw(other).expect("the other operation observed a value"));
         assert!(mine != theirs && other.returned_seq < self.last.returned_seq);
         let not_after = |held: &Held, first: &Operation, second: &Operation| {
             let case = Case { last: second, initial: self.initial.clone(), ..*self };
@@ -263,8 +263,8 @@ impl Case<'_> {
             let (from, until) = (first.invoked_seq, second.returned_seq);
             seers.into_iter().any(|seer| case.nobody_brings(held, from, until, seer))
         };
-        assert!(not_after(&mine, other, self.last), "it may come after");
-        assert!(not_after(&theirs, self.last, other), "it may come before");
+        assert!(not_after(&mine, other, self.last), "the failing operation could follow the other one");
+        assert!(not_after(&theirs, self.last, other), "the failing operation could precede the other one");
     }
 
     fn held(&self, holder: &Operation) {
@@ -298,24 +298,24 @@ impl Case<'_> {
             o.invoked_seq < self.last.returned_seq && o.returned_seq > from && !failed(o)
         };
         let acquires = self.others().filter(between).filter(|o| lock::is_acquire(&o.op));
-        assert_eq!(acquires.count(), 0, "somebody acquired it");
+        assert_eq!(acquires.count(), 0, "the lock may have been acquired in between");
     }
 
     fn unchanged(&self, by: Option<&Operation>) {
-        let Op::Cas { expect, .. } = &self.last.op else { panic!("it is no comparison") };
+        let Op::Cas { expect, .. } = &self.last.op else { panic!("the failing operation is not a cas") };
         assert_eq!(output(self.last), Some(&Output::Swapped(false)));
         let expected = expect.as_ref().map(bytes);
         let from = match by {
             None => {
-                assert_eq!(self.initial, expected, "it was not there at first");
+                assert_eq!(self.initial, expected, "the expected value is not the initial one");
                 0
             }
             Some(by) => {
                 let left = match &by.op {
                     Op::Put { value, .. } | Op::Cas { value, .. } => Some(bytes(value)),
                     Op::Delete { .. } => None,
-                    Op::Get { .. } => saw(by).expect("it was answered"),
-                    Op::Append { .. } | Op::Call { .. } => panic!("nobody knows what it left"),
+                    Op::Get { .. } => saw(by).expect("the read completed"),
+                    Op::Append { .. } | Op::Call { .. } => panic!("the witness does not determine the value"),
                 };
                 assert!(left == expected && by.returned_seq < self.last.invoked_seq);
                 assert!(matches!(output(by), Some(output) if *output != Output::Swapped(false)));
@@ -333,7 +333,7 @@ impl Case<'_> {
             }
         };
         let between = |o: &&Operation| by.is_none_or(|by| by.id != o.id) && o.returned_seq > from;
-        assert_eq!(self.in_time().filter(between).filter(changes).count(), 0, "it was changed");
+        assert_eq!(self.in_time().filter(between).filter(changes).count(), 0, "the value may have changed in between");
     }
 
     pub(crate) fn verify(&self, claim: &Claim) {
@@ -350,7 +350,7 @@ impl Case<'_> {
             Claim::NotHeld(other) => self.not_held(other.as_ref()),
             // The caller verifies separately that the counterexample has no linearization.
             Claim::NoOrder(_) => {}
-            Claim::NotInOrder(_) => panic!("a store has no calls"),
+            Claim::NotInOrder(_) => panic!("key-value histories have no object calls"),
         }
     }
 }

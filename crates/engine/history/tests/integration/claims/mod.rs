@@ -26,7 +26,7 @@ fn name(id: OpId) -> String {
 /// Returns the counterexample's operations, making those that returned after its last event
 /// optional.
 fn part(proof: &Proof, history: &History) -> Vec<Operation> {
-    let horizon = *proof.violation.core.last().expect("a core");
+    let horizon = *proof.violation.core.last().expect("the violation has evidence");
     let shown = |o: &&Operation| proof.part.contains(&o.id);
     let mut operations: Vec<Operation> = history.operations.iter().filter(shown).cloned().collect();
     for operation in operations.iter_mut().filter(|o| o.returned_seq > horizon) {
@@ -64,7 +64,7 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
                 |o: &Operation| o.op.is_read() || output(o) == Some(&Output::Swapped(false));
             window.retain(|o| o.invoked_seq > start || !is_quiet(o));
             for o in window.iter_mut().filter(|o| o.invoked_seq <= start) {
-                (o.returned_seq, o.outcome) = (u64::MAX, Outcome::Unknown("under way".into()));
+                (o.returned_seq, o.outcome) = (u64::MAX, Outcome::Unknown("in flight".into()));
             }
             beginnings.iter().all(|initial| !wing_gong_lowe(&of(initial.clone(), window.clone())))
         })
@@ -77,7 +77,7 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
     let Explained::No(proof) = explain(history, Limits::new(10_000_000), &mut |_, _| true) else {
         return None;
     };
-    let find = |id: OpId| history.operations.iter().find(|o| o.id == id).expect("it is there");
+    let find = |id: OpId| history.operations.iter().find(|o| o.id == id).expect("the operation is in the history");
     let last = find(proof.next);
     let violation = &proof.violation;
     let show = || format!("{what}: {}\n{:#?}\n{history:#?}", violation.message, proof.claim);
@@ -93,7 +93,7 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
         assert_eq!(witness, find(witness.id), "{}", show());
         assert!(
             violation.ops.contains(&witness.id),
-            "{} is not shown: {}",
+            "witness {} is not listed: {}",
             name(witness.id),
             show()
         );
@@ -103,7 +103,7 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
     let is_timed = last.returned_at & UNTIMED == 0;
     assert_eq!(violation.message.contains(" at event "), !is_timed, "{}", show());
     if part.len() <= PART_MAX {
-        assert!(has_no_order(&part, history.initial.as_ref()), "it has an order: {}", show());
+        assert!(has_no_order(&part, history.initial.as_ref()), "the counterexample is linearizable: {}", show());
     }
     Some(proof.claim.kind())
 }
@@ -150,7 +150,7 @@ fn expect(kinds: &BTreeMap<Kind, u64>, wanted: &[Kind]) {
     // Most violations should get a specific kind.
     let all: u64 = kinds.values().sum();
     let unnamed = kinds.get(&Kind::NotLinearizable).copied().unwrap_or(0);
-    assert!(all > HISTORIES / 4 && unnamed < all / 8, "{unnamed} of {all} have no name");
+    assert!(all > HISTORIES / 4 && unnamed < all / 8, "{unnamed} of {all} violations are unclassified");
 }
 
 #[test]

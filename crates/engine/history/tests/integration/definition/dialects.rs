@@ -214,7 +214,7 @@ fn log(line: &Line<'_>, rng: &mut Rng) -> String {
         Call::Read => ("read", "nil".to_owned()),
         Call::Write(value) => ("write", value.clone()),
         Call::Cas(from, to) => ("cas", format!("[{} {to}]", from.as_deref().unwrap_or("0"))),
-        other => panic!("the log has no {other:?}"),
+        other => panic!("Jepsen logs do not support {other:?}"),
     };
     let (kind, value) = match &record.end {
         _ if !line.ends => ("invoke", value),
@@ -237,7 +237,7 @@ fn kv(line: &Line<'_>) -> String {
         Call::Read => ("get", "nil".to_owned()),
         Call::Write(value) => ("put", quoted(value)),
         Call::Append(value) => ("append", quoted(value)),
-        other => panic!("Porcupine's lines have no {other:?}"),
+        other => panic!("Porcupine's key-value format does not support {other:?}"),
     };
     let (kind, value) = match &record.end {
         _ if !line.ends => ("invoke", value),
@@ -260,7 +260,7 @@ fn json(record: &Record, rng: &mut Rng) -> String {
             let from = from.as_deref().map_or("null".to_owned(), quoted);
             format!("\"Op\":\"cas\",\"Expect\":{from},\"Value\":\"{to}\"")
         }
-        other => panic!("Porcupine's JSON has no {other:?}"),
+        other => panic!("Porcupine's JSON format does not support {other:?}"),
     };
     let (output, end) = match &record.end {
         End::Answered(Answer::Found(found)) => {

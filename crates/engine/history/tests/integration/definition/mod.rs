@@ -63,7 +63,7 @@ fn call(rng: &mut Rng, model: Model, dialect: Dialect) -> Call {
             let append = Call::Append(first.clone());
             &[Call::Read, Call::Read, Call::Write(first), append, cas, Call::Delete]
         }
-        Model::Object(_) => unreachable!("objects are compared in objects.rs"),
+        Model::Object(_) => unreachable!("objects have their own tests"),
     };
     rng.pick(from)
 }
@@ -96,7 +96,8 @@ fn compare(draws: Draws, seed: u64, tallies: &mut BTreeMap<&str, Tally>) {
     let says = |is_right| if is_right { "linearizable" } else { "not linearizable" };
     assert!(
         answer == expected,
-        "{model:?}, {dialect:?}, seed {seed}: {}, and the definition says {}\n{text}",
+        "{model:?}, {dialect:?}, seed {seed}: the checker says {}, the reference says \
+             {}\n{text}",
         says(answer),
         says(expected)
     );
@@ -140,7 +141,7 @@ fn compare_all(
 ) {
     let mut tallies: BTreeMap<&str, Tally> = BTreeMap::new();
     for number in 0..histories as u64 {
-        let place = Model::all().position(|known| known == model).expect("it is known") as u64;
+        let place = Model::all().position(|known| known == model).expect("the model is built in") as u64;
         let seed = (place + 1) << 32 | number;
         let draws = draw_one(&mut Rng::new(seed ^ 0xaaaa));
         compare(draws, seed, &mut tallies);

@@ -22,7 +22,7 @@ pub(crate) struct Event {
 
 /// Returns whether the history of one object, with at most 32 calls, is linearizable.
 pub(crate) fn is_linearizable(initial: &State, events: &[Event]) -> bool {
-    assert!(events.len() <= 32, "too many calls for trying all orders");
+    assert!(events.len() <= 32, "the reference supports at most 32 calls");
     let mut search = Search { events, is_known: true, known: BTreeSet::new() };
     search.extends(0, initial)
 }

@@ -193,7 +193,7 @@ impl Stage<'_> {
 
     fn answer(&mut self, chosen: usize) {
         let pending = self.pending.remove(chosen);
-        let answer = pending.answer.expect("it took effect");
+        let answer = pending.answer.expect("the call has been executed");
         let errs = self.errs();
         let record = &mut self.records[pending.place];
         record.ended = self.lines;

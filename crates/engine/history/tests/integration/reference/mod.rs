@@ -36,7 +36,7 @@ pub(crate) fn apply(operation: &Operation, held: &Held) -> Option<Held> {
             longer.extend_from_slice(value);
             Some(Some(longer))
         }
-        Op::Call { .. } => unreachable!("objects have a reference of their own"),
+        Op::Call { .. } => unreachable!("objects have their own reference"),
     }
 }
 

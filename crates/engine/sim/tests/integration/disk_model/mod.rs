@@ -42,10 +42,10 @@ fn effect(op: &Op) -> Effect<()> {
 fn view(disk: &mut Disk) -> View {
     let mut view = View::new();
     for dir in ["", "d", "e"] {
-        for path in disk.list(dir).expect("a directory is readable") {
+        for path in disk.list(dir).expect("listing never fails") {
             // Reads can fail at random, so retry.
             let content = (0..100).find_map(|_| disk.read(&path).ok());
-            let content = content.expect("a file is readable").expect("a file is there");
+            let content = content.expect("a read eventually succeeds").expect("a listed file exists");
             view.insert(path.to_string(), content);
         }
     }
@@ -89,7 +89,7 @@ fn part(op: &Op, bytes: u64) -> Option<Op> {
         _ if bytes == 0 => None,
         Op::Append(path, data) => Some(Op::Append(path, data[..bytes].to_vec())),
         Op::Write(path, offset, data) => Some(Op::Write(path, offset, data[..bytes].to_vec())),
-        other => panic!("{other:?} writes nothing"),
+        other => panic!("{other:?} is not a write"),
     }
 }
 
@@ -120,11 +120,11 @@ fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseEr
                 model.drop_dirty(path);
             } else {
                 let fits = model.evict(path, &shown[path], SECTOR as usize);
-                prop_assert!(fits, "{path} cannot hold {:?}", shown[path]);
+                prop_assert!(fits, "{path} has impossible content {:?}", shown[path]);
             }
             Err(DiskError::Io)
         }
-        other => panic!("{other:?} makes no sense"),
+        other => panic!("unexpected fault and operation: {other:?}"),
     };
     prop_assert_eq!(answer, expected);
     Ok(())
@@ -146,7 +146,7 @@ fn live(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
                 let shown = view(&mut disk);
                 let outcome = outcomes.into_iter().find(|outcome| outcome.view() == shown);
                 prop_assert!(outcome.is_some(), "{step:?} left {shown:?}");
-                model = outcome.expect("it was just asserted");
+                model = outcome.expect("checked by the assertion above");
                 if *power {
                     model = power_loss(&mut disk, &model)?;
                 }
@@ -243,12 +243,12 @@ fn the_nth_operation_has_its_own_luck() {
         for other in others {
             let mut disk = disk(seed, 300_000, 500_000);
             for op in [append("a"), Op::Sync("a".into()), Op::SyncDir(String::new())] {
-                disk.perform(&effect(&op)).expect("the file is there");
+                disk.perform(&effect(&op)).expect("the file exists");
             }
             let _ = disk.perform(&effect(&other));
-            disk.perform(&effect(&append("d/a"))).expect("nothing fails");
+            disk.perform(&effect(&append("d/a"))).expect("no fault is active");
             disk.power_loss();
-            outcomes.push(disk.read("d/a").expect("a file is readable"));
+            outcomes.push(disk.read("d/a").expect("the file is readable"));
         }
         assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]), "{seed}: {outcomes:?}");
     }
@@ -261,9 +261,9 @@ fn every_remainder_of_a_new_file_is_found() {
     for seed in 0..500 {
         let mut disk = disk(seed, 300_000, 500_000);
         let op = Op::Append("a".to_owned(), b"1234567".to_vec());
-        disk.perform(&effect(&op)).expect("nothing fails");
+        disk.perform(&effect(&op)).expect("no fault is active");
         disk.power_loss();
-        found.insert(disk.read("a").expect("a file is readable"));
+        found.insert(disk.read("a").expect("the file is readable"));
     }
     let remainders: [&[u8]; 4] = [b"", b"\0\0\0\x00567", b"1234", b"1234567"];
     let expected = remainders.map(|content| Some(content.to_vec()));
@@ -278,7 +278,7 @@ fn every_outcome_of_a_loss_of_power_can_be_chosen() {
         let ops =
             [Op::Append("a".to_owned(), b"1234567".to_vec()), Op::Append("b".to_owned(), vec![1])];
         ops.iter().for_each(|op| {
-            disk.perform(&effect(op)).expect("nothing fails");
+            disk.perform(&effect(op)).expect("no fault is active");
         });
         (cut(&mut disk), view(&mut disk))
     };
@@ -298,17 +298,17 @@ fn losses_of_power_take_their_share() {
     let [mut whole, mut torn] = [0, 0];
     for _ in 0..20_000 {
         for op in [Op::Append("a".to_owned(), b"12345678".to_vec()), Op::SyncDir(String::new())] {
-            disk.perform(&effect(&op)).expect("nothing fails");
+            disk.perform(&effect(&op)).expect("no fault is active");
         }
         let loss = disk.power_loss();
         whole += u32::from(loss.lost_bytes == 0);
         torn += loss.torn_writes;
         for op in [Op::Remove("a".to_owned()), Op::SyncDir(String::new())] {
-            disk.perform(&effect(&op)).expect("nothing fails");
+            disk.perform(&effect(&op)).expect("no fault is active");
         }
     }
     // 30% survive intact and 35% are torn. Of the torn two-sector writes, a quarter keep both
     // sectors and half keep one, which gives 38.75% intact and 17.5% partial.
-    assert!(whole.abs_diff(20_000 * 3875 / 10_000) < 400, "{whole} survive");
-    assert!(torn.abs_diff(20_000 * 1750 / 10_000) < 330, "{torn} are torn");
+    assert!(whole.abs_diff(20_000 * 3875 / 10_000) < 400, "{whole} writes survived intact");
+    assert!(torn.abs_diff(20_000 * 1750 / 10_000) < 330, "{torn} writes were torn");
 }
