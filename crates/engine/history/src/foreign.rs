@@ -30,7 +30,6 @@ mod model;
 mod objects;
 mod other;
 mod porcupine;
-pub mod samples;
 #[cfg(test)]
 mod tests;
 
@@ -220,7 +219,8 @@ impl Foreign {
         let model = hints.model.unwrap_or(self.model);
         if let Some(operation) = self.history.operations.iter().find(|o| !model.has(&o.op)) {
             let (id, name) = (operation.id, operation.op.name());
-            let message = format!("model `{}` does not support `{name}` (operation {id})", model.name());
+            let message =
+                format!("model `{}` does not support `{name}` (operation {id})", model.name());
             return Err(HistoryProblem::new(0, message));
         }
         if hints.keyed.is_some_and(|keyed| keyed != self.keyed) {

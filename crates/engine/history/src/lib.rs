@@ -31,26 +31,26 @@
 //!
 //! # Modules
 //!
-//! A history comes from one of three sources:
+//! A history comes from one of two sources:
 //!
 //! * [`HistoryBuilder`] assembles it from live events, and can [`prune`] it to bound memory in long
 //!   runs.
 //! * [`formats`] reads and writes Jepsen, Porcupine and Squall history files.
-//! * [`synthetic`] generates histories for tests and benchmarks.
 //!
 //! [`linearizability`] checks the history, and reports a failure as a [`Violation`]. The
 //! [`violation`] module is shared by all of Squall's checks, and [`json`] and [`line`](mod@line)
 //! provide the JSON encoding that histories share with traces.
 
+mod builder;
 pub mod fold;
 pub mod foreign;
 pub mod json;
 pub mod line;
 pub mod linearizability;
 pub mod operation;
-pub mod synthetic;
 pub mod violation;
 
+pub use builder::HistoryBuilder;
 pub use linearizability::{Linearizable, linearizable};
-pub use operation::*;
+pub use operation::{History, OpId, Operation, Outcome, UNTIMED, Word};
 pub use violation::Violation;

@@ -1,13 +1,9 @@
 //! The types that make up a history.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt;
 
 use squall_system::{Nanos, Op, Output, ReadPath, RequestId, Value};
-
-use crate::fold::fold;
-use crate::linearizability::Limits;
 
 /// A flag bit that marks a time as an event position instead of a timestamp. It is set on all times
 /// of a history that was read from a file without timestamps.
@@ -102,113 +98,4 @@ pub struct History {
     pub initial: Option<Value>,
     /// The operations, in invocation order.
     pub operations: Vec<Operation>,
-}
-
-/// Builds a [`History`] from a stream of invocations and returns.
-///
-/// An operation that never returns is recorded with an unknown outcome. The [crate
-/// documentation](crate) has an example.
-#[derive(Clone, Debug, Default)]
-pub struct HistoryBuilder {
-    operations: Vec<Operation>,
-    /// The operations that haven't ended yet, with their indexes in `operations`.
-    open: BTreeMap<OpId, usize>,
-}
-
-impl HistoryBuilder {
-    /// Creates an empty builder.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Records an invocation with sequence number `seq` at time `at`.
-    pub fn invoke(&mut self, id: OpId, op: &Op, seq: u64, at: Nanos) {
-        self.open.insert(id, self.operations.len());
-        self.operations.push(Operation {
-            id,
-            op: op.clone(),
-            invoked_seq: seq,
-            invoked_at: at,
-            returned_seq: u64::MAX,
-            returned_at: u64::MAX,
-            outcome: Outcome::Unknown("open".into()),
-        });
-    }
-
-    /// Records that an operation returned or that its client gave up. Does nothing if the operation
-    /// isn't open.
-    pub fn end(&mut self, id: OpId, outcome: &Outcome, seq: u64, at: Nanos) {
-        let Some(place) = self.open.remove(&id) else { return };
-        let operation = &mut self.operations[place];
-        operation.outcome = outcome.clone();
-        operation.returned_at = at;
-        if !matches!(outcome, Outcome::Unknown(_)) {
-            operation.returned_seq = seq;
-        }
-    }
-
-    /// Returns the operations on `key`, in invocation order. Open operations have an unknown
-    /// outcome.
-    pub fn on_key<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Operation> {
-        self.operations.iter().filter(move |operation| operation.op.key() == key)
-    }
-
-    /// Returns the most recently invoked operation with this id.
-    #[must_use]
-    pub fn find(&self, id: OpId) -> Option<&Operation> {
-        self.operations.iter().rev().find(|operation| operation.id == id)
-    }
-
-    /// Returns the number of operations currently held in memory.
-    #[must_use]
-    pub fn retained(&self) -> usize {
-        self.operations.len()
-    }
-
-    /// Drops old operations that are verified as linearizable, as described in [`crate::prune`].
-    ///
-    /// Open operations and the `recent` newest ones are always kept. `on_pruned` receives the
-    /// dropped operations, one key at a time. `limits` applies to each linearizability check
-    /// separately.
-    pub fn fold(&mut self, recent: usize, limits: Limits, decided: &mut dyn FnMut(&History)) {
-        let first_recent = self.operations.len().saturating_sub(recent);
-        let first_kept = self.open.values().copied().fold(first_recent, usize::min);
-        let horizon = self.operations.get(first_kept).map_or(u64::MAX, |kept| kept.invoked_seq);
-        fold(&mut self.operations, horizon, limits, decided);
-        for (place, operation) in self.operations.iter().enumerate() {
-            self.open.entry(operation.id).and_modify(|open| *open = place);
-        }
-    }
-
-    /// Returns the history. Operations that are still open get an unknown outcome.
-    #[must_use]
-    pub fn finish(self) -> History {
-        History { initial: None, operations: self.operations }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    #[test]
-    fn only_a_known_outcome_closes_an_operation() {
-        let mut builder = HistoryBuilder::new();
-        let op = Op::Get { key: "x".into() };
-        let id = |number| OpId { client: 1, number };
-        let ok = Outcome::Ok { output: Output::Value(None), path: ReadPath::Log, index: 4 };
-        let outcomes = [Some(ok), Some(Outcome::Unknown("timeout".into())), None];
-        for (number, outcome) in (0..).zip(outcomes) {
-            let (begin, end) = (number * 2, number * 2 + 1);
-            builder.invoke(id(number), &op, begin, begin * 10);
-            if let Some(outcome) = outcome {
-                builder.end(id(number), &outcome, end, end * 10);
-            }
-        }
-        let history = builder.finish();
-        let seqs: Vec<u64> = history.operations.iter().map(|o| o.returned_seq).collect();
-        assert_eq!(seqs, [1, u64::MAX, u64::MAX]);
-        assert_eq!(history.operations[1].returned_at, 30);
-        assert_eq!(history.operations[2].outcome, Outcome::Unknown("open".into()));
-    }
 }

@@ -50,7 +50,7 @@ macro_rules! check {
             $(#[doc = $meaning:literal] $Value:ident = $kind:literal,)+
         }
     ) => {
-        #[doc = concat!("Violations of the `", $name, "`:", $about, ".")]
+        #[doc = concat!("Violations of the `", $name, "` check, which verifies that", $about, ".")]
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         $vis enum $Kind { $(#[doc = $meaning] $Value,)+ }
 

@@ -40,32 +40,27 @@
 //! randomness of the next. [`Disk::power_loss_with`] enumerates outcomes instead of sampling them.
 
 mod calls;
-mod change;
-mod copy;
-mod damage;
 mod fate;
 pub mod fault;
-mod files;
 mod inode;
 mod names;
-mod operations;
 mod options;
-mod readings;
 mod shared;
 
+use std::ops::Range;
+
+use squall_system::files::copy_range;
 use squall_system::options::SECOND;
 use squall_system::{DiskError, Effect, FilePath, Nanos, NodeId};
 
-use crate::chance::{Chance, MILLION, Stream, StreamName, mix};
+use crate::chance::{Chance, MILLION, Stream, StreamName, mix, scale};
 use calls::Calls;
-pub use copy::DiskCopy;
-use damage::ActiveFault;
-pub use damage::Trouble;
-use fate::Survivors;
-pub use fault::{DiskFault, InjectedFault, Rates};
-pub use files::PathPrefix;
+use fate::{Fate, OperationDraws, Survivors};
+use fault::OperationKind;
 use inode::Inode;
 use names::{InodeId, Names};
+
+pub use fault::{DiskFault, InjectedFault, PathPrefix, Rates, Trouble};
 pub use options::{DiskOptions, Loss};
 pub use shared::SharedDisk;
 
@@ -78,6 +73,29 @@ const LATENCIES: u64 = 1 << 40;
 
 /// The position in a disk's random stream at which the words for read errors start.
 const READINGS: u64 = 1 << 41;
+
+/// A fault that has been set and not yet cleared.
+#[derive(Clone, Debug)]
+struct ActiveFault {
+    number: u32,
+    trouble: Trouble,
+    /// Whether the fault has been reported as slowing an operation. It is reported only once.
+    has_slowed: bool,
+    /// The disk's capacity while the fault is active, in bytes.
+    limit: Option<u64>,
+}
+
+impl ActiveFault {
+    /// Returns whether the fault applies to the file or directory at `path`.
+    fn meets(&self, path: &str) -> bool {
+        self.trouble.files.as_ref().is_none_or(|files| files.matches(path))
+    }
+}
+
+/// A point-in-time copy of all files on a disk, used to simulate restoring a backup or cloning
+/// another node's data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskCopy(Vec<(FilePath, Vec<u8>)>);
 
 /// The disk of one node. The [module documentation](self) describes its crash model.
 #[derive(Clone, Debug)]
@@ -117,8 +135,15 @@ impl Disk {
     #[must_use]
     pub fn new(options: DiskOptions, node: NodeId, chance: &Chance) -> Self {
         assert!(options.sector_bytes > 0, "the sector size must be positive");
-        assert!(options.survive <= MILLION && options.tear <= MILLION, "a probability exceeds one million ppm");
-        assert!(options.stall <= MILLION, "a stall probability of {} ppm exceeds one million", options.stall);
+        assert!(
+            options.survive <= MILLION && options.tear <= MILLION,
+            "a probability exceeds one million ppm"
+        );
+        assert!(
+            options.stall <= MILLION,
+            "a stall probability of {} ppm exceeds one million",
+            options.stall
+        );
         options.rates().assert_valid();
         let fates = chance.stream(StreamName::Disk(node));
         let [mut latencies, mut readings] = [fates.clone(), fates.clone()];
@@ -274,7 +299,11 @@ impl Disk {
         if let Some((recent, id)) = &self.recent
             && (FilePath::ptr_eq(recent, path) || recent == path)
         {
-            debug_assert_eq!(self.names.find(path), Some(*id), "the cached inode of {path} is stale");
+            debug_assert_eq!(
+                self.names.find(path),
+                Some(*id),
+                "the cached inode of {path} is stale"
+            );
             return Some(*id);
         }
         let id = self.names.find(path)?;
@@ -319,5 +348,659 @@ impl Disk {
     #[inline]
     fn inode_mut(&mut self, id: InodeId) -> &mut Inode {
         self.inodes[id as usize].as_mut().expect("the inode is in use")
+    }
+
+    #[inline]
+    fn operate<M>(&mut self, effect: &Effect<M>, crashes: bool) -> Result<u64, DiskError> {
+        if let Effect::Called(called) = effect {
+            return self.perform_called(called, crashes);
+        }
+        let draws = OperationDraws::draw(&mut self.fates);
+        let fate = self.decide(draws, OperationKind::of(effect), effect.path(), crashes);
+        self.follow(effect, draws, fate);
+        self.act(effect, draws, fate)
+    }
+
+    /// Executes an operation whose outcome has been decided. The result depends only on the
+    /// arguments, the files and the capacity, which is what lets the lookahead copy predict it.
+    #[inline]
+    fn act<M>(
+        &mut self,
+        effect: &Effect<M>,
+        draws: OperationDraws,
+        fate: Fate,
+    ) -> Result<u64, DiskError> {
+        match effect {
+            Effect::Append { path, data } => self.write(path, None, data, draws, fate),
+            Effect::Write { path, offset, data } => {
+                self.write(path, Some(*offset), data, draws, fate)
+            }
+            Effect::Sync { path } => self.sync(path, fate),
+            Effect::SyncDir { dir } => self.sync_dir(dir, fate),
+            other => self.change(other, other.path(), draws, fate),
+        }
+    }
+
+    fn change<M>(
+        &mut self,
+        effect: &Effect<M>,
+        path: &FilePath,
+        draws: OperationDraws,
+        fate: Fate,
+    ) -> Result<u64, DiskError> {
+        if let Fate::Fails(_) = fate {
+            return Err(self.fails(DiskFault::IoError, path, 0));
+        }
+        match effect {
+            Effect::Truncate { path, len } => self.truncate(path, *len, draws, fate),
+            Effect::Rename { from, to } => self.rename(from, to, draws, fate),
+            _ => Ok(self.remove(path, draws, fate)),
+        }
+    }
+
+    /// Decides an operation's outcome from its random words and the active faults.
+    #[inline]
+    fn decide(
+        &self,
+        draws: OperationDraws,
+        act: OperationKind,
+        path: &FilePath,
+        crashes: bool,
+    ) -> Fate {
+        if crashes {
+            Fate::Inside(draws.inside)
+        } else if self.rates == Rates::default() {
+            Fate::Whole
+        } else {
+            self.rates_on(path).fate(draws.fault, act)
+        }
+    }
+
+    fn write(
+        &mut self,
+        path: &FilePath,
+        offset: Option<u64>,
+        data: &[u8],
+        draws: OperationDraws,
+        fate: Fate,
+    ) -> Result<u64, DiskError> {
+        let known = self.find(path);
+        let end = known.map_or(0, |id| self.inode(id).content().len() as u64);
+        let offset = offset.unwrap_or(end);
+        if offset.saturating_add(data.len() as u64) > FILE_BYTES_MAX {
+            return Err(DiskError::Full);
+        }
+        // Only the bytes that extend the file need free space.
+        let room = (end + self.limit.saturating_sub(self.used)).saturating_sub(offset);
+        let fits = data.len().min(usize::try_from(room).unwrap_or(usize::MAX));
+        let wanted = fate.prefix(data.len());
+        let written = wanted.min(fits);
+        // A node that crashes during the write never sees an error.
+        let is_full = written < wanted && !matches!(fate, Fate::Inside(_));
+        let id = match known {
+            Some(id) => id,
+            None if written > 0 || fate.happens() && !is_full => self.create(path, draws),
+            None if is_full => return Err(self.fails(DiskFault::Full, path, 0)),
+            None if matches!(fate, Fate::Fails(_)) => {
+                return Err(self.fails(DiskFault::IoError, path, 0));
+            }
+            None => return Ok(0),
+        };
+        let used = self.used;
+        if let Fate::Misdirected(bits) = fate {
+            self.misdirect(path, id, offset, &data[..written], draws, bits);
+        } else {
+            self.put(id, offset, &data[..written], draws);
+        }
+        assert!(
+            self.used <= self.limit.max(used),
+            "a write increased usage from {used} to {} bytes, beyond the limit of {}",
+            self.used,
+            self.limit
+        );
+        let bytes = written as u64;
+        match fate {
+            Fate::Fails(_) => Err(self.fails(DiskFault::IoError, path, bytes)),
+            _ if is_full => Err(self.fails(DiskFault::Full, path, bytes)),
+            _ => Ok(bytes),
+        }
+    }
+
+    /// Writes `data` to a file's cache, and updates the disk's byte counts.
+    #[inline]
+    fn put(&mut self, id: InodeId, offset: u64, data: &[u8], draws: OperationDraws) {
+        let sector = self.options.sector_bytes as usize;
+        let inode = self.inode_mut(id);
+        let before = inode.content().len();
+        inode.write(offset, data, draws);
+        inode.remap(offset as usize, data.len(), sector);
+        let [after, end] = [inode.content().len(), offset as usize + data.len()];
+        let expected = if data.is_empty() { before } else { before.max(end) };
+        assert!(
+            after == expected,
+            "a file of {before} bytes has {after} after a write up to offset {end}"
+        );
+        let grown = inode.content().len() - before;
+        self.used += grown as u64;
+        self.dirty_bytes += data.len() as u64;
+    }
+
+    fn truncate(
+        &mut self,
+        path: &FilePath,
+        len: u64,
+        draws: OperationDraws,
+        fate: Fate,
+    ) -> Result<u64, DiskError> {
+        let id = self.find(path).ok_or(DiskError::NotFound)?;
+        if fate.happens() {
+            let before = self.inode(id).content().len() as u64;
+            self.inode_mut(id).truncate(len, draws);
+            let after = self.inode(id).content().len() as u64;
+            assert!(
+                after == before.min(len),
+                "a file of {before} bytes has {after} after truncation to {len}"
+            );
+            self.used -= before.saturating_sub(len);
+        }
+        Ok(0)
+    }
+
+    fn sync(&mut self, path: &FilePath, fate: Fate) -> Result<u64, DiskError> {
+        let id = self.find(path).ok_or(DiskError::NotFound)?;
+        let dirty = self.inode(id).dirty_bytes();
+        let all = self.dirty_bytes;
+        assert!(dirty <= all, "{path} has {dirty} dirty bytes, but the disk total is {all}");
+        match fate {
+            Fate::Inside(bits) => return Ok(self.inode_mut(id).sync_some(bits)),
+            Fate::Fails(_) => return Err(self.fails(DiskFault::IoError, path, dirty)),
+            Fate::Keeps => return Err(self.fails(DiskFault::SyncKeeps, path, dirty)),
+            Fate::Drops { evicts } => {
+                self.drop_dirty(id, evicts);
+                return Err(self.fails(DiskFault::SyncDrops, path, dirty));
+            }
+            Fate::Lies => {
+                self.inode_mut(id).promise();
+                self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
+            }
+            Fate::Whole | Fate::Misdirected(_) => {
+                self.dirty_bytes -= self.inode_mut(id).sync();
+                let left = all - self.dirty_bytes;
+                assert!(left == dirty, "a sync of {dirty} dirty bytes made {left} durable");
+            }
+        }
+        Ok(dirty)
+    }
+
+    fn rename(
+        &mut self,
+        from: &FilePath,
+        to: &FilePath,
+        draws: OperationDraws,
+        fate: Fate,
+    ) -> Result<u64, DiskError> {
+        self.find(from).ok_or(DiskError::NotFound)?;
+        if fate.happens() && from != to {
+            self.names.rename(from, to, draws);
+            self.recent = None;
+            self.names.assert_single();
+        }
+        Ok(0)
+    }
+
+    fn remove(&mut self, path: &FilePath, draws: OperationDraws, fate: Fate) -> u64 {
+        if fate.happens() {
+            self.names.remove(path, draws);
+            self.recent = None;
+        }
+        0
+    }
+
+    fn sync_dir(&mut self, dir: &FilePath, fate: Fate) -> Result<u64, DiskError> {
+        match fate {
+            Fate::Inside(bits) => self.names.sync_some(dir, bits),
+            Fate::Fails(_) => return Err(self.fails(DiskFault::IoError, dir, 0)),
+            Fate::Keeps | Fate::Drops { .. } => {
+                return Err(self.fails(DiskFault::SyncKeeps, dir, 0));
+            }
+            Fate::Lies => {
+                self.names.promise(dir);
+                self.record_fault(DiskFault::LyingSync, dir.clone(), 0);
+            }
+            Fate::Whole | Fate::Misdirected(_) => {
+                for id in self.names.sync(dir) {
+                    self.release(id);
+                }
+                self.assert_files();
+            }
+        }
+        Ok(0)
+    }
+
+    fn create(&mut self, path: &FilePath, draws: OperationDraws) -> InodeId {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.inodes.push(None);
+            (self.inodes.len() - 1) as InodeId
+        });
+        let slot = &mut self.inodes[id as usize];
+        assert!(slot.is_none(), "inode {id} is already in use");
+        *slot = Some(Inode::default());
+        self.names.create(path, id, draws.of_name());
+        self.recent = Some((path.clone(), id));
+        id
+    }
+
+    /// Frees an inode, unless it has a name or could regain one in a power failure.
+    fn release(&mut self, id: InodeId) {
+        let slot = &mut self.inodes[id as usize];
+        if slot.is_some() && !self.names.refers_to(id) {
+            let inode = slot.take().expect("the inode is in use");
+            let (dirty, all) = (inode.dirty_bytes(), self.dirty_bytes);
+            assert!(
+                dirty <= all,
+                "inode {id} has {dirty} dirty bytes, but the disk total is {all}"
+            );
+            assert!(!self.free.contains(&id), "inode {id} is already free");
+            self.dirty_bytes -= inode.dirty_bytes();
+            self.used = self.used.saturating_sub(inode.content().len() as u64);
+            self.free.push(id);
+        }
+    }
+
+    /// Reads a whole file, including unsynced changes. Returns `None` if it doesn't exist.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`DiskError::Io`] if one of the file's sectors is unreadable or an I/O error is
+    /// injected.
+    pub fn read(&mut self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
+        self.read_with(path, 0..usize::MAX, <[u8]>::to_vec)
+    }
+
+    /// Reads from `offset` into `buffer`, and returns the number of bytes read, or `None` if the
+    /// file doesn't exist. The buffer is filled unless the file ends first.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`DiskError::Io`] if a sector in the range is unreadable or an I/O error is
+    /// injected.
+    pub fn read_at(
+        &mut self,
+        path: &str,
+        offset: u64,
+        buffer: &mut [u8],
+    ) -> Result<Option<usize>, DiskError> {
+        let start = usize::try_from(offset).unwrap_or(usize::MAX);
+        let range = start..start.saturating_add(buffer.len());
+        self.read_with(path, range, |content| copy_range(content, offset, buffer))
+    }
+
+    fn read_with<T>(
+        &mut self,
+        path: &str,
+        range: Range<usize>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, DiskError> {
+        let word = self.readings.next_u64();
+        let rates = if self.faults.is_empty() { self.rates } else { self.rates_on(path) };
+        let seen = self.seen();
+        let Some(id) = seen.names.find(path) else { return Ok(None) };
+        let inode = seen.inode(id);
+        let readable = inode.is_readable(range, self.options.sector_bytes as usize);
+        if readable && !fault::strikes(word, DiskFault::IoError, rates.io_error) {
+            return Ok(Some(read(inode.content())));
+        }
+        let what = if readable { DiskFault::IoError } else { DiskFault::Unreadable };
+        self.record_fault(what, path.into(), 0);
+        Err(DiskError::Io)
+    }
+
+    /// Returns the length of a file in bytes, or `None` if it doesn't exist.
+    #[must_use]
+    pub fn len(&self, path: &str) -> Option<u64> {
+        let seen = self.seen();
+        seen.names.find(path).map(|id| seen.inode(id).content().len() as u64)
+    }
+
+    /// Returns the full paths of the files directly in `dir`, in ascending order.
+    ///
+    /// # Errors
+    ///
+    /// Never fails, because the model keeps directories in memory.
+    pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
+        Ok(self.seen().names.list(dir))
+    }
+
+    /// Activates a fault under the id `number`. If several faults are active, the worst value of
+    /// each setting applies.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `number` is 0 or a rate exceeds one million.
+    pub fn set_fault(&mut self, number: u32, trouble: Trouble) {
+        assert!(number > 0, "fault number 0 is reserved for the disk's own options");
+        let limit = trouble.room.map(|room| self.used.saturating_add(room));
+        self.faults.push(ActiveFault { number, trouble, has_slowed: false, limit });
+        self.settle_faults();
+    }
+
+    /// Deactivates the fault `number`. Any damage that it caused remains.
+    pub fn clear_fault(&mut self, number: u32) {
+        self.faults.retain(|fault| fault.number != number);
+        self.settle_faults();
+    }
+
+    /// Deactivates all faults, including the fault rates, stalls and capacity limit from the disk's
+    /// options.
+    pub fn heal(&mut self) {
+        self.faults.clear();
+        self.own_rates = Rates::default();
+        self.options.stall = 0;
+        self.options.capacity = None;
+        self.settle_faults();
+        let is_sound = self.rates == Rates::default() && self.limit == u64::MAX;
+        assert!(
+            is_sound,
+            "a healed disk still has {:?} and a limit of {} bytes",
+            self.rates, self.limit
+        );
+    }
+
+    /// Returns whether any fault from [`Disk::set_fault`] is active.
+    #[must_use]
+    pub fn is_faulty(&self) -> bool {
+        !self.faults.is_empty()
+    }
+
+    /// Returns the faults that have fired since the previous call, oldest first.
+    pub fn take_injected(&mut self) -> Vec<InjectedFault> {
+        std::mem::take(&mut self.injected)
+    }
+
+    /// Returns `true` if no fault has fired since the last call to [`Disk::take_injected`].
+    #[inline]
+    #[must_use]
+    pub fn is_quiet(&self) -> bool {
+        self.injected.is_empty()
+    }
+
+    /// Returns whether the disk has lost durable data in a way that the node may be unable to
+    /// detect: through a lying sync, a misdirected write or a restored image.
+    #[must_use]
+    pub fn has_lost_silently(&self) -> bool {
+        self.lost_silently
+    }
+
+    /// Returns the total size of all files, in bytes.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        self.used
+    }
+
+    fn settle_faults(&mut self) {
+        let rates = self.faults.iter().map(|fault| fault.trouble.rates);
+        self.rates = rates.fold(self.own_rates, Rates::max);
+        let limits = self.faults.iter().filter_map(|fault| fault.limit);
+        self.limit = limits.chain(self.options.capacity).min().unwrap_or(u64::MAX);
+        self.rates.assert_valid();
+    }
+
+    /// Returns the effective fault rates for the file at `path`.
+    fn rates_on(&self, path: &str) -> Rates {
+        let here = self.faults.iter().filter(|fault| fault.meets(path));
+        here.map(|fault| fault.trouble.rates).fold(self.own_rates, Rates::max)
+    }
+
+    /// Applies the slowest active fault to an operation whose normal latency is `usual`.
+    fn slowed<M>(&mut self, effect: &Effect<M>, usual: Nanos) -> Nanos {
+        let path = effect.path();
+        let time = |trouble: &Trouble| {
+            let least = if effect.is_sync() { trouble.sync } else { 0 };
+            least.max(usual * u64::from(trouble.times))
+        };
+        let here = self.faults.iter_mut().filter(|fault| fault.meets(path));
+        let Some(worst) = here.max_by_key(|fault| time(&fault.trouble)) else { return usual };
+        let slowed = time(&worst.trouble);
+        if slowed > usual && !std::mem::replace(&mut worst.has_slowed, true) {
+            let fault = worst.number;
+            let (what, path) = (DiskFault::Slow, path.clone());
+            self.injected.push(InjectedFault { what, fault, path, bytes: 0 });
+        }
+        slowed
+    }
+
+    /// Records that a fault fired, and attributes it to the newest active fault that can have
+    /// caused it.
+    fn record_fault(&mut self, what: DiskFault, path: FilePath, bytes: u64) {
+        let owner = self.faults.iter().rev().find(|fault| {
+            let rates = &fault.trouble.rates;
+            match what {
+                DiskFault::Full => fault.limit == Some(self.limit),
+                // On a directory, `sync_drops` also shows up as `SyncKeeps`.
+                DiskFault::SyncKeeps => {
+                    rates.sync_keeps.max(rates.sync_drops) > 0 && fault.meets(&path)
+                }
+                _ => rates.of(what) > 0 && fault.meets(&path),
+            }
+        });
+        let fault = owner.map_or(0, |fault| fault.number);
+        self.injected.push(InjectedFault { what, fault, path, bytes });
+    }
+
+    /// Records that a fault fired, and returns the error that the operation reports.
+    fn fails(&mut self, what: DiskFault, path: &FilePath, bytes: u64) -> DiskError {
+        self.record_fault(what, path.clone(), bytes);
+        if what == DiskFault::Full { DiskError::Full } else { DiskError::Io }
+    }
+
+    /// Flips `count` random bits in the files that match `files`, or in any file if that is `None`.
+    ///
+    /// Each flip picks a non-empty file first and then a byte in it, so a small metadata file is
+    /// hit as often as a large log.
+    pub fn rot(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
+        self.lose_copy();
+        for _ in 0..count {
+            let bits = stream.next_u64();
+            if let Some((path, id, byte)) = self.byte_of_a_file(stream.next_u64(), files) {
+                self.inode_mut(id).rot(byte, (bits & 7) as u32);
+                self.record_fault(DiskFault::BitRot, path, 1);
+            }
+        }
+    }
+
+    /// Makes `count` random sectors unreadable until they are overwritten. Sectors are chosen in
+    /// the same way as bytes in [`Disk::flip_bits`].
+    pub fn lose_sectors(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
+        self.lose_copy();
+        let sector = self.options.sector_bytes as usize;
+        for _ in 0..count {
+            if let Some((path, id, byte)) = self.byte_of_a_file(stream.next_u64(), files) {
+                self.inode_mut(id).lose_sector(byte / sector, sector);
+                self.record_fault(DiskFault::Unreadable, path, sector as u64);
+            }
+        }
+    }
+
+    /// Deletes all files, as if the disk had been replaced.
+    pub fn wipe(&mut self) {
+        let used = self.used;
+        self.clear();
+        // An operator who replaces a disk knows that its data is gone.
+        self.lost_silently = false;
+        self.assert_files();
+        self.record_fault(DiskFault::Wipe, String::new().into(), used);
+    }
+
+    /// Removes all files without recording a fault.
+    fn clear(&mut self) {
+        self.lose_copy();
+        self.names = Names::default();
+        self.inodes.clear();
+        self.free.clear();
+        self.recent = None;
+        [self.used, self.dirty_bytes] = [0, 0];
+    }
+
+    /// Performs a misdirected write. The data overwrites a random sector of some file, or is lost
+    /// entirely. The intended range keeps its old content, and reads as zeros where it extends the
+    /// file.
+    fn misdirect(
+        &mut self,
+        path: &FilePath,
+        id: InodeId,
+        offset: u64,
+        data: &[u8],
+        draws: OperationDraws,
+        bits: u64,
+    ) {
+        let len = self.inode(id).content().len() as u64;
+        let end = offset + data.len() as u64;
+        if end > len {
+            let start = offset.max(len);
+            self.put(id, start, &vec![0; (end - start) as usize], draws);
+        }
+        let sector = self.options.sector_bytes as usize;
+        if bits & 7 != 0
+            && let Some((_, victim, byte)) = self.byte_at(mix(bits))
+            && (victim != id || byte / sector != offset as usize / sector)
+        {
+            self.inode_mut(victim).overwrite(byte / sector * sector, data);
+        }
+        let (now, grown) = (self.inode(id).content().len() as u64, len.max(end));
+        assert!(data.is_empty() || now == grown, "{path} has {now} bytes, expected {grown}");
+        self.lost_silently = true;
+        self.record_fault(DiskFault::Misdirect, path.clone(), data.len() as u64);
+    }
+
+    /// Marks a file's dirty data clean after a failed sync. With `evicts`, the cache is also
+    /// reloaded from the disk, so any loss becomes visible immediately.
+    fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
+        let dirty = self.inode(id).dirty_bytes();
+        let all = self.dirty_bytes;
+        assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, but the disk total is {all}");
+        if evicts {
+            let options = self.options;
+            let mut loss = Loss::default();
+            self.inode_mut(id).evict(&options, &mut loss);
+            self.count_used();
+            self.lost_silently |= loss.broken_promises > 0;
+        } else {
+            self.inode_mut(id).drop_dirty();
+        }
+        self.dirty_bytes -= dirty;
+        self.assert_files();
+    }
+
+    fn count_used(&mut self) {
+        let lengths = self.inodes.iter().flatten().map(|inode| inode.content().len() as u64);
+        self.used = lengths.sum();
+    }
+
+    /// Picks a non-empty file uniformly, and then an offset in it.
+    fn byte_of_a_file(
+        &self,
+        bits: u64,
+        meant: Option<&PathPrefix>,
+    ) -> Option<(FilePath, InodeId, usize)> {
+        let is_meant = |path: &str| meant.is_none_or(|files| files.matches(path));
+        let has_bytes = |id| !self.inode(id).content().is_empty();
+        let files = || self.names.iter().filter(|(path, id)| has_bytes(*id) && is_meant(path));
+        let count = files().count() as u64;
+        let (path, id) = files().nth((count > 0).then(|| scale(bits, count))? as usize)?;
+        let len = self.inode(id).content().len() as u64;
+        Some((path.clone(), id, scale(mix(bits), len) as usize))
+    }
+
+    /// Picks a byte uniformly among the bytes of all files, and returns its file and offset.
+    fn byte_at(&self, bits: u64) -> Option<(FilePath, InodeId, usize)> {
+        let files = || {
+            self.names.iter().map(|(path, id)| {
+                let content: &Inode = self.inode(id);
+                (path, id, content.content().len() as u64)
+            })
+        };
+        let total: u64 = files().map(|(_, _, len)| len).sum();
+        if total == 0 {
+            return None;
+        }
+        let mut at = scale(bits, total);
+        assert!(at < total, "byte {at} is out of range for {total} bytes");
+        for (path, id, len) in files() {
+            if at < len {
+                return Some((path.clone(), id, at as usize));
+            }
+            at -= len;
+        }
+        panic!("the files hold fewer than {total} bytes")
+    }
+
+    /// Copies all files, including their unsynced content.
+    #[must_use]
+    pub fn copy(&self) -> DiskCopy {
+        let file = |(path, id): (&FilePath, _)| (path.clone(), self.inode(id).content().to_vec());
+        DiskCopy(self.names.iter().map(file).collect())
+    }
+
+    /// Durably replaces all files with those in the image. If that changes anything, it counts as
+    /// [silent data loss](Disk::has_lost_silently).
+    pub fn restore(&mut self, copy: &DiskCopy) {
+        self.lost_silently |= self.copy() != *copy;
+        self.clear();
+        for (id, (path, data)) in (0..).zip(&copy.0) {
+            let id: InodeId = id;
+            self.inodes.push(Some(Inode::holding(data.clone())));
+            self.names.hold(path, id);
+        }
+        self.count_used();
+        self.assert_files();
+        assert!(self.dirty_bytes == 0, "{} bytes are dirty after a restore", self.dirty_bytes);
+        self.record_fault(DiskFault::Restore, String::new().into(), self.used);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Chance, DiskOptions};
+    use squall_system::Effect;
+    use squall_system::options::Delay;
+
+    type Act = Effect<()>;
+
+    fn write(disk: &mut Disk, path: &str, data: &[u8]) {
+        let (path, data) = (FilePath::from(path), data.to_vec());
+        for act in [Act::Append { path: path.clone(), data }, Act::Sync { path }] {
+            disk.perform(&act).expect("no fault is active");
+        }
+    }
+
+    #[test]
+    fn a_copy_that_is_put_back_is_durable_and_takes_what_came_later() {
+        let options = DiskOptions { survive: 0, tear: 0, ..DiskOptions::default() };
+        let mut disk = Disk::new(options, 1, &Chance::new(1));
+        write(&mut disk, "wal", b"old");
+        let copy = disk.copy();
+        disk.restore(&copy);
+        assert!(!disk.has_lost_silently(), "restoring identical files loses nothing");
+        write(&mut disk, "wal", b", new");
+        write(&mut disk, "snap/1", b"state");
+        disk.restore(&copy);
+        assert!(disk.has_lost_silently());
+        disk.power_loss();
+        assert_eq!((disk.copy(), disk.used_bytes()), (copy, 3));
+    }
+
+    #[test]
+    fn a_sync_takes_time_for_its_bytes() {
+        let (write, sync) = (Delay::Fixed(1), Delay::Fixed(5));
+        let options =
+            DiskOptions { write, sync, bandwidth: Some(1_000_000), ..DiskOptions::default() };
+        let mut disk = Disk::new(options, 1, &Chance::new(1));
+        let (path, data) = (FilePath::from("wal"), vec![7; 2_000]);
+        disk.perform(&Act::Append { path: path.clone(), data }).expect("no fault is active");
+        let sync = Act::Sync { path };
+        assert_eq!(disk.latency(&sync), 2_000_005);
+        disk.perform(&sync).expect("no fault is active");
+        assert_eq!(disk.latency(&sync), 5, "no dirty bytes remain");
     }
 }

@@ -21,8 +21,6 @@
 //! Partitions, clogs and changes to link conditions are each tagged with a fault number. Faults can
 //! overlap, and removing one leaves the others in place.
 
-mod clogs;
-mod cuts;
 mod layers;
 mod link;
 mod options;
@@ -30,10 +28,8 @@ mod options;
 use squall_system::Nanos;
 
 use crate::chance::{Chance, MILLION, StreamName, hits};
-use clogs::Clogs;
-use cuts::Cuts;
-use layers::Layers;
 pub use layers::Scope;
+use layers::{Clogs, Cuts, Layers};
 pub use link::{BACKLOG_MAX, Fate, LossCause, damage};
 use link::{Link, MessageDraws};
 pub use options::{BANDWIDTH_MAX, NetworkOptions, Quality};
@@ -95,7 +91,10 @@ impl Network {
     pub fn new(options: NetworkOptions, chance: &Chance) -> Self {
         assert_ne!(options.bandwidth, Some(0), "the bandwidth must be positive");
         let chances = [options.loss, options.duplicate, options.reorder, options.corrupt];
-        assert!(chances.iter().all(|&ppm| ppm <= MILLION), "a probability exceeds one million ppm: {chances:?}");
+        assert!(
+            chances.iter().all(|&ppm| ppm <= MILLION),
+            "a probability exceeds one million ppm: {chances:?}"
+        );
         Network {
             layers: Layers::new(options),
             cuts: Cuts::default(),
@@ -142,8 +141,14 @@ impl Network {
             _ => Fate { arrival: None, copy: None, lost, damage: None },
         };
         let (arrival, why) = (fate.arrival, fate.lost);
-        assert!(arrival.is_some() != why.is_some(), "a message must either arrive ({arrival:?}) or be lost ({why:?})");
-        assert!(arrival.is_none_or(|at| at >= now), "a message sent at {now} arrives at {arrival:?}");
+        assert!(
+            arrival.is_some() != why.is_some(),
+            "a message must either arrive ({arrival:?}) or be lost ({why:?})"
+        );
+        assert!(
+            arrival.is_none_or(|at| at >= now),
+            "a message sent at {now} arrives at {arrival:?}"
+        );
         assert!(why.is_none() || fate.copy.is_none(), "a lost message ({why:?}) has a duplicate");
         Sent { number: link.sent, fate }
     }

@@ -80,7 +80,10 @@ pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<Pair> {
 #[must_use]
 pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Pair> {
     assert!(left.intersection(right).is_empty(), "{left} and {right} share a node");
-    assert!(!left.union(right).contains(middle), "the bridge node n{middle} must not belong to either side");
+    assert!(
+        !left.union(right).contains(middle),
+        "the bridge node n{middle} must not belong to either side"
+    );
     let all = left.union(right);
     pairs(all, all, |from, to| left.contains(from) != left.contains(to))
 }
@@ -193,7 +196,10 @@ mod tests {
                 let heard = heard(node, all, &cut);
                 assert!(heard.contains(node));
                 assert_eq!(heard.len(), all.majority());
-                assert!(!seen.contains(&heard), "two of {count} nodes receive from the same set {heard}");
+                assert!(
+                    !seen.contains(&heard),
+                    "two of {count} nodes receive from the same set {heard}"
+                );
                 seen.push(heard);
             }
         }

@@ -94,11 +94,17 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
     if let Some(end) = end
         && !reader.passes(end)?
     {
-        return Err(HistoryProblem::new(reader.line(), format!("missing `{end}` at the end of the file")));
+        return Err(HistoryProblem::new(
+            reader.line(),
+            format!("missing `{end}` at the end of the file"),
+        ));
     }
     match reader.peek()? {
         None => Ok(forms),
-        Some(c) => Err(HistoryProblem::new(reader.line(), format!("unexpected `{c}` after the end of the history"))),
+        Some(c) => Err(HistoryProblem::new(
+            reader.line(),
+            format!("unexpected `{c}` after the end of the history"),
+        )),
     }
 }
 

@@ -80,8 +80,10 @@ impl Events {
         if let Some((_, since)) = self.open.insert(process, open) {
             return Err(HistoryProblem::new(
                 line,
-                format!("process {process} invokes an operation while the one from line {since} is \
-                     still open"),
+                format!(
+                    "process {process} invokes an operation while the one from line {since} is \
+                     still open"
+                ),
             ));
         }
         self.operations.push(Operation {

@@ -223,13 +223,18 @@ impl Meaning {
             (_, Some(kind)) if kind.takes_expect() => {
                 let items = if let Form::List(items) = inner { items.as_slice() } else { &[] };
                 let [from, to] = items else {
-                    return Err(format!("the value of `:{f}` should be [from to], found {}", inner.short()));
+                    return Err(format!(
+                        "the value of `:{f}` should be [from to], found {}",
+                        inner.short()
+                    ));
                 };
-                let to = value(to).ok_or_else(|| format!("`:{f}` with a new value of nil is not supported"))?;
+                let to = value(to)
+                    .ok_or_else(|| format!("`:{f}` with a new value of nil is not supported"))?;
                 kind.op(key, value(from), to)
             }
             (_, Some(kind)) if kind.takes_value() => {
-                let value = value(inner).ok_or_else(|| format!("`:{f}` needs a value, found nil"))?;
+                let value =
+                    value(inner).ok_or_else(|| format!("`:{f}` needs a value, found nil"))?;
                 kind.op(key, None, value)
             }
             (_, Some(kind)) => kind.op(key, None, Value::new()),
@@ -265,7 +270,9 @@ impl Meaning {
         });
         if !agrees {
             let open = open.map_or("", Op::name);
-            return Err(format!("found a completion of `:{f}`, but the open operation is `{open}`"));
+            return Err(format!(
+                "found a completion of `:{f}`, but the open operation is `{open}`"
+            ));
         }
         let (key, inner) = self.parts(form, open.map(Op::key))?;
         if let Some(open) = open

@@ -39,7 +39,10 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
     let model = hints.model.unwrap_or(Model::CasRegister);
     if !matches!(model, Model::CasRegister | Model::Register) {
         let name = model.name();
-        return Err(HistoryProblem::new(0, format!("this log describes a cas-register and cannot be checked with model `{name}`")));
+        return Err(HistoryProblem::new(
+            0,
+            format!("this log describes a cas-register and cannot be checked with model `{name}`"),
+        ));
     }
     Ok(Foreign { history, format: Format::JepsenLog, model, timed, keyed: false })
 }
@@ -63,7 +66,10 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
         None => matches!(f, ":read" | ":write" | ":cas"),
     };
     if kind != ":invoke" && !is_same {
-        return Err(format!("found a completion of `{f}`, but the open operation is `{}`", open.map_or("", name)));
+        return Err(format!(
+            "found a completion of `{f}`, but the open operation is `{}`",
+            open.map_or("", name)
+        ));
     }
     let found = match kind {
         ":invoke" => EventKind::Invoke(op(f, &value)?),

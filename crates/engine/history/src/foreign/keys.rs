@@ -42,10 +42,9 @@ pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys,
     let clients = || forms.iter().filter(|(_, form)| !is_nemesis(form));
     if let Some((line, _)) = clients().find(|(_, form)| form.get("key").is_some()) {
         return match known {
-            Some(false) => Err(HistoryProblem::new(
-                *line,
-                "this operation has a `:key`; remove --plain",
-            )),
+            Some(false) => {
+                Err(HistoryProblem::new(*line, "this operation has a `:key`; remove --plain"))
+            }
             _ => Ok(Keys::Field),
         };
     }
@@ -156,7 +155,9 @@ mod tests {
         let problem = decided(&["invoke read [0 nil]", "ok read [0 1]", "invoke read nil"]);
         let problem = problem.expect_err("both");
         assert_eq!(problem.line, 3, "{problem}");
-        assert!(problem.message.contains("nil has no key, but the value on line 1 has one: [0 nil]"));
+        assert!(
+            problem.message.contains("nil has no key, but the value on line 1 has one: [0 nil]")
+        );
         assert!(decided(&["invoke write 3", "invoke cas [0 [1 2]]"]).is_err());
         assert!(decided(&["invoke read [0 nil]", "ok read 3"]).is_err());
     }

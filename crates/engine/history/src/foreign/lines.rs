@@ -30,9 +30,8 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
             continue;
         }
         let wrong = |message: String| HistoryProblem::new(number, message);
-        let fields: Map<String, Json> = serde_json::from_str(line).map_err(|error| {
-            wrong(format!("column {}: expected a JSON object", error.column()))
-        })?;
+        let fields: Map<String, Json> = serde_json::from_str(line)
+            .map_err(|error| wrong(format!("column {}: expected a JSON object", error.column())))?;
         if let (Some(Json::String(kind)), false) = (fields.get("type"), fields.contains_key("k")) {
             return Err(wrong(other::json(kind, |name| fields.contains_key(name))));
         }
@@ -53,7 +52,9 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
 
 fn header(fields: Fields<'_>, line: u64) -> Result<Option<Value>, String> {
     if line != 1 || fields.text("squall")? != "history" {
-        return Err("the header must be on the first line and contain `\"squall\":\"history\"`".to_owned());
+        return Err(
+            "the header must be on the first line and contain `\"squall\":\"history\"`".to_owned()
+        );
     }
     let version = fields.text("v")?;
     if !version.starts_with("1.") {
@@ -127,7 +128,10 @@ impl State {
         at: u64,
     ) -> Result<(), String> {
         let Some(place) = self.open.remove(&id) else {
-            return Err(format!("operation c{}.{} completes but was not invoked", id.client, id.number));
+            return Err(format!(
+                "operation c{}.{} completes but was not invoked",
+                id.client, id.number
+            ));
         };
         let operation = &mut self.operations[place];
         operation.returned_at = at;
@@ -151,15 +155,19 @@ fn output(op: &Op, line: Fields<'_>) -> Result<Output, String> {
         (Answer::Value, Some(Json::Null)) => Ok(Output::Value(None)),
         (Answer::Value, Some(value)) => match json_bytes(value) {
             Some(bytes) => Ok(Output::Value(Some(bytes.into()))),
-            None => {
-                Err(format!("field `out` of `{name}` should be null, a string or {{\"hex\":\"...\"}}"))
-            }
+            None => Err(format!(
+                "field `out` of `{name}` should be null, a string or {{\"hex\":\"...\"}}"
+            )),
         },
-        (Answer::Value, None) => Err(format!("field `out` is missing: expected the value that `{name}` returned")),
+        (Answer::Value, None) => {
+            Err(format!("field `out` is missing: expected the value that `{name}` returned"))
+        }
         (Answer::Swapped, Some(Json::Bool(swapped))) => Ok(Output::Swapped(*swapped)),
         (Answer::Swapped, _) => Err(format!("field `out` of `{name}` should be true or false")),
         (Answer::Done, None) => Ok(Output::Done),
-        (Answer::Done, Some(_)) => Err(format!("unexpected field `out`: `{name}` returns no value")),
+        (Answer::Done, Some(_)) => {
+            Err(format!("unexpected field `out`: `{name}` returns no value"))
+        }
     }
 }
 

@@ -50,7 +50,11 @@ pub(super) fn invoke(model: &dyn Model, f: &str, key: Key, value: &Form) -> Resu
         Some(_) => Ok(Op::Call { key, call: text }),
         None => {
             let names: Vec<&str> = model.calls().iter().chain([&READ]).map(|k| k.name).collect();
-            Err(format!("model `{}` does not support `:{f}`: expected one of {}", model.name(), names.join(", ")))
+            Err(format!(
+                "model `{}` does not support `:{f}`: expected one of {}",
+                model.name(),
+                names.join(", ")
+            ))
         }
     }
 }
@@ -59,7 +63,10 @@ pub(super) fn invoke(model: &dyn Model, f: &str, key: Key, value: &Form) -> Resu
 pub(super) fn answer(f: &str, value: &Form, open: Option<&Op>) -> Result<EventKind, String> {
     let Some(call) = open.and_then(Op::call) else { return Ok(EventKind::Ok(Output::Done)) };
     if call.kind.name != f {
-        return Err(format!("found a completion of `:{f}`, but the open operation is `{}`", call.kind.name));
+        return Err(format!(
+            "found a completion of `:{f}`, but the open operation is `{}`",
+            call.kind.name
+        ));
     }
     if !call.kind.answers {
         return Ok(EventKind::Ok(Output::Done));
@@ -142,7 +149,12 @@ enum Part {
 
 /// Converts a transaction such as `[[:r x 1] [:w y 2]]` to the multi-register model's notation.
 fn steps(value: &Form, part: Part) -> Result<String, String> {
-    let wrong = || format!("the value of `:txn` should look like [[:r x nil] [:w y 2]], found {}", value.short());
+    let wrong = || {
+        format!(
+            "the value of `:txn` should look like [[:r x nil] [:w y 2]], found {}",
+            value.short()
+        )
+    };
     let Form::List(steps) = value else { return Err(wrong()) };
     let mut words_of = Vec::new();
     for step in steps {

@@ -80,7 +80,10 @@ fn operation(fields: Fields<'_>) -> Result<Operation, String> {
     let is_missing = |name| matches!(fields.get(name), None | Some(Json::Null));
     let (outcome, returned) = if is_missing("Output") {
         if fields.get("Output").is_none() && !is_missing("Return") {
-            return Err("found `Return` but no `Output`; use `\"Output\": null` for an unknown outcome".to_owned());
+            return Err(
+                "found `Return` but no `Output`; use `\"Output\": null` for an unknown outcome"
+                    .to_owned(),
+            );
         }
         (Outcome::Unknown("open".into()), u64::MAX)
     } else {
@@ -119,8 +122,9 @@ fn text(fields: Fields<'_>, name: &str) -> Result<Option<Value>, String> {
 fn op(input: Fields<'_>) -> Result<Op, String> {
     let key = text(input, "Key")?.ok_or("field `Key` is null")?;
     let name = input.text("Op")?;
-    let kind = OpKind::named(name)
-        .ok_or_else(|| format!("`Op` should be one of {}, found `{name}`", OpKind::NAMES.join(", ")))?;
+    let kind = OpKind::named(name).ok_or_else(|| {
+        format!("`Op` should be one of {}, found `{name}`", OpKind::NAMES.join(", "))
+    })?;
     let expect = if kind.takes_expect() { text(input, "Expect")? } else { None };
     let value = match kind.takes_value() {
         true => text(input, "Value")?.ok_or("field `Value` is null")?,

@@ -155,7 +155,8 @@ fn judged(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'sta
     });
     let model = model.and_then(|name| Model::all().find(|model| model.name() == name));
     let hints = FormatHints { model, ..FormatHints::default() };
-    let found = read(lines.collect::<String>().as_bytes(), &hints).expect("the history should parse");
+    let found =
+        read(lines.collect::<String>().as_bytes(), &hints).expect("the history should parse");
     let decision = crate::linearizability::decide(&found.history, Limits::new(100_000));
     (found.model.name(), decision == Decision::Yes)
 }

@@ -16,27 +16,28 @@
 //! Locks, and compare-and-swaps that returned false, have their own rules. If no rule applies, the
 //! claim is [`Claim::NoOrder`].
 
-mod unwritten;
-
 use squall_system::{Change, Output};
-use unwritten::{never_made, repeated};
 
 use super::claim::{Claim, Kind};
-use super::lock;
-use super::model::{expected_by, seen_by};
-use super::origin::{
-    self, Content, LastMade, confirms, failed, is_before, made, observed, rules_out, since,
+use super::describe::Vocabulary;
+use super::effects::{
+    self, Content, LastMade, appended, can_be_made, confirms, contains, expected_by, failed,
+    fewest_uses, is_before, made, observed, rules_out, seen_by, shown_too_often, since,
     swapped_from, takes,
 };
-use super::shrink::{Part, contains};
-use super::words::Vocabulary;
+use super::subhistory::Part;
+use crate::foreign::lock::{is_acquire, is_release};
 use crate::{Operation, Outcome, Violation};
 
 /// The maximum number of operations that a violation lists. Witnesses come first, followed by the
 /// most recent other operations.
 const OPS_MAX: usize = 64;
+
 /// The maximum number of candidates to examine for one explanation.
 const SUSPECTS_MAX: usize = 64;
+
+/// The number of recent acquisitions to consider when looking for a lock's holder.
+const HOLDERS_MAX: usize = 64;
 
 /// Builds the violation that reports `claim` about the last response of `part`.
 pub(super) fn violation(part: &Part<'_>, claim: &Claim, words: Vocabulary) -> Violation {
@@ -59,7 +60,7 @@ pub(super) fn claim(part: &Part<'_>, all: &[&Operation]) -> Claim {
     let last = part.last();
     let found = match (Vocabulary::of(part.initial, all), observed(last)) {
         (_, None) => unchanged(last, part, all),
-        (Vocabulary::Lock, _) => lock::claim(last, &part.operations, all),
+        (Vocabulary::Lock, _) => lock_claim(last, &part.operations, all),
         (Vocabulary::Store, Some(seen)) => of_store(last, seen, part, all),
     };
     found.unwrap_or_else(|| {
@@ -215,7 +216,7 @@ fn beside(
         is_over && o.id != last.id && observed(o).is_some_and(|value| value != seen)
     };
     part.operations.iter().filter(is_beside).take(SUSPECTS_MAX).find_map(|other| {
-        let of_other = origin::since(other, observed(other)?, part.initial, all);
+        let of_other = effects::since(other, observed(other)?, part.initial, all);
         (of_other.until < last.invoked_seq).then(|| Claim::Beside {
             other: (*other).clone(),
             since: since.seer.into_iter().chain(of_other.seer).cloned().collect(),
@@ -293,4 +294,148 @@ fn shows(write: &Operation, seen: Content<'_>) -> bool {
             (front, seen) => front == seen,
         },
     }
+}
+
+/// Diagnoses a value that no combination of operations can have produced before `last` returned.
+fn never_made<'a>(
+    last: &Operation,
+    seen: Content<'_>,
+    initial: Content<'a>,
+    all: &[&'a Operation],
+) -> Option<Claim> {
+    let Some(bytes) = seen else { return never_deleted(last, initial, all) };
+    let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
+    let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
+    if can_be_made(bytes, initial, happened.clone()) {
+        return None;
+    }
+    let with_failed = all.iter().filter(in_time).copied();
+    if can_be_made(bytes, initial, with_failed.clone()) {
+        let is_needed = |one: &Operation| {
+            let id = one.id;
+            !can_be_made(bytes, initial, with_failed.clone().filter(move |o| o.id != id))
+        };
+        let is_enough =
+            |one: &'a Operation| can_be_made(bytes, initial, happened.clone().chain([one]));
+        let related = |o: &&Operation| match o.op.change() {
+            Change::Append(end) => !end.is_empty() && contains(bytes, end),
+            _ => made(o).flatten().is_some_and(|front| bytes.starts_with(front)),
+        };
+        let suspects = with_failed.clone().filter(|o| failed(o)).filter(related);
+        let mut suspects = suspects.take(SUSPECTS_MAX);
+        if let Some(write) = suspects.find(|o| is_enough(o) || is_needed(o)) {
+            return Some(Claim::Failed(write.clone()));
+        }
+    }
+    let others = all.iter().copied().filter(|o| o.id != last.id && !failed(o));
+    Some(match can_be_made(bytes, initial, others.clone()) {
+        true => Claim::NotYetWritten(first_needed(last, others, &|operations| {
+            can_be_made(bytes, initial, operations.iter().copied())
+        })),
+        false => Claim::NeverWritten,
+    })
+}
+
+/// Diagnoses the observation of an absent key that existed initially and wasn't deleted in time.
+fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> Option<Claim> {
+    initial?;
+    let mut deletes: Vec<&Operation> = all.to_vec();
+    deletes.retain(|o| made(o) == Some(None));
+    let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq;
+    if deletes.iter().any(|o| !failed(o) && o.invoked_seq < last.returned_seq) {
+        return None;
+    }
+    if let Some(write) = deletes.iter().filter(in_time).find(|o| failed(o)) {
+        return Some(Claim::Failed((*write).clone()));
+    }
+    let later = deletes.iter().filter(|o| !failed(o)).min_by_key(|o| o.invoked_seq);
+    Some(later.map_or(Claim::NeverWritten, |later| Claim::NotYetWritten((*later).clone())))
+}
+
+/// Returns the last operation of the shortest prefix of `operations`, in invocation order, that
+/// satisfies `can_make`. The full list must satisfy it, and the operations invoked before `last`
+/// returned must not.
+fn first_needed<'a>(
+    last: &Operation,
+    operations: impl Iterator<Item = &'a Operation>,
+    can_make: &dyn Fn(&[&Operation]) -> bool,
+) -> Operation {
+    let mut operations: Vec<&Operation> = operations.collect();
+    operations.sort_by_key(|o| o.invoked_seq);
+    let mut low = operations.partition_point(|o| o.invoked_seq < last.returned_seq);
+    let mut high = operations.len();
+    while low + 1 < high {
+        let middle = usize::midpoint(low, high);
+        if can_make(&operations[..middle]) {
+            high = middle;
+        } else {
+            low = middle;
+        }
+    }
+    operations[high - 1].clone()
+}
+
+/// Diagnoses a value that contains a suffix more often than it was appended.
+fn repeated(
+    last: &Operation,
+    seen: Content<'_>,
+    initial: Content<'_>,
+    all: &[&Operation],
+) -> Option<Claim> {
+    let bytes = seen?;
+    let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
+    let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
+    let asked = appended(happened.clone());
+    for value in shown_too_often(bytes, &asked).into_iter().take(SUSPECTS_MAX) {
+        let times = fewest_uses(bytes, initial, happened.clone(), Some(value))?;
+        if times > asked[&value.len()][value] {
+            let appends_it =
+                |o: &&Operation| matches!(o.op.change(), Change::Append(end) if end == value);
+            let appends = happened.filter(appends_it).cloned().collect();
+            return Some(Claim::Repeated { appends, times });
+        }
+    }
+    None
+}
+
+/// Diagnoses an impossible acquire or release of a lock. `known` holds the operations of the
+/// counterexample, and `all` holds every operation on the lock.
+fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Option<Claim> {
+    swapped_from(last)?;
+    let is_same = |o: &&&Operation| {
+        o.id != last.id
+            && o.returned_seq < last.returned_seq
+            && swapped_from(o).is_some()
+            && is_acquire(&o.op) == is_acquire(&last.op)
+    };
+    let changes_back = |o: &&&Operation| !failed(o) && is_acquire(&o.op) != is_acquire(&last.op);
+    // Find the latest return of an opposite operation that could have preceded `last`.
+    let back = all.iter().filter(changes_back).filter(|o| o.invoked_seq < last.returned_seq);
+    let until = back.map(|o| o.returned_seq).max();
+    let is_sure = |other: &&Operation| {
+        let first = other.invoked_seq.min(last.invoked_seq);
+        until.is_none_or(|until| first > until)
+    };
+    let latest = |operations: &[&Operation]| {
+        operations.iter().filter(is_same).max_by_key(|o| o.returned_seq).copied().cloned()
+    };
+    let sure: Vec<&Operation> = all.iter().copied().filter(|o| is_sure(o)).collect();
+    if is_release(&last.op) {
+        return Some(Claim::NotHeld(latest(&sure)));
+    }
+    if let Some(holder) = latest(&sure) {
+        return Some(Claim::Held(holder));
+    }
+    // Fall back to the most recent holder whose own client hasn't tried to release the lock.
+    let keeps = |holder: &&Operation| {
+        let mine = |o: &&&Operation| o.id.client == holder.id.client && !failed(o);
+        let later = |o: &&&Operation| {
+            o.invoked_seq > holder.invoked_seq && o.invoked_seq < last.returned_seq
+        };
+        !all.iter().filter(mine).filter(later).any(|o| is_release(&o.op))
+    };
+    let mut holders: Vec<&Operation> = known.iter().filter(is_same).copied().collect();
+    holders.sort_by_key(|o| o.returned_seq);
+    let holder = holders.into_iter().rev().take(HOLDERS_MAX).find(keeps);
+    holder.cloned().map(Claim::Held)
 }

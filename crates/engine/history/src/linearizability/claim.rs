@@ -5,8 +5,8 @@
 
 use squall_system::{Output, Value};
 
-use super::origin::observed;
-use super::words::{Vocabulary, id, text, time};
+use super::describe::{Vocabulary, text, time};
+use super::effects::{observed, swapped_from};
 use crate::{Operation, Outcome, check};
 
 /// The maximum number of operations that a message lists by name.
@@ -150,7 +150,7 @@ impl Claim {
 
     /// Formats the second half of the message, which states the contradiction.
     fn against(&self, last: &Operation, words: Vocabulary) -> String {
-        let whose = |one: &Operation| format!("{}'s {}", id(one.id), words.asked(one));
+        let whose = |one: &Operation| format!("{}'s {}", one.id, words.asked(one));
         match self {
             Claim::NeverWritten => never_written(last),
             Claim::NotYetWritten(write) => {
@@ -169,18 +169,20 @@ impl Claim {
             Claim::Unchanged(None) => ", but no client had changed the key".to_owned(),
             Claim::Unchanged(Some(by)) => replaced(last, by, Kind::StaleRead, words),
             Claim::Held(holder) => {
-                let who = id(holder.id);
+                let who = holder.id;
                 format!(", but {who} had held it since {}", time(holder.returned_at))
             }
             Claim::NotHeld(None) => ", but no client held it".to_owned(),
             Claim::NotHeld(Some(other)) => {
-                let (who, at) = (id(other.id), time(other.returned_at));
+                let (who, at) = (other.id, time(other.returned_at));
                 format!(", but {who} had released it at {at} and no client acquired it in between")
             }
             Claim::NotInOrder(held) => {
                 let held = held.as_deref().map_or("nothing".to_owned(), text);
-                format!(", which no order of the calls explains; after the longest valid order, the \
-                     object holds {held}")
+                format!(
+                    ", which no order of the calls explains; after the longest valid order, the \
+                     object holds {held}"
+                )
             }
             Claim::NoOrder(others) => match others.as_slice() {
                 [] => ", which no order of the operations explains".to_owned(),
@@ -188,7 +190,10 @@ impl Claim {
                     let others: Vec<String> = others.iter().map(whose).collect();
                     format!(", which is impossible in any order with {}", others.join(", "))
                 }
-                others => format!(", which is impossible in any order with the {} other operations", others.len()),
+                others => format!(
+                    ", which is impossible in any order with the {} other operations",
+                    others.len()
+                ),
             },
         }
     }
@@ -209,14 +214,17 @@ fn repeated(last: &Operation, appends: &[Operation], times: usize, words: Vocabu
     let place = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
     let asked = words.asked(first);
     match appends {
-        [one] => format!(", {place} {}'s {asked} appears {times} times", id(one.id)),
+        [one] => format!(", {place} {}'s {asked} appears {times} times", one.id),
         many if many.len() <= NAMED_MAX => {
-            let who: Vec<String> = many.iter().map(|one| id(one.id)).collect();
+            let who: Vec<String> = many.iter().map(|one| one.id.to_string()).collect();
             let who = who.join(", ");
             format!(", {place} {asked} appears {times} times, although only {who} requested it")
         }
         many => {
-            format!(", {place} {asked} appears {times} times, although it was requested only {} times", many.len())
+            format!(
+                ", {place} {asked} appears {times} times, although it was requested only {} times",
+                many.len()
+            )
         }
     }
 }
@@ -229,8 +237,8 @@ fn replaced(last: &Operation, by: &Operation, kind: Kind, words: Vocabulary) -> 
         Kind::ValueCameBack if last.op.is_read() => format!(" again, after {seen} at {at}"),
         Kind::ValueCameBack => format!(", after {seen} at {at}"),
         Kind::NonMonotonicReads => format!(", although {seen} at {at}"),
-        _ if completed || super::origin::swapped_from(by).is_some() => {
-            format!(", but {}'s {} had completed at {at}", id(by.id), words.asked(by))
+        _ if completed || swapped_from(by).is_some() => {
+            format!(", but {}'s {} had completed at {at}", by.id, words.asked(by))
         }
         _ => format!(", but {seen} at {at}"),
     }

@@ -35,24 +35,24 @@
 //! operations and can stop at the first linearization that it finds. It is therefore the better
 //! choice for correct histories with many unknown outcomes.
 
-mod choices;
-mod optional;
-mod pending;
 mod visited;
 
-use optional::Optional;
-use pending::Pending;
+use super::limits::{Bounds, SearchResult, Watch};
+use super::model::{Action, JUNK, Model, State, Step};
 use visited::Visited;
-
-use super::effort::{SearchResult, Watch};
-use super::model::{Action, Model, State, Step};
-use super::search::Bounds;
 
 /// The fixed cost of visiting a configuration, in addition to one unit per operation examined.
 const CONFIGURATION_COST: u64 = 16;
 
 /// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 20;
+
+/// The largest number of groups for which [`Visited`] compares usage counts. With more groups, the
+/// counts are hashed into the fingerprint, so only identical configurations are skipped.
+const GROUPS_MAX: usize = 64;
+
+/// The sentinel node of the circular list.
+const HEAD: u32 = 0;
 
 /// A candidate for the next operation in the linearization.
 #[derive(Clone, Copy, Debug)]
@@ -309,4 +309,239 @@ fn mix(number: u64) -> u128 {
     };
     let low = round(number);
     u128::from(round(low ^ 0x5851_f42d_4c95_7f2d)) << 64 | u128::from(low)
+}
+
+impl Depth<'_> {
+    /// Pushes the operations that can be linearized next onto `choices`: completed operations in
+    /// order of their deadlines, then optional ones. Of several operations with the same canonical
+    /// action, only the one with the earliest deadline is pushed.
+    fn offer(&mut self) {
+        let start = self.choices.len();
+        let mut actions: Vec<(Action, u32, Choice)> = Vec::new();
+        let mut last = None;
+        while let Some(place) = self.pending.after(last).filter(|&place| place != self.now) {
+            last = Some(place);
+            let Step { action, deadline, .. } = self.step_at(place);
+            let is_useless = action.is_pure() || self.is_owed && matches!(action, Action::Write(_));
+            if is_useless || self.apply(action).is_none() {
+                continue;
+            }
+            let action = self.canonical_action(action);
+            let choice = Choice::Required(self.model.endpoints[place as usize].step);
+            match actions.iter_mut().find(|(same, ..)| *same == action) {
+                Some(known) if known.1 <= deadline => {}
+                Some(known) => *known = (action, deadline, choice),
+                None => actions.push((action, deadline, choice)),
+            }
+        }
+        actions.sort_by_key(|(_, deadline, _)| *deadline);
+        for number in 0..self.optional.groups.len() as u32 {
+            let group = &self.optional.groups[number as usize];
+            let action = self.canonical_action(group.action);
+            if group.is_available(self.now)
+                && self.is_of_use(group.action)
+                && actions.iter().all(|(same, ..)| *same != action)
+            {
+                actions.push((action, u32::MAX, Choice::Optional(number)));
+            }
+        }
+        self.cost += actions.len() as u64;
+        self.choices.truncate(start);
+        self.choices.extend(actions.into_iter().map(|(_, _, choice)| choice));
+    }
+
+    fn step_at(&self, place: u32) -> Step {
+        self.model.steps[self.model.endpoints[place as usize].step as usize]
+    }
+
+    /// Returns whether it is worth linearizing an optional operation now. It must change the state,
+    /// and some operation that can come next must depend on the new state.
+    fn is_of_use(&self, action: Action) -> bool {
+        if self.is_owed && matches!(action, Action::Write(_)) || self.is_dead(action) {
+            return false;
+        }
+        self.apply(action).is_some_and(|state| state != self.state && self.is_seen(state))
+    }
+
+    /// Returns whether any operation that can be linearized next could observe `state`.
+    fn is_seen(&self, state: State) -> bool {
+        let sees = |action: Action| match action {
+            Action::Read(seen) | Action::Swap(seen, _) => seen == state,
+            Action::Differ(other) => other != state,
+            Action::Append(_) => true,
+            Action::Write(_) => false,
+        };
+        let mut last = None;
+        while let Some(place) = self.pending.after(last).filter(|&place| place != self.now) {
+            last = Some(place);
+            if sees(self.step_at(place).action) {
+                return true;
+            }
+        }
+        let mut groups = self.optional.groups.iter();
+        groups.any(|group| sees(group.action) && group.is_available(self.now))
+    }
+
+    /// Returns whether an optional operation with this action can no longer affect any response.
+    fn is_dead(&self, action: Action) -> bool {
+        let is_junk = match action {
+            Action::Swap(from, _) if self.canonical(from) == JUNK => return true,
+            Action::Write(to) | Action::Swap(_, to) => self.canonical(to) == JUNK,
+            Action::Append(suffix) => self.model.suffix_needed[suffix as usize] < self.now,
+            Action::Read(_) | Action::Differ(_) => true,
+        };
+        is_junk && self.model.differ_until.is_none_or(|until| until < self.now)
+    }
+
+    /// Maps `state` to [`UNOBSERVED`] if no remaining operation depends on it.
+    fn canonical(&self, state: State) -> State {
+        if self.model.needed[state as usize] < self.now { JUNK } else { state }
+    }
+
+    /// Canonicalizes the state that `action` writes. Operations with equal canonical actions are
+    /// interchangeable for the rest of the search.
+    fn canonical_action(&self, action: Action) -> Action {
+        match action {
+            Action::Write(to) => Action::Write(self.canonical(to)),
+            Action::Swap(from, to) => Action::Swap(from, self.canonical(to)),
+            other => other,
+        }
+    }
+
+    /// Returns the canonical state after `action`, or `None` if the current state doesn't allow it.
+    fn apply(&self, action: Action) -> Option<State> {
+        let state = self.model.apply(action, self.state)?;
+        Some(self.canonical(state))
+    }
+}
+
+/// Optional operations that have the same action.
+///
+/// Members are interchangeable once they have been invoked, so they are always used in invocation
+/// order, and a count is enough to record which ones have been linearized.
+#[derive(Debug)]
+struct Group {
+    action: Action,
+    /// Endpoint positions of the members' invocations, ascending.
+    calls: Vec<u32>,
+    /// The number of members that have been linearized.
+    used: u32,
+}
+
+impl Group {
+    /// Returns whether an unused member was invoked before endpoint `now`.
+    fn is_available(&self, now: u32) -> bool {
+        self.calls.get(self.used as usize).is_some_and(|&call| call < now)
+    }
+}
+
+/// The optional operations of a key, grouped by action.
+#[derive(Debug)]
+struct Optional {
+    groups: Vec<Group>,
+    /// Whether the groups are few and small enough for [`Visited`] to compare their usage counts.
+    is_compared: bool,
+}
+
+impl Optional {
+    /// Groups the optional operations of `model` that can change an observable state.
+    fn new(model: &Model) -> Optional {
+        let mut calls: Vec<(Action, u32)> = model
+            .steps
+            .iter()
+            .filter(|step| step.deadline == u32::MAX && !step.unnoticed && !step.action.is_pure())
+            .map(|step| (step.action, step.call))
+            .collect();
+        calls.sort_unstable();
+        let mut groups: Vec<Group> = Vec::new();
+        for (action, call) in calls {
+            match groups.last_mut().filter(|group| group.action == action) {
+                Some(group) => group.calls.push(call),
+                None => groups.push(Group { action, calls: vec![call], used: 0 }),
+            }
+        }
+        let is_counted = |group: &Group| group.calls.len() <= usize::from(u16::MAX);
+        let is_compared = groups.len() <= GROUPS_MAX && groups.iter().all(is_counted);
+        Optional { groups, is_compared }
+    }
+
+    /// Marks the next member of `group` as linearized.
+    fn take(&mut self, group: u32) {
+        self.groups[group as usize].used += 1;
+    }
+
+    /// Undoes [`OptionalOps::take`].
+    fn put_back(&mut self, group: u32) {
+        self.groups[group as usize].used -= 1;
+    }
+
+    /// Returns the number of members of `group` that have been linearized.
+    fn used(&self, group: u32) -> u32 {
+        self.groups[group as usize].used
+    }
+}
+
+/// The completed operations that have not been linearized yet, as a doubly linked list of their
+/// endpoints in time order. Node `n + 1` represents endpoint `n`.
+///
+/// An operation can be linearized next if its invocation precedes the first return in the list. A
+/// removed node keeps its links, so backtracking can reinsert it in constant time, provided that
+/// nodes are reinserted in reverse order of removal (Knuth's "dancing links").
+#[derive(Debug)]
+struct Pending {
+    next: Vec<u32>,
+    previous: Vec<u32>,
+    /// The number of operations in the list.
+    left: u32,
+}
+
+impl Pending {
+    /// Creates a list of all completed operations of `model`.
+    fn new(model: &Model) -> Pending {
+        let nodes = model.endpoints.len() + 1;
+        let (mut next, mut previous) = (vec![HEAD; nodes], vec![HEAD; nodes]);
+        let (mut last, mut left) = (HEAD, 0);
+        for (place, endpoint) in model.endpoints.iter().enumerate() {
+            if model.steps[endpoint.step as usize].deadline == u32::MAX {
+                continue;
+            }
+            let node = place as u32 + 1;
+            next[last as usize] = node;
+            previous[node as usize] = last;
+            last = node;
+            left += u32::from(endpoint.returns);
+        }
+        next[last as usize] = HEAD;
+        previous[HEAD as usize] = last;
+        Pending { next, previous, left }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.left == 0
+    }
+
+    /// Returns the endpoint that follows `endpoint`, or the first one if `endpoint` is `None`.
+    fn after(&self, endpoint: Option<u32>) -> Option<u32> {
+        self.next[endpoint.map_or(HEAD, |place| place + 1) as usize].checked_sub(1)
+    }
+
+    /// Unlinks the operation with the given invocation and return endpoints.
+    fn take(&mut self, call: u32, deadline: u32) {
+        for node in [call + 1, deadline + 1] {
+            let (before, after) = (self.previous[node as usize], self.next[node as usize]);
+            self.next[before as usize] = after;
+            self.previous[after as usize] = before;
+        }
+        self.left -= 1;
+    }
+
+    /// Reinserts the most recently removed operation.
+    fn put_back(&mut self, call: u32, deadline: u32) {
+        for node in [deadline + 1, call + 1] {
+            let (before, after) = (self.previous[node as usize], self.next[node as usize]);
+            self.next[before as usize] = node;
+            self.previous[after as usize] = node;
+        }
+        self.left += 1;
+    }
 }

@@ -1,111 +1,937 @@
-//! Configurations of the frontier search, and the dominance relation between them.
+//! The frontier search: a single pass over the history that tracks every viable partial
+//! linearization.
 //!
-//! A configuration summarizes a partial linearization. It records the key's state, and one of three
-//! statuses for every open operation:
+//! This is just-in-time linearization (Lowe, "Testing for Linearizability", 2017), run
+//! breadth-first. The search visits the endpoints in time order and maintains a set of
+//! [`Configuration`]s, the *frontier*. An invocation only gives the operation a slot. At a return,
+//! every configuration that hasn't linearized the returning operation is expanded with sequences of
+//! open operations that end with it. Configurations that can't be expanded are dropped.
 //!
-//! * *done*: the operation has been linearized;
-//! * *not done*: it must still be linearized before it returns;
-//! * *either*: both are possible.
+//! The invariant is that, if the whole history has a linearization, some configuration in the
+//! frontier can be extended to one, and that every configuration corresponds to a valid
+//! linearization of the operations that have returned. The history is therefore linearizable if and
+//! only if the frontier never becomes empty.
 //!
-//! The third status lets one configuration stand for many. Suppose that `put 1`, `put 2` and
-//! `put 3` are open, and `put 3` is linearized. Each of the other two may have taken effect just
-//! before it, where nobody could see it, or may take effect later. Marking both as *either*
-//! replaces four configurations with one. An optional operation is *either* from its invocation,
-//! because it doesn't have to take effect at all.
+//! # Example
+//!
+//! ```text
+//! A: |----------- put 1 -----------|
+//! B:    |-- put 2 --|
+//! C:                   |- get 1 -|
+//! D:                                  |- get 2 -|
+//! ```
+//!
+//! | Return of | Frontier afterward |
+//! |---|---|
+//! | B | state 2; A was either overwritten by B or is still to come |
+//! | C | state 1; A is done, because only A can explain C |
+//! | A | state 1 |
+//! | D | empty: no open operation writes 2, so the history is not linearizable |
+//!
+//! (The last rule below detects this violation earlier, at C's return.)
+//!
+//! # Pruning
+//!
+//! With `k` open operations and `s` states, the frontier is bounded by a function that is
+//! exponential in `k` and linear in `s`, and for fixed `k` and `s` the running time is linear in
+//! the length of the history. The following rules keep the frontier small in practice. Each
+//! discards a configuration only if a remaining one is at least as good.
+//!
+//! * Reads and mismatches are linearized as soon as the state satisfies them. They don't change the
+//!   state, so waiting has no benefit.
+//! * A write marks the other open writes and appends as "either", since it may have overwritten
+//!   them before anyone saw them.
+//! * Another operation is linearized ahead of the returning one only if some open operation depends
+//!   on its result. Otherwise it can wait, or be overwritten.
+//! * Of several operations with the same action, the one with the earliest deadline is used first,
+//!   which leaves the most freedom.
+//! * The search doesn't overwrite a state that some operation still has to observe, unless a
+//!   remaining operation can restore it.
+//!
+//! # Optional operations
+//!
+//! An optional operation never returns, so it could occupy one of the 128 slots forever. Three
+//! mechanisms prevent that:
+//!
+//! * It is dropped once it can no longer affect a response.
+//! * A write of a value that nobody observes can only serve to explain a mismatch. Such writes are
+//!   interchangeable, so they move to a *pool*, and each configuration just counts how many it has
+//!   used.
+//! * If every configuration has several unused operations with the same action, further ones are
+//!   *deferred* without a slot. If an expansion uses up all that have slots, deferred ones are
+//!   promoted and the expansion is repeated.
+//!
+//! If the slots still run out, the result is [`SearchResult::OutOfSlots`], never a wrong verdict.
 
-use super::model::{JUNK, State};
+mod configuration;
 
-/// A bit set of slots. Each open operation occupies one slot.
-pub(super) type Slots = u128;
+use super::limits::{Bounds, SearchResult, Watch};
+use super::model::{Action, JUNK, Model, State, Step};
+use configuration::{Configuration, Frontier, SLOTS_MAX, Slots};
 
-/// The number of open operations that the frontier search can track at once.
-pub(super) const SLOTS_MAX: u32 = Slots::BITS;
+/// The amount of work between calls to the progress callback.
+const REPORT_EVERY: u64 = 1 << 14;
 
-/// A summary of one way to linearize the history so far. `done` and `either` are disjoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Configuration {
-    /// The key's value after the linearized operations.
-    pub(super) state: State,
-    /// The open operations that have been linearized.
-    pub(super) done: Slots,
-    /// The open operations that may be treated as linearized or not, whichever is needed later.
-    pub(super) either: Slots,
-    /// The number of operations taken from the pool, which holds optional writes of unobserved
-    /// values.
-    pub(super) spent: u32,
+/// When more slots than this are taken, optional swaps that could only explain a mismatch are
+/// dropped, at the cost of completeness.
+const SLOTS_TIGHT: u32 = 96;
+
+/// An optional operation is deferred if every configuration has at least this many unused ones with
+/// the same action.
+const SPARE_MIN: u32 = 4;
+
+/// A resumable frontier search over the operations on one key.
+#[derive(Debug)]
+pub(super) struct Search<'a> {
+    model: &'a Model,
+    frontier: Frontier,
+    open: Vec<OpenOperation>,
+    /// The operation in each slot. Entries for slots that aren't in `taken` are stale.
+    slots: Vec<OpenOperation>,
+    taken: Slots,
+    pure: Slots,
+    /// The slots of writes and appends, whose effects a later write can erase.
+    hidden: Slots,
+    /// Optional operations that have been invoked but have no slot yet.
+    waiting: Vec<Waiting>,
+    /// The number of pooled writes. See [`Configuration::pool_used`].
+    pool: u32,
+    /// Whether an optional operation has received a slot since the last call to `simplify`.
+    is_mixed: bool,
+    future: Future,
+    now: u32,
+    /// Whether every [`Action::Mismatch`] has returned. From then on, [`UNOBSERVED`] can't help to
+    /// explain any response.
+    junk_is_worst: bool,
+    /// Whether potentially useful operations were dropped to free slots. If so, an empty frontier
+    /// doesn't prove a violation.
+    gave_up: bool,
+    /// The position of the next endpoint to process.
+    next: usize,
+    /// The work done in the current turn.
+    cost: u64,
 }
 
-impl Configuration {
-    /// Returns whether every continuation of `other` is also a continuation of `self`.
-    ///
-    /// `pure` holds the slots of operations that don't change the state; having linearized one of
-    /// these is never a disadvantage. `no_mismatch_left` means that no remaining response requires
-    /// the key to differ from some value. In that case any state is at least as good as
-    /// [`UNOBSERVED`], and the pool is irrelevant.
-    pub(super) fn covers(&self, other: &Configuration, pure: Slots, junk_is_worst: bool) -> bool {
-        let state_covers = self.state == other.state || junk_is_worst && other.state == JUNK;
-        let spares = self.spent <= other.spent || junk_is_worst;
-        let differs = self.done ^ other.done | other.either;
-        state_covers
-            && spares
-            && differs & !self.either & !pure == 0
-            && other.done & !self.done & pure == 0
+impl<'a> Search<'a> {
+    pub(super) fn new(model: &'a Model) -> Self {
+        let mut frontier = Frontier::default();
+        let start = Configuration { state: model.initial, done: 0, either: 0, spent: 0 };
+        frontier.add(start, 0, false);
+        Search {
+            model,
+            frontier,
+            open: Vec::new(),
+            slots: Vec::new(),
+            taken: 0,
+            pure: 0,
+            hidden: 0,
+            waiting: Vec::new(),
+            pool: 0,
+            is_mixed: false,
+            future: Future::new(model),
+            now: 0,
+            junk_is_worst: false,
+            gave_up: false,
+            next: 0,
+            cost: 0,
+        }
     }
-}
 
-/// A set of configurations in which none dominates another.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Frontier {
-    list: Vec<Configuration>,
-    /// The work done on this set: one unit per insertion attempt, plus one per 16 comparisons.
-    pub(super) cost: u64,
-}
+    /// Returns the work done by the most recent call to [`FrontierSearch::run`].
+    pub(super) fn cost(&self) -> u64 {
+        self.cost
+    }
 
-impl Frontier {
-    /// Adds `new` and removes the configurations that it dominates. Returns `false`, without
-    /// changing the set, if an existing configuration dominates `new`.
-    pub(super) fn add(&mut self, new: Configuration, pure: Slots, junk_is_worst: bool) -> bool {
-        self.cost += 1 + self.list.len() as u64 / 16;
-        if self.list.iter().any(|old| old.covers(&new, pure, junk_is_worst)) {
+    /// Returns the number of endpoints processed so far.
+    pub(super) fn done(&self) -> usize {
+        self.next
+    }
+
+    /// Returns the memory that the frontier occupies between turns, in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        self.frontier.bytes()
+    }
+
+    /// Continues the search within `bounds`. Returns `None` if the turn ended without a result; the
+    /// next call then restarts the endpoint that was interrupted.
+    pub(super) fn run(&mut self, bounds: Bounds, watch: &mut Watch<'_>) -> Option<SearchResult> {
+        let endpoints = self.model.endpoints.len();
+        let mut reported = 0;
+        self.cost = 0;
+        while self.next < endpoints {
+            let endpoint = self.model.endpoints[self.next];
+            if self.model.steps[endpoint.step as usize].unnoticed {
+                self.next += 1;
+                continue;
+            }
+            self.now = self.next as u32;
+            let explained = if endpoint.returns {
+                let done = self.next as u64;
+                self.returned(endpoint.step, bounds, &mut || watch(done, endpoints as u64))
+            } else {
+                self.invoke(endpoint.step).then_some(()).ok_or(SearchResult::TooOpen)
+            };
+            match explained {
+                Ok(()) => {}
+                Err(SearchResult::Spent) => return None,
+                Err(answer) => return Some(answer),
+            }
+            if self.frontier.list().is_empty() {
+                return Some(if self.gave_up { SearchResult::TooOpen } else { SearchResult::No });
+            }
+            self.next += 1;
+            if self.next.is_multiple_of(1024) || self.cost - reported > REPORT_EVERY {
+                reported = self.cost;
+                if !watch(self.next as u64, endpoints as u64) {
+                    return Some(SearchResult::Stopped);
+                }
+            }
+            if self.cost >= bounds.cost {
+                return None;
+            }
+        }
+        Some(SearchResult::Yes)
+    }
+
+    /// Maps `state` to [`UNOBSERVED`] if no remaining operation depends on it.
+    fn canonical(&self, state: State) -> State {
+        if self.model.needed[state as usize] < self.now { JUNK } else { state }
+    }
+
+    /// Returns the state after `action`, or `None` if `state` violates its precondition.
+    fn apply(&self, action: Action, state: State) -> Option<State> {
+        let after = self.model.apply(action, state)?;
+        // A pure action must return `state` itself, because `settle` compares the two.
+        Some(if action.is_pure() { after } else { self.canonical(after) })
+    }
+
+    /// Linearizes `open` if that leaves the state unchanged. A read or mismatch becomes done. Any
+    /// other operation becomes "either", because it may be more useful later.
+    fn settle(&self, configuration: &mut Configuration, open: OpenOperation) {
+        if (configuration.done | configuration.either) & open.bit() != 0 {
+            return;
+        }
+        if self.apply(open.action, configuration.state) == Some(configuration.state) {
+            match open.action {
+                Action::Read(_) | Action::Differ(_) => configuration.done |= open.bit(),
+                _ => configuration.either |= open.bit(),
+            }
+        }
+    }
+
+    /// Processes an invocation. Returns `false` if the operation needs a slot and none is free.
+    fn invoke(&mut self, step: u32) -> bool {
+        self.waits(step) || self.open(step)
+    }
+
+    /// Assigns a slot to an operation and adds it to every configuration. Returns `false` if no
+    /// slot is free.
+    fn open(&mut self, step: u32) -> bool {
+        let Step { action, deadline, .. } = self.model.steps[step as usize];
+        self.future.invoked(self.model.steps[step as usize]);
+        let slot = (!self.taken).trailing_zeros();
+        if slot >= SLOTS_MAX {
             return false;
         }
-        self.list.retain(|old| !new.covers(old, pure, junk_is_worst));
-        self.list.push(new);
+        let open = OpenOperation { slot, step, action, deadline };
+        self.taken |= open.bit();
+        match action {
+            Action::Read(_) | Action::Differ(_) => self.pure |= open.bit(),
+            Action::Write(_) | Action::Append(_) => self.hidden |= open.bit(),
+            Action::Swap(..) => {}
+        }
+        self.is_mixed |= open.is_optional();
+        self.open.push(open);
+        if self.slots.len() <= slot as usize {
+            self.slots.resize(slot as usize + 1, open);
+        }
+        self.slots[slot as usize] = open;
+        let mut list = std::mem::take(self.frontier.list_mut());
+        for configuration in &mut list {
+            if open.is_optional() {
+                configuration.either |= open.bit();
+            } else {
+                self.settle(configuration, open);
+            }
+        }
+        *self.frontier.list_mut() = list;
         true
     }
 
-    /// Returns the allocated memory in bytes.
-    pub(super) fn bytes(&self) -> u64 {
-        (self.list.capacity() * size_of::<Configuration>()) as u64
+    /// Processes a return, replacing the frontier with the configurations in which the operation
+    /// has been linearized.
+    ///
+    /// # Errors
+    ///
+    /// Returns the limit that interrupted the expansion. The operation then remains open, and the
+    /// call can be repeated.
+    fn returned(
+        &mut self,
+        step: u32,
+        bounds: Bounds,
+        watch: &mut dyn FnMut() -> bool,
+    ) -> Result<(), SearchResult> {
+        self.forget();
+        if !self.call_spare() {
+            return Err(SearchResult::TooOpen);
+        }
+        let place = self
+            .open
+            .iter()
+            .position(|open| open.step == step)
+            .expect("an operation is invoked before it returns");
+        let returning = self.open[place];
+        let next = loop {
+            let mut next = Frontier::default();
+            let mut missed = vec![false; self.waiting.len()];
+            let work = self.sort_out(returning, &mut next);
+            let led = if work.list().is_empty() {
+                Ok(())
+            } else {
+                let left = Bounds { cost: bounds.cost.saturating_sub(self.cost), ..bounds };
+                self.lead_on(work, &mut next, returning, left, &mut missed, watch)
+            };
+            self.cost += next.cost;
+            led?;
+            if !missed.contains(&true) {
+                break next;
+            }
+            // Some configuration ran out of optional operations. Promote deferred ones and retry.
+            if !self.call_missed(&missed) {
+                return Err(SearchResult::TooOpen);
+            }
+        };
+        self.open.remove(place);
+        self.free(returning.bit());
+        self.frontier = next;
+        Ok(())
     }
 
-    pub(super) fn pop(&mut self) -> Option<Configuration> {
-        self.list.pop()
+    /// Adds the configurations that have already linearized `returning` to `next`, and returns the
+    /// ones that need expansion. A configuration in which it is "either" can end up in both.
+    fn sort_out(&self, returning: OpenOperation, next: &mut Frontier) -> Frontier {
+        let bit = returning.bit();
+        let mut work = Frontier::default();
+        for &configuration in self.frontier.list() {
+            if configuration.done & bit != 0 {
+                self.keep(next, configuration, bit);
+            } else if configuration.either & bit != 0 {
+                let hidden = Configuration { either: configuration.either & !bit, ..configuration };
+                if !self.is_hidden_for_good(&hidden, returning) {
+                    self.keep(next, hidden, bit);
+                }
+                if self.may_be_seen(returning.action) {
+                    work.add(configuration, self.pure, self.junk_is_worst);
+                }
+            } else {
+                work.add(configuration, self.pure, self.junk_is_worst);
+            }
+        }
+        work
     }
 
-    pub(super) fn list(&self) -> &[Configuration] {
-        &self.list
+    fn free(&mut self, slots: Slots) {
+        self.taken &= !slots;
+        self.pure &= !slots;
+        self.hidden &= !slots;
     }
 
-    /// Returns the configurations for modification, without dominance checks.
-    pub(super) fn list_mut(&mut self) -> &mut Vec<Configuration> {
-        &mut self.list
+    fn keep(&self, next: &mut Frontier, mut configuration: Configuration, bit: Slots) {
+        configuration.done &= !bit;
+        configuration.either &= !bit;
+        next.add(configuration, self.pure & !bit, self.junk_is_worst);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl Search<'_> {
+    /// Expands the configurations in `work` with sequences of open operations until `returning` is
+    /// linearized, and adds the results to `next`.
+    ///
+    /// Sets `exhausted[i]` if some configuration has used every slotted operation with the same
+    /// action as `self.deferred[i]`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the limit that interrupted the expansion.
+    fn lead_on(
+        &self,
+        mut work: Frontier,
+        next: &mut Frontier,
+        returning: OpenOperation,
+        bounds: Bounds,
+        missed: &mut [bool],
+        watch: &mut dyn FnMut() -> bool,
+    ) -> Result<(), SearchResult> {
+        let mut reported = 0;
+        let mut reached = work.clone();
+        let groups = self.groups();
+        let reacting = self.reacting();
+        let bound = self.held_until(returning);
+        let spare = self.slots_of_waiting();
+        while let Some(from) = work.pop() {
+            for (missed, slots) in missed.iter_mut().zip(&spare) {
+                *missed |= slots & !from.done == 0;
+            }
+            let in_slots = groups.iter().flat_map(|&group| {
+                let left = group & !from.done;
+                [left & from.either, left & !from.either]
+            });
+            let from_pool = (from.spent < self.pool).then(Self::pooled);
+            for open in in_slots.filter_map(|slots| self.earliest(slots)).chain(from_pool) {
+                let Some(state) = self.apply(open.action, from.state) else { continue };
+                if open.slot != returning.slot
+                    && !self.is_worth(&from, open, returning, state, bound, &reacting)
+                {
+                    continue;
+                }
+                let Some(to) = self.after(&from, open, state) else { continue };
+                if to.done & returning.bit() != 0 {
+                    self.keep(next, to, returning.bit());
+                } else if reached.add(to, self.pure, self.junk_is_worst) {
+                    work.list_mut().push(to);
+                }
+            }
+            let cost = reached.cost + next.cost;
+            if cost > bounds.cost {
+                next.cost = cost;
+                return Err(SearchResult::Spent);
+            }
+            if cost - reported > REPORT_EVERY {
+                reported = cost;
+                if !watch() {
+                    return Err(SearchResult::Stopped);
+                }
+                if reached.bytes() + work.bytes() + next.bytes() > bounds.bytes {
+                    return Err(SearchResult::Full);
+                }
+            }
+        }
+        next.cost += reached.cost;
+        Ok(())
+    }
 
-    #[test]
-    fn either_way_covers_both_ways() {
-        let configuration = |done, either| Configuration { state: 3, done, either, spent: 0 };
-        let either = configuration(0, 0b1);
-        assert!(either.covers(&configuration(0b1, 0), 0, false));
-        assert!(either.covers(&configuration(0, 0), 0, false));
-        assert!(!configuration(0b1, 0).covers(&configuration(0, 0), 0, false));
-        assert!(configuration(0b1, 0).covers(&configuration(0, 0), 0b1, false));
-        assert!(!configuration(0, 0).covers(&configuration(0b1, 0), 0b1, false));
-        assert!(!configuration(0, 0).covers(&either, 0, false));
+    /// Returns the operations whose effect or response depends on the state, each with its slot
+    /// bit.
+    ///
+    /// The list includes one representative of each deferred action. Otherwise the expansion would
+    /// never reach a configuration that needs a deferred operation, and would not promote it.
+    fn reacting(&self) -> Vec<(Slots, OpenOperation)> {
+        let open = self.open.iter().map(|open| (open.bit(), *open));
+        let waiting = self.waiting().map(|action| {
+            (0, OpenOperation { slot: u32::MAX - 1, step: u32::MAX, action, deadline: u32::MAX })
+        });
+        let reacts = |open: &OpenOperation| !matches!(open.action, Action::Write(_));
+        open.chain(waiting).filter(|(_, open)| reacts(open)).collect()
+    }
+
+    /// Groups the open operations that change the state by canonical action. Groups are ordered by
+    /// their earliest deadline.
+    fn groups(&self) -> Vec<Slots> {
+        let mut order: Vec<OpenOperation> =
+            self.open.iter().filter(|open| !open.action.is_pure()).copied().collect();
+        order.sort_unstable_by_key(|open| (open.deadline, open.slot));
+        let mut groups: Vec<(Action, Slots)> = Vec::new();
+        for open in order {
+            let action = self.canonical_action(open);
+            match groups.iter_mut().find(|(same, _)| *same == action) {
+                Some((_, slots)) => *slots |= open.bit(),
+                None => groups.push((action, open.bit())),
+            }
+        }
+        groups.into_iter().map(|(_, slots)| slots).collect()
+    }
+
+    /// Returns the operation in `slots` that has the earliest deadline.
+    fn earliest(&self, slots: Slots) -> Option<OpenOperation> {
+        let opens = SlotIter(slots).map(|slot| self.slots[slot as usize]);
+        opens.min_by_key(|open| (open.deadline, open.slot))
+    }
+
+    /// Canonicalizes the state that an operation writes. Operations with equal canonical actions
+    /// are interchangeable for the rest of the search.
+    fn canonical_action(&self, open: OpenOperation) -> Action {
+        match open.action {
+            Action::Write(to) => Action::Write(self.canonical(to)),
+            Action::Swap(from, to) if open.is_optional() => Action::Swap(from, self.canonical(to)),
+            other => other,
+        }
+    }
+
+    /// Returns whether to try linearizing `open`, which produces `state`, before `returning`.
+    ///
+    /// This is always tried if `returning` is an append, whose result depends on everything before
+    /// it, or if `open` is a completed swap, whose expected state may never come back. Otherwise,
+    /// some operation in `dependents` must be able to use `state`.
+    ///
+    /// Even then, a write that only reads and mismatches depend on is postponed if it can just as
+    /// well follow `returning`. That is the case if neither the write nor its dependents return
+    /// before the value of `returning` has become dispensable. `bound` comes from
+    /// [`Self::held_until`].
+    fn is_worth(
+        &self,
+        from: &Configuration,
+        open: OpenOperation,
+        returning: OpenOperation,
+        state: State,
+        bound: (u32, u32),
+        reacting: &[(Slots, OpenOperation)],
+    ) -> bool {
+        if matches!(returning.action, Action::Append(_)) {
+            return true;
+        }
+        if matches!(open.action, Action::Swap(..)) && !open.is_optional() {
+            return true;
+        }
+        let mut reacts = false;
+        let mut deadline = open.deadline;
+        let mut can_wait = matches!(open.action, Action::Write(_));
+        for (bit, other) in reacting {
+            if other.slot == open.slot || from.done & bit != 0 {
+                continue;
+            }
+            match other.action {
+                Action::Read(seen) if seen == state => {
+                    reacts = true;
+                    deadline = deadline.min(other.deadline);
+                }
+                Action::Differ(value) if value != state => {
+                    reacts = true;
+                    deadline = deadline.min(other.deadline);
+                }
+                Action::Swap(value, _) if value == state => {
+                    reacts = true;
+                    can_wait = false;
+                }
+                Action::Append(suffix) => {
+                    let mut results = self.model.appended[state as usize].iter();
+                    if results.any(|(by, _)| *by == suffix) {
+                        reacts = true;
+                        can_wait = false;
+                    }
+                }
+                _ => {}
+            }
+        }
+        let (held, overwritten) = bound;
+        let alone = deadline > held && self.model.absent_at[state as usize] < deadline;
+        reacts && !(can_wait && (deadline > overwritten || alone))
+    }
+
+    /// Returns two bounds on how long the state after `returning` may have to stay current: the
+    /// last invocation of an operation that may need it, and the earliest return of a later write,
+    /// which overwrites it anyway.
+    fn held_until(&self, returning: OpenOperation) -> (u32, u32) {
+        let state = match returning.action {
+            Action::Read(state) | Action::Write(state) | Action::Swap(_, state) => state,
+            Action::Differ(_) | Action::Append(_) => return (u32::MAX, u32::MAX),
+        };
+        let held = self.model.held_until[self.canonical(state) as usize];
+        (held.max(self.now), self.model.overwritten[self.now as usize])
+    }
+
+    /// Returns the configuration after linearizing `open`, or `None` if that destroys a state that
+    /// is still needed.
+    fn after(
+        &self,
+        from: &Configuration,
+        open: OpenOperation,
+        state: State,
+    ) -> Option<Configuration> {
+        let mut to = Configuration { state, ..*from };
+        if open.slot == u32::MAX {
+            to.spent += 1;
+        } else {
+            to.done |= open.bit();
+            to.either &= !open.bit();
+        }
+        if matches!(open.action, Action::Write(_)) {
+            to.either |= self.hidden & !to.done;
+        }
+        self.settle_all(&mut to);
+        let leaves = state != from.state;
+        (!leaves || !self.is_missed(from.state, &to)).then_some(to)
+    }
+
+    /// Calls [`Self::settle`] for every open operation that is neither done nor "either".
+    fn settle_all(&self, configuration: &mut Configuration) {
+        for slot in SlotIter(self.taken & !(configuration.done | configuration.either)) {
+            self.settle(configuration, self.slots[slot as usize]);
+        }
+    }
+
+    /// Returns whether `action` writes an obsolete state or, for a swap, expects one.
+    fn is_unnoticed(&self, action: Action) -> bool {
+        match action {
+            Action::Write(to) => self.canonical(to) == JUNK,
+            Action::Swap(from, to) => [from, to].iter().any(|&s| self.canonical(s) == JUNK),
+            Action::Append(suffix) => self.model.suffix_needed[suffix as usize] < self.now,
+            Action::Read(_) | Action::Differ(_) => false,
+        }
+    }
+
+    /// Returns whether it can matter that `action` is linearized last, as opposed to being
+    /// overwritten.
+    fn may_be_seen(&self, action: Action) -> bool {
+        !self.junk_is_worst
+            || match action {
+                Action::Write(to) | Action::Swap(_, to) => self.canonical(to) != JUNK,
+                _ => true,
+            }
+    }
+
+    /// Returns whether treating the write `returning` as overwritten would lose a state that is
+    /// still needed.
+    fn is_hidden_for_good(&self, configuration: &Configuration, returning: OpenOperation) -> bool {
+        let Action::Write(to) = returning.action else { return false };
+        let mut without = *configuration;
+        without.done |= returning.bit();
+        configuration.state != to && self.is_missed(to, &without)
+    }
+
+    /// Returns whether some operation still has to observe `state`, although no remaining operation
+    /// can produce it.
+    fn is_missed(&self, state: State, configuration: &Configuration) -> bool {
+        if state == JUNK {
+            return false;
+        }
+        let made_by = &self.model.made_by[state as usize];
+        if self.future.will_be_made(state, made_by) {
+            return false;
+        }
+        let waiting = self.open.iter().filter(|open| configuration.done & open.bit() == 0);
+        let mut is_awaited = self.future.observers[state as usize] > 0;
+        for open in waiting {
+            match open.action {
+                Action::Read(seen) => is_awaited |= seen == state,
+                Action::Swap(from, to) => {
+                    if to == state {
+                        return false;
+                    }
+                    is_awaited |= from == state && !open.is_optional();
+                }
+                Action::Write(to) if to == state => return false,
+                Action::Append(suffix) if made_by.contains(&suffix) => return false,
+                _ => {}
+            }
+        }
+        is_awaited
+    }
+
+    /// Frees the slots of optional operations that no longer need one, canonicalizes obsolete
+    /// states, and merges the configurations that become equal as a result.
+    fn forget(&mut self) {
+        self.junk_is_worst = self.model.differ_until.is_none_or(|until| until < self.now);
+        let is_stale = |c: &Configuration| self.canonical(c.state) != c.state;
+        let is_stale = self.frontier.list().iter().any(is_stale);
+        let mut dead: Slots = 0;
+        if self.is_mixed || is_stale {
+            self.order_equals();
+        }
+        if self.is_mixed {
+            dead = self.dead();
+        }
+        let (useless, pooled) = self.useless();
+        let freed = dead | useless | pooled;
+        if freed == 0 && !is_stale && !self.is_mixed {
+            return;
+        }
+        self.is_mixed = false;
+        self.open.retain(|open| freed & open.bit() == 0);
+        self.free(freed);
+        self.pool += pooled.count_ones();
+        let old = std::mem::take(&mut self.frontier);
+        let mut new = Frontier::default();
+        for configuration in old.list() {
+            let mut to = Configuration {
+                state: self.canonical(configuration.state),
+                done: configuration.done & !freed,
+                either: configuration.either & !freed,
+                spent: configuration.spent + (configuration.done & pooled).count_ones(),
+            };
+            self.settle_all(&mut to);
+            new.add(to, self.pure, self.junk_is_worst);
+        }
+        self.cost += new.cost;
+        self.frontier = new;
+    }
+
+    /// Breaks the symmetry between optional operations with the same action. Only the number used
+    /// matters, so each configuration is rewritten to have used the lowest slots.
+    fn order_equals(&mut self) {
+        let mut groups: Vec<(Action, Slots)> = Vec::new();
+        for open in self.open.iter().filter(|open| open.is_optional()) {
+            let action = self.canonical_action(*open);
+            match groups.iter_mut().find(|(same, _)| *same == action) {
+                Some((_, slots)) => *slots |= open.bit(),
+                None => groups.push((action, open.bit())),
+            }
+        }
+        groups.retain(|(_, slots)| slots.count_ones() > 1);
+        for configuration in self.frontier.list_mut() {
+            for &(_, slots) in &groups {
+                let lowest = lowest(slots, (configuration.done & slots).count_ones());
+                configuration.done = configuration.done & !slots | lowest;
+                configuration.either = configuration.either & !slots | slots & !lowest;
+            }
+        }
+    }
+
+    /// Returns the optional swaps whose expected state no configuration holds and no operation can
+    /// produce.
+    fn dead(&self) -> Slots {
+        let is_dead = |open: &&OpenOperation| {
+            let Action::Swap(from, _) = open.action else { return false };
+            let made_by = &self.model.made_by[from as usize];
+            let makes = |other: &OpenOperation| match other.action {
+                Action::Write(to) | Action::Swap(_, to) => to == from,
+                Action::Append(suffix) => made_by.contains(&suffix),
+                Action::Read(_) | Action::Differ(_) => false,
+            };
+            open.is_optional()
+                && !self.future.will_be_made(from, made_by)
+                && !self.open.iter().any(makes)
+                && !self.frontier.list().iter().any(|c| c.state == from)
+        };
+        self.open.iter().filter(is_dead).fold(0, |dead, open| dead | open.bit())
+    }
+
+    /// Returns two sets of optional operations that no longer need a slot: those to drop, and those
+    /// to move to the pool.
+    fn useless(&mut self) -> (Slots, Slots) {
+        let all_done = self.frontier.list().iter().fold(Slots::MAX, |all, c| all & c.done);
+        let is_tight = self.taken.count_ones() > SLOTS_TIGHT;
+        let (mut useless, mut pooled) = (0, 0);
+        for open in self.open.iter().filter(|open| open.is_optional()) {
+            if all_done & open.bit() != 0 {
+                useless |= open.bit();
+            } else if self.is_unnoticed(open.action) {
+                match open.action {
+                    _ if self.junk_is_worst => useless |= open.bit(),
+                    // The swap either can't apply or replaces one unobserved value with another.
+                    Action::Swap(from, _) if self.canonical(from) == JUNK => useless |= open.bit(),
+                    Action::Swap(..) if is_tight => {
+                        useless |= open.bit();
+                        self.gave_up = true;
+                    }
+                    Action::Swap(..) => {}
+                    _ => pooled |= open.bit(),
+                }
+            }
+        }
+        (useless, pooled)
+    }
+
+    /// Returns a placeholder that represents any write from the pool.
+    fn pooled() -> OpenOperation {
+        OpenOperation {
+            slot: u32::MAX,
+            step: u32::MAX,
+            action: Action::Write(JUNK),
+            deadline: u32::MAX,
+        }
+    }
+
+    /// Defers a newly invoked operation if enough equivalent ones have slots. Returns whether it
+    /// did.
+    fn waits(&mut self, step: u32) -> bool {
+        let Model { steps, .. } = self.model;
+        let action = steps[step as usize].action;
+        if steps[step as usize].deadline != u32::MAX || self.is_unnoticed(action) {
+            return false;
+        }
+        if self.spare(action) < SPARE_MIN {
+            return false;
+        }
+        match self.waiting.iter_mut().find(|waiting| waiting.action == action) {
+            Some(waiting) => waiting.steps.push(step),
+            None => self.waiting.push(Waiting { action, steps: vec![step] }),
+        }
+        true
+    }
+
+    /// Promotes deferred operations until every configuration has [`SPARE_MIN`] unused ones per
+    /// action. Returns `false` if the slots run out.
+    fn call_spare(&mut self) -> bool {
+        for place in 0..self.waiting.len() {
+            let action = self.waiting[place].action;
+            if self.is_unnoticed(action) {
+                self.retire(place);
+            }
+            while !self.waiting[place].steps.is_empty() && self.spare(action) < SPARE_MIN {
+                let step = self.waiting[place].steps.pop().expect("the list is not empty");
+                if !self.open(step) {
+                    return false;
+                }
+            }
+        }
+        self.waiting.retain(|waiting| !waiting.steps.is_empty());
+        true
+    }
+
+    /// Promotes deferred operations for each action that an expansion exhausted, roughly doubling
+    /// the number that have slots. Returns `false` if the slots run out.
+    fn call_missed(&mut self, missed: &[bool]) -> bool {
+        for (place, _) in missed.iter().enumerate().filter(|(_, missed)| **missed) {
+            let more = self.slots_of(self.waiting[place].action).count_ones().max(SPARE_MIN);
+            for _ in 0..more {
+                let Some(step) = self.waiting[place].steps.pop() else { break };
+                if !self.open(step) {
+                    return false;
+                }
+            }
+        }
+        self.waiting.retain(|waiting| !waiting.steps.is_empty());
+        true
+    }
+
+    /// Returns the actions of the deferred operations.
+    fn waiting(&self) -> impl Iterator<Item = Action> {
+        self.waiting.iter().map(|waiting| waiting.action)
+    }
+
+    /// Drops or pools deferred operations whose result has become obsolete. Swaps that could still
+    /// explain a mismatch stay deferred.
+    fn retire(&mut self, place: usize) {
+        let action = self.waiting[place].action;
+        match action {
+            Action::Swap(from, _) if !self.junk_is_worst && self.canonical(from) != JUNK => return,
+            Action::Write(_) | Action::Append(_) if !self.junk_is_worst => {
+                self.pool += self.waiting[place].steps.len() as u32;
+            }
+            _ => {}
+        }
+        for step in std::mem::take(&mut self.waiting[place].steps) {
+            self.future.invoked(self.model.steps[step as usize]);
+        }
+    }
+
+    /// Returns the smallest number of unused optional operations with this action in any
+    /// configuration.
+    fn spare(&self, action: Action) -> u32 {
+        let slots = self.slots_of(action);
+        let left = |configuration: &Configuration| (slots & !configuration.done).count_ones();
+        self.frontier.list().iter().map(left).min().unwrap_or(0)
+    }
+
+    fn slots_of(&self, action: Action) -> Slots {
+        let same = self.open.iter().filter(|open| open.is_optional() && open.action == action);
+        same.fold(0, |slots, open| slots | open.bit())
+    }
+
+    /// Returns, for each deferred action, the slots of the open optional operations that share it.
+    fn slots_of_waiting(&self) -> Vec<Slots> {
+        self.waiting.iter().map(|waiting| self.slots_of(waiting.action)).collect()
+    }
+}
+
+/// Iterates over the slots in a set, in ascending order.
+struct SlotIter(Slots);
+
+impl Iterator for SlotIter {
+    type Item = u32;
+
+    fn next(&mut self) -> Option<u32> {
+        let slot = self.0.trailing_zeros();
+        (self.0 != 0).then(|| {
+            self.0 &= self.0 - 1;
+            slot
+        })
+    }
+}
+
+/// Returns the lowest `count` slots in `slots`.
+fn lowest(slots: Slots, count: u32) -> Slots {
+    let mut rest = slots;
+    for _ in 0..count {
+        rest &= rest - 1;
+    }
+    slots & !rest
+}
+
+/// Deferred optional operations that have the same action.
+///
+/// A deferred operation is treated as if it hadn't been invoked yet. That loses nothing as long as
+/// every configuration still has an equivalent operation available.
+#[derive(Debug)]
+struct Waiting {
+    action: Action,
+    steps: Vec<u32>,
+}
+
+/// An operation that has been invoked and hasn't returned yet.
+#[derive(Clone, Copy, Debug)]
+struct OpenOperation {
+    /// The operation's bit position in [`Slots`].
+    slot: u32,
+    /// The operation's index in [`KeyModel::steps`].
+    step: u32,
+    action: Action,
+    /// The position of the return, or `u32::MAX` if the operation is optional.
+    deadline: u32,
+}
+
+impl OpenOperation {
+    /// Returns the set that contains only this operation's slot.
+    fn bit(self) -> Slots {
+        1 << self.slot
+    }
+
+    fn is_optional(self) -> bool {
+        self.deadline == u32::MAX
+    }
+}
+
+/// Counts of the operations that haven't been given a slot yet, by what they read and write.
+#[derive(Debug)]
+struct Future {
+    /// For each state, the number of completed operations that require it.
+    observers: Vec<u32>,
+    /// For each state, the number of writes and swaps that produce it.
+    producers: Vec<u32>,
+    /// For each suffix, the number of operations that append it.
+    appends: Vec<u32>,
+}
+
+impl Future {
+    /// Counts all observable operations of `model`.
+    fn new(model: &Model) -> Future {
+        let states = model.needed.len();
+        let mut future = Future {
+            observers: vec![0; states],
+            producers: vec![0; states],
+            appends: vec![0; model.suffix_needed.len()],
+        };
+        for step in model.steps.iter().filter(|step| !step.unnoticed) {
+            future.count(*step, 1);
+        }
+        future
+    }
+
+    fn count(&mut self, step: Step, change: u32) {
+        let add = |count: &mut u32| *count = count.wrapping_add(change);
+        match step.action {
+            Action::Read(state) => add(&mut self.observers[state as usize]),
+            Action::Differ(_) => {}
+            Action::Write(state) => add(&mut self.producers[state as usize]),
+            Action::Swap(from, to) => {
+                if step.deadline != u32::MAX {
+                    add(&mut self.observers[from as usize]);
+                }
+                add(&mut self.producers[to as usize]);
+            }
+            Action::Append(suffix) => add(&mut self.appends[suffix as usize]),
+        }
+    }
+
+    /// Removes `step` from the counts. Adding `u32::MAX` with wraparound subtracts one.
+    fn invoked(&mut self, step: Step) {
+        self.count(step, u32::MAX);
+    }
+
+    /// Returns whether an upcoming operation can produce `state`, either directly or by appending
+    /// one of the suffixes in `made_by`.
+    fn will_be_made(&self, state: State, made_by: &[u32]) -> bool {
+        self.producers[state as usize] > 0
+            || made_by.iter().any(|&suffix| self.appends[suffix as usize] > 0)
     }
 }

@@ -57,3 +57,48 @@ impl Limits {
         Limits { configurations_max, bytes_max: BYTES_MAX, method: Method::Both, witness: false }
     }
 }
+
+/// The result of searching for a linearization of one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SearchResult {
+    /// A linearization exists.
+    Yes,
+    /// No linearization exists.
+    No,
+    /// The configuration budget ran out.
+    Spent,
+    /// The memory limit was reached.
+    Full,
+    /// More operations were open at once than the frontier search can track.
+    TooOpen,
+    /// The progress callback cancelled the search.
+    Stopped,
+}
+
+/// Progress callback, called periodically with the number of history events processed and the
+/// total. Return `false` to cancel the search.
+pub(super) type Watch<'a> = dyn FnMut(u64, u64) -> bool + 'a;
+
+/// The resources that remain for checking a history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Budget {
+    /// The number of configurations that may still be explored.
+    pub(super) configurations: u64,
+    /// The memory limit, in bytes.
+    pub(super) bytes: u64,
+}
+
+impl Budget {
+    pub(super) fn spend(&mut self, configurations: u64) {
+        self.configurations = self.configurations.saturating_sub(configurations);
+    }
+}
+
+/// The limits for one turn of a search.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    /// The work allowed in this turn, measured in configurations.
+    pub(super) cost: u64,
+    /// The memory limit, in bytes.
+    pub(super) bytes: u64,
+}

@@ -40,37 +40,33 @@
 //! | API | this module | Splits a history by key and combines the results |
 
 mod anomaly;
-mod appends;
 mod claim;
+mod counterexample;
 mod depth;
-mod effort;
+mod describe;
+mod effects;
 mod frontier;
 mod intern;
 mod limits;
-mod lock;
+mod log_order;
 mod model;
 mod objects;
-mod open;
-mod origin;
-mod proof;
-mod search;
 mod shrink;
-mod window;
-mod witness;
-mod words;
+mod solver;
+mod subhistory;
 mod zones;
 
 use std::collections::BTreeMap;
 
 use crate::{History, Operation, Violation};
+use limits::{Budget, SearchResult, Watch};
+use model::Model;
+use zones::KeyDecision;
 
 pub use claim::{Claim, Kind};
-use effort::{Budget, SearchResult, Watch};
+pub use counterexample::{Explained, Placed, Proof};
+pub use describe::Vocabulary;
 pub use limits::{BYTES_MAX, Limits, Method};
-use model::Model;
-pub use proof::{Explained, Placed, Proof};
-pub use words::Vocabulary;
-use zones::KeyDecision;
 
 /// The verdict of [`linearizable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,8 +121,8 @@ pub fn explain(
     let (broken, unknown) = judge_keys(history, limits, false, watch);
     let initial = history.initial.as_deref();
     let shown = broken.iter().map(|Broken { operations, longest }| match longest {
-        Some(longest) => objects::proof(initial, operations, longest),
-        None => proof::of(&shrink::counterexample(initial, operations), operations),
+        Some(longest) => counterexample::of_object(initial, operations, longest),
+        None => counterexample::of(&shrink::counterexample(initial, operations), operations),
     });
     let first = shown.min_by_key(|proof| proof.violation.core.last().copied());
     match (first, unknown) {
@@ -156,19 +152,12 @@ pub fn decide(history: &History, limits: Limits) -> Decision {
 /// `configurations_max` configurations.
 #[must_use]
 pub fn is_broken(operations: &[&Operation], configurations_max: u64) -> bool {
-    let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
     if objects::is_object(operations) {
+        let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
         let (answer, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
         return answer == SearchResult::No;
     }
-    match zones::of_key(None, operations, u64::MAX) {
-        KeyDecision::Yes => false,
-        KeyDecision::No(..) => true,
-        KeyDecision::Hard => {
-            let model = Model::new(None, operations, u64::MAX);
-            decide_model(&model, &mut budget, Method::Both, &mut |_, _| true) == SearchResult::No
-        }
-    }
+    solver::is_broken(None, operations, u64::MAX, configurations_max)
 }
 
 /// A key whose operations are not linearizable.
@@ -217,12 +206,12 @@ fn judge_keys<'a>(
             }
             KeyDecision::Yes => continue,
             KeyDecision::No(..) => SearchResult::No,
-            KeyDecision::Hard if limits.witness && witness::confirms(initial, &operations) => {
+            KeyDecision::Hard if limits.witness && log_order::confirms(initial, &operations) => {
                 continue;
             }
             KeyDecision::Hard => {
                 let model = Model::new(initial, &operations, u64::MAX);
-                decide_model(&model, &mut budget, limits.method, watch)
+                solver::decide_model(&model, &mut budget, limits.method, watch)
             }
         };
         let key = || String::from_utf8_lossy(operations[0].op.key()).into_owned();
@@ -236,7 +225,10 @@ fn judge_keys<'a>(
             }
             SearchResult::Spent => {
                 let spent = limits.configurations_max;
-                unknown = Some(format!("key {}: undecided after exploring {spent} configurations", key()));
+                unknown = Some(format!(
+                    "key {}: undecided after exploring {spent} configurations",
+                    key()
+                ));
             }
             SearchResult::Stopped => {
                 unknown = Some(format!("key {}: undecided at the time limit", key()));
@@ -244,7 +236,8 @@ fn judge_keys<'a>(
             }
             SearchResult::Full | SearchResult::TooOpen => {
                 let mib = limits.bytes_max >> 20;
-                unknown = Some(format!("key {}: undecided at the limit of {mib} MiB of memory", key()));
+                unknown =
+                    Some(format!("key {}: undecided at the limit of {mib} MiB of memory", key()));
             }
         }
     }
@@ -277,19 +270,4 @@ fn by_key<'a>(
         }
     }
     keys
-}
-
-/// Decides a key with the zone test if possible, and with the searches otherwise.
-fn decide_model(
-    model: &Model,
-    budget: &mut Budget,
-    method: Method,
-    watch: &mut Watch<'_>,
-) -> SearchResult {
-    let by_zones = if method.has_zones() { zones::of_model(model) } else { KeyDecision::Hard };
-    match by_zones {
-        KeyDecision::Yes => SearchResult::Yes,
-        KeyDecision::No(..) => SearchResult::No,
-        KeyDecision::Hard => effort::search(model, budget, method, watch),
-    }
 }

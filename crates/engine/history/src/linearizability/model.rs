@@ -30,11 +30,9 @@
 //! searches treat the state as [`UNOBSERVED`], which merges configurations that differ only in
 //! obsolete values.
 
-mod needs;
+use squall_system::{Change, Output};
 
-use squall_system::{Change, Op, Output};
-
-use super::appends::{settle_appends, trace_appends};
+use super::effects::{Content, expected_by, seen_by};
 use super::intern::Interner;
 use crate::{Operation, Outcome};
 
@@ -119,20 +117,18 @@ pub(super) struct Model {
     pub(super) overwritten: Vec<u32>,
 }
 
-type Content<'a> = Option<&'a [u8]>;
-
 /// The only interner namespace that the model needs.
 const VALUES: u32 = 0;
 
 /// The ids of observed values and of appended suffixes.
 #[derive(Debug, Default)]
-pub(super) struct Values<'a> {
-    pub(super) states: Interner<'a>,
-    pub(super) suffixes: Interner<'a>,
+struct Values<'a> {
+    states: Interner<'a>,
+    suffixes: Interner<'a>,
 }
 
 impl<'a> Values<'a> {
-    pub(super) fn add(&mut self, value: Content<'a>) -> State {
+    fn add(&mut self, value: Content<'a>) -> State {
         self.states.add(VALUES, value) + 1
     }
 
@@ -164,19 +160,6 @@ fn answer(operation: &Operation, horizon: u64) -> Option<Status> {
         Outcome::Ok { output: Output::Swapped(false), .. } => Some(Status::Differed),
         Outcome::Ok { .. } => Some(Status::Done),
     }
-}
-
-/// Returns the value that a completed read returned, or `None` for other operations.
-pub(super) fn seen_by(operation: &Operation) -> Option<Content<'_>> {
-    match &operation.outcome {
-        Outcome::Ok { output: Output::Value(value), .. } => Some(value.as_deref()),
-        _ => None,
-    }
-}
-
-/// Returns the value that a compare-and-swap expects, or `None` for other operations.
-pub(super) fn expected_by(op: &Op) -> Option<Content<'_>> {
-    op.expect().map(|expect| expect.map(|value| &value[..]))
 }
 
 impl Model {
@@ -244,6 +227,138 @@ impl Model {
             *if endpoint.returns { &mut step.deadline } else { &mut step.call } = place as u32;
         }
     }
+
+    fn build_needs(&mut self, states: usize, edges: &[Edge]) {
+        self.needed = vec![0; states];
+        self.appended = vec![Vec::new(); states];
+        self.made_by = vec![Vec::new(); states];
+        for &(from, suffix, to) in edges {
+            self.appended[from as usize].push((suffix, to));
+            self.made_by[to as usize].push(suffix);
+        }
+        for step in &self.steps {
+            let (state, until) = match step.action {
+                Action::Read(state) => (state, step.deadline),
+                Action::Differ(state) => {
+                    self.differ_until = self.differ_until.max(Some(step.deadline));
+                    (state, step.deadline)
+                }
+                Action::Swap(state, _) if step.deadline != u32::MAX => (state, step.deadline),
+                _ => continue,
+            };
+            self.needed[state as usize] = self.needed[state as usize].max(until);
+        }
+        self.spread_needs(edges);
+    }
+
+    /// Propagates lifetimes backward: a state matters as long as any state that an append or an
+    /// optional swap can derive from it.
+    fn spread_needs(&mut self, edges: &[Edge]) {
+        let open_swaps: Vec<(State, State)> = self
+            .steps
+            .iter()
+            .filter(|step| step.deadline == u32::MAX)
+            .filter_map(|step| match step.action {
+                Action::Swap(from, to) => Some((from, to)),
+                _ => None,
+            })
+            .collect();
+        let mut spread = true;
+        while spread {
+            spread = false;
+            let appends = edges.iter().map(|&(from, _, to)| (from, to));
+            for (from, to) in appends.chain(open_swaps.iter().copied()) {
+                let until = self.needed[to as usize];
+                if to != JUNK && self.needed[from as usize] < until {
+                    self.needed[from as usize] = until;
+                    spread = true;
+                }
+            }
+        }
+        for &(_, suffix, to) in edges {
+            let until = &mut self.suffix_needed[suffix as usize];
+            *until = (*until).max(self.needed[to as usize]);
+        }
+    }
+
+    /// Computes `held_until`, `last_mismatch_call` and `next_overwrite`.
+    fn build_held(&mut self, edges: &[Edge]) {
+        let states = self.needed.len();
+        self.held_until = vec![0; states];
+        self.absent_at = vec![0; states];
+        self.overwritten = vec![u32::MAX; self.endpoints.len()];
+        let mut made_of: Vec<Vec<State>> = vec![Vec::new(); states];
+        let mut appended_at = vec![0; self.suffix_needed.len()];
+        for step in &self.steps {
+            let held = &mut self.held_until;
+            let mut hold = |state: State| {
+                held[state as usize] = held[state as usize].max(step.call);
+            };
+            match step.action {
+                Action::Read(state) => hold(state),
+                Action::Swap(from, to) => {
+                    hold(from);
+                    made_of[to as usize].push(from);
+                }
+                Action::Append(suffix) => appended_at[suffix as usize] = step.call,
+                Action::Differ(state) => {
+                    let at = &mut self.absent_at[state as usize];
+                    *at = (*at).max(step.call);
+                }
+                Action::Write(_) => {}
+            }
+        }
+        for &(from, suffix, to) in edges {
+            let held = &mut self.held_until[from as usize];
+            *held = (*held).max(appended_at[suffix as usize]);
+            made_of[to as usize].push(from);
+        }
+        self.spread_held(&made_of);
+        let mut first = u32::MAX;
+        for place in (0..self.endpoints.len()).rev() {
+            self.overwritten[place] = first;
+            let endpoint = self.endpoints[place];
+            let step = self.steps[endpoint.step as usize];
+            if !endpoint.returns && matches!(step.action, Action::Write(_)) {
+                first = first.min(step.deadline);
+            }
+        }
+    }
+
+    /// Propagates `held_until` from each state to the states that it can be derived from.
+    fn spread_held(&mut self, made_of: &[Vec<State>]) {
+        let mut order: Vec<State> = (0..self.held_until.len() as State).collect();
+        order.sort_by_key(|&state| std::cmp::Reverse(self.held_until[state as usize]));
+        let mut visited = vec![false; order.len()];
+        let mut work = Vec::new();
+        for state in order {
+            let until = self.held_until[state as usize];
+            work.push(state);
+            while let Some(state) = work.pop() {
+                if state == JUNK || std::mem::replace(&mut visited[state as usize], true) {
+                    continue;
+                }
+                self.held_until[state as usize] = until;
+                work.extend(&made_of[state as usize]);
+            }
+        }
+    }
+
+    /// Marks the optional operations that can't affect any response. If the history contains a
+    /// mismatch, none qualify, because any write might be what caused it.
+    fn mark_unnoticed(&mut self) {
+        if self.differ_until.is_some() {
+            return;
+        }
+        for step in &mut self.steps {
+            step.unnoticed = step.deadline == u32::MAX
+                && match step.action {
+                    Action::Read(_) | Action::Differ(_) => true,
+                    Action::Write(to) | Action::Swap(_, to) => to == JUNK,
+                    Action::Append(suffix) => self.suffix_needed[suffix as usize] == 0,
+                };
+        }
+    }
 }
 
 fn action(operation: &Operation, answer: Status, values: &Values<'_>) -> Option<Action> {
@@ -263,4 +378,145 @@ fn action(operation: &Operation, answer: Status, values: &Values<'_>) -> Option<
         Status::Open if from == to => None,
         _ => Some(Action::Swap(values.state(from), values.state(to))),
     }
+}
+
+/// An append transition, as `(state before, suffix, state after)`.
+type Edge = (State, u32, State);
+
+/// Finds the append edges by stripping known suffixes from observed values, and interns the
+/// resulting prefixes as further states. Edges with the longest results come first.
+fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
+    let count = values.suffixes.len() as u32;
+    let mut lengths: Vec<usize> =
+        (0..count).map(|suffix| values.suffixes.get(suffix).map_or(0, <[u8]>::len)).collect();
+    lengths.sort_unstable();
+    lengths.dedup();
+    let mut edges = Vec::new();
+    let mut place = 0;
+    while !lengths.is_empty() && place < values.states.len() {
+        let result = place as State + 1;
+        let seen = values.states.get(place as u32);
+        place += 1;
+        let Some(bytes) = seen else { continue };
+        for &length in lengths.iter().take_while(|&&length| length <= bytes.len()) {
+            let (front, back) = bytes.split_at(bytes.len() - length);
+            let Some(suffix) = values.suffixes.find(0, Some(back)) else { continue };
+            edges.push((values.add(Some(front)), suffix, result));
+            if front.is_empty() {
+                edges.push((values.add(None), suffix, result));
+            }
+        }
+    }
+    edges.sort_by_key(|&(from, suffix, to)| {
+        let length = values.states.get(to - 1).map_or(0, <[u8]>::len);
+        (std::cmp::Reverse(length), to, from, suffix)
+    });
+    edges
+}
+
+/// The ways in which a state can be reached.
+#[derive(Clone, Debug, Default)]
+struct Origin {
+    /// The number of writes and swaps that produce the state, plus one if it is the initial state.
+    direct: u32,
+    /// Indexes of the append edges that lead to the state.
+    edges: Vec<u32>,
+}
+
+/// Removes unreachable edges, and rewrites the appends that have only one possible effect:
+///
+/// * An append without any edge becomes a write of [`UNOBSERVED`].
+/// * An append becomes a swap if its suffix is unique and has a single edge, and that edge is the
+///   only way to reach a state that the key must have held.
+fn settle_appends(model: &mut Model, edges: &mut Vec<Edge>, states: usize, suffixes: usize) {
+    if suffixes == 0 {
+        return;
+    }
+    let origins = drop_dead(model, edges, states);
+    let mut asked = vec![0u32; suffixes];
+    let mut edge_count = vec![0u32; suffixes];
+    let mut edge_of = vec![0u32; suffixes];
+    for step in &model.steps {
+        if let Action::Append(suffix) = step.action {
+            asked[suffix as usize] += 1;
+        }
+    }
+    for (place, &(_, suffix, _)) in edges.iter().enumerate() {
+        edge_count[suffix as usize] += 1;
+        edge_of[suffix as usize] = place as u32;
+    }
+    let seen = must_be_seen(model, edges, &origins);
+    let is_settled = |suffix: u32| {
+        let to = edges.get(edge_of[suffix as usize] as usize).map_or(JUNK, |edge| edge.2);
+        let origin = &origins[to as usize];
+        asked[suffix as usize] == 1
+            && edge_count[suffix as usize] == 1
+            && origin.direct == 0
+            && origin.edges.len() == 1
+            && seen[to as usize]
+    };
+    for step in &mut model.steps {
+        let Action::Append(suffix) = step.action else { continue };
+        if edge_count[suffix as usize] == 0 {
+            step.action = Action::Write(JUNK);
+        } else if is_settled(suffix) {
+            let (from, _, to) = edges[edge_of[suffix as usize] as usize];
+            step.action = if from == to { Action::Read(from) } else { Action::Swap(from, to) };
+        }
+    }
+    let settled: Vec<bool> = (0..suffixes as u32).map(is_settled).collect();
+    edges.retain(|&(_, suffix, _)| !settled[suffix as usize]);
+}
+
+/// Removes the edges whose source state is unreachable, and returns the origins of every state.
+fn drop_dead(model: &Model, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin> {
+    let mut origins = vec![Origin::default(); states];
+    origins[model.initial as usize].direct += 1;
+    for step in &model.steps {
+        if let Action::Write(to) | Action::Swap(_, to) = step.action {
+            origins[to as usize].direct += 1;
+        }
+    }
+    let mut leaving: Vec<Vec<State>> = vec![Vec::new(); states];
+    for &(from, _, to) in &*edges {
+        leaving[from as usize].push(to);
+    }
+    let mut alive: Vec<bool> = origins.iter().map(|origin| origin.direct > 0).collect();
+    let mut work: Vec<State> = (0..states as State).filter(|&s| alive[s as usize]).collect();
+    while let Some(state) = work.pop() {
+        for &to in &leaving[state as usize] {
+            if !std::mem::replace(&mut alive[to as usize], true) {
+                work.push(to);
+            }
+        }
+    }
+    edges.retain(|&(from, _, _)| alive[from as usize]);
+    for (place, &(_, _, to)) in edges.iter().enumerate() {
+        origins[to as usize].edges.push(place as u32);
+    }
+    origins
+}
+
+/// Marks the states that the key must have held: those that completed operations observed or
+/// swapped, and those on the only path to such a state.
+fn must_be_seen(model: &Model, edges: &[Edge], origins: &[Origin]) -> Vec<bool> {
+    let mut seen = vec![false; origins.len()];
+    let mut work: Vec<State> = Vec::new();
+    for step in &model.steps {
+        match step.action {
+            Action::Read(state) => work.push(state),
+            Action::Swap(from, to) if step.deadline != u32::MAX => work.extend([from, to]),
+            _ => {}
+        }
+    }
+    while let Some(state) = work.pop() {
+        if std::mem::replace(&mut seen[state as usize], true) {
+            continue;
+        }
+        let origin = &origins[state as usize];
+        if let (0, [edge]) = (origin.direct, origin.edges.as_slice()) {
+            work.push(edges[*edge as usize].0);
+        }
+    }
+    seen
 }

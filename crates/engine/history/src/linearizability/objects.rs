@@ -16,20 +16,14 @@ use std::collections::BTreeSet;
 
 use squall_system::{OpKind, Value};
 
-use super::claim::Claim;
-use super::effort::{Budget, SearchResult, Watch};
-use super::proof::{Placed, Proof};
-use super::words::Vocabulary;
-use crate::{Operation, Outcome, Violation};
+use super::limits::{Budget, SearchResult, Watch};
+use crate::{Operation, Outcome};
 
 /// The number of configurations between calls to the progress callback.
 const WATCH_EVERY: u64 = 1 << 12;
 
 /// The estimated fixed size of a memo entry, in bytes.
 const TRIED_BYTES: u64 = 96;
-
-/// The number of operations to report from the end of an object's longest partial linearization.
-const SHOWN: usize = 12;
 
 /// Returns whether the operations are calls on an object, as opposed to key-value operations.
 pub(super) fn is_object(operations: &[&Operation]) -> bool {
@@ -40,9 +34,9 @@ pub(super) fn is_object(operations: &[&Operation]) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Longest {
     /// Indexes of the linearized operations, in order.
-    order: Vec<usize>,
+    pub(super) order: Vec<usize>,
     /// The sequence number of the earliest return among the operations that `order` lacks.
-    blocked_at: u64,
+    pub(super) blocked_at: u64,
 }
 
 /// Searches for a linearization of one object's operations, which must be in invocation order.
@@ -184,46 +178,5 @@ fn likelihood(operation: &Operation) -> (bool, u64, bool, u64) {
     match operation.outcome {
         Outcome::Ok { index, .. } => (false, index, operation.op.is_read(), operation.returned_seq),
         _ => (true, 0, false, operation.invoked_seq),
-    }
-}
-
-/// Builds the counterexample for an object from the end of its longest partial linearization.
-pub(super) fn proof(initial: Option<&[u8]>, operations: &[&Operation], longest: &Longest) -> Proof {
-    let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
-    let answers = operations.iter().filter(is_answer);
-    let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
-    let next = *next.expect("the search was blocked by a completed operation");
-    let mut held = initial.map(Value::copy_from_slice);
-    let mut order = Vec::new();
-    for place in &longest.order {
-        let operation = operations[*place];
-        held = operation.apply(held.as_ref(), true).expect("the search has already applied this order");
-        order.push((operation, held.clone()));
-    }
-    let shown = &order[order.len().saturating_sub(SHOWN)..];
-    let mut part: Vec<&Operation> = shown.iter().map(|(operation, _)| *operation).collect();
-    part.push(next);
-    part.sort_by_key(|operation| operation.invoked_seq);
-    let words = Vocabulary::Store;
-    let claim = Claim::NotInOrder(held);
-    let mut violation =
-        Violation::new(claim.kind(), claim.sentence(next, words)).with_operations(&part);
-    violation.core.retain(|&seq| seq <= next.returned_seq);
-    Proof {
-        violation,
-        claim,
-        words,
-        part: part.iter().map(|operation| operation.id).collect(),
-        key: next.op.key().to_vec(),
-        explained: answers.clone().filter(|o| o.returned_seq < next.returned_seq).count(),
-        answers: answers.count(),
-        next: next.id,
-        order: shown
-            .iter()
-            .map(|(operation, held)| Placed {
-                id: operation.id,
-                held: held.as_ref().map(|held| held.to_vec()),
-            })
-            .collect(),
     }
 }

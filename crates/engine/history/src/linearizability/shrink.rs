@@ -25,97 +25,28 @@
 //! `get 3`. The first `get 3` is then removed. `put 3` has to stay, because the remaining read
 //! observed it, which leaves `put 3; put 7; get 3`.
 
-mod answers;
+use std::collections::{BTreeMap, BTreeSet};
 
-use std::collections::BTreeSet;
-
-use squall_system::{Change, Value};
+use squall_system::{Change, Output};
 
 use super::claim::Claim;
-use super::effort::{Budget, SearchResult};
-use super::model::Model;
-use super::zones::{self, KeyDecision};
-use super::{BYTES_MAX, Method, anomaly, decide_model, window};
+use super::effects::{contains, expected_by, made};
+use super::subhistory::{self, Part};
+use super::{anomaly, zones};
 use crate::{Operation, Outcome};
-use answers::{Answers, Observation, noticed_by};
 
-/// The budget for checking one subhistory, in configurations. An undecided subhistory counts as
-/// linearizable, so shrinking keeps the operations that it tried to remove.
-const LOOK_MAX: u64 = 4_000_000;
 /// Limits the total size of all candidates that shrinking checks, in operations.
 const LOOKED_AT_MAX: usize = 2_000_000;
+
 /// The maximum number of operations in a guessed counterexample.
 const GUESS_MAX: usize = 12;
+
 /// A counterexample of at most this size is accepted without trying a window.
 const SMALL: usize = 4;
 
-/// A subset of the operations on one key, limited to an interval of the history.
-#[derive(Clone, Debug)]
-pub(super) struct Part<'a> {
-    /// The operations, in invocation order.
-    pub(super) operations: Vec<&'a Operation>,
-    /// The sequence number at which the subhistory ends. Operations that returned later are
-    /// optional.
-    pub(super) horizon: u64,
-    /// The key's value at the start of the full history.
-    pub(super) initial: Option<&'a [u8]>,
-    /// For a window, the sequence number after which it begins, with an arbitrary value. Zero for a
-    /// prefix.
-    pub(super) start: u64,
-}
-
-impl<'a> Part<'a> {
-    /// Returns the operation with the last response before the horizon.
-    pub(super) fn last(&self) -> &'a Operation {
-        let returned = self.operations.iter().filter(|o| o.returned_seq <= self.horizon);
-        returned
-            .filter(|o| matches!(o.outcome, Outcome::Ok { .. }))
-            .max_by_key(|o| o.returned_seq)
-            .expect("a non-linearizable history has at least one response")
-    }
-
-    pub(super) fn contains(&self, operation: &Operation) -> bool {
-        self.operations.iter().any(|other| other.id == operation.id)
-    }
-
-    /// Removes those of the operations at `positions` that can be removed safely, provided that the
-    /// rest is still not linearizable. Returns whether anything was removed.
-    fn leave_out(&mut self, places: &[usize]) -> bool {
-        let smaller = without(self, places);
-        let is_shorter = smaller.operations.len() < self.operations.len();
-        let leaves_out = is_shorter && smaller.is_broken();
-        if leaves_out {
-            *self = smaller;
-        }
-        leaves_out
-    }
-
-    /// Returns whether the subhistory is provably not linearizable. A window must fail for every
-    /// possible initial value.
-    pub(super) fn is_broken(&self) -> bool {
-        if self.start == 0 {
-            return is_broken(self.initial, &self.operations, self.horizon);
-        }
-        let operations = window::operations(self);
-        let Some(beginnings) = window::beginnings(&operations) else { return false };
-        let operations: Vec<&Operation> = operations.iter().collect();
-        let is_broken_from =
-            |initial: &Option<Value>| is_broken(initial.as_deref(), &operations, self.horizon);
-        beginnings.iter().all(is_broken_from)
-    }
-}
-
-fn is_broken(initial: Option<&[u8]>, operations: &[&Operation], horizon: u64) -> bool {
-    match zones::of_key(initial, operations, horizon) {
-        KeyDecision::Yes => false,
-        KeyDecision::No(..) => true,
-        KeyDecision::Hard => {
-            let model = Model::new(initial, operations, horizon);
-            let mut budget = Budget { configurations: LOOK_MAX, bytes: BYTES_MAX };
-            decide_model(&model, &mut budget, Method::Both, &mut |_, _| true) == SearchResult::No
-        }
-    }
-}
+/// With more distinct observed values than this, appends are kept without searching the values for
+/// their suffixes.
+const ANSWERS_MAX: usize = 200;
 
 /// Returns a small non-linearizable subhistory of `operations`, which must be non-linearizable and
 /// in invocation order.
@@ -136,7 +67,7 @@ pub(super) fn counterexample<'a>(
     }
     leave_out(&mut part);
     if part.operations.len() > SMALL
-        && let Some(mut window) = window::narrow(&whole)
+        && let Some(mut window) = subhistory::narrow(&whole)
     {
         leave_out(&mut window);
         let kind = |part: &Part<'a>| anomaly::claim(part, operations).kind();
@@ -185,12 +116,12 @@ fn leave_out(part: &mut Part<'_>) {
             let start = end.saturating_sub(chunk);
             looked_at += part.operations.len();
             let places: Vec<usize> = (start..end).collect();
-            if part.leave_out(&places) {
+            if try_remove(part, &places) {
                 shrunk = true;
             } else if chunk == 1 {
                 looked_at += part.operations.len();
                 let places = with_what_rests_on(part, start);
-                shrunk |= places.len() > 1 && part.leave_out(&places);
+                shrunk |= places.len() > 1 && try_remove(part, &places);
             }
             end = start.min(part.operations.len());
         }
@@ -313,7 +244,169 @@ fn without<'a>(part: &Part<'a>, places: &[usize]) -> Part<'a> {
     Part { operations, ..*part }
 }
 
-/// Returns whether `part` is a substring of `whole`.
-pub(super) fn contains(whole: &[u8], part: &[u8]) -> bool {
-    part.is_empty() || whole.windows(part.len()).any(|window| window == part)
+/// A summary of what a set of operations observed, used to decide which other operations can be
+/// removed safely.
+struct Answers<'a> {
+    /// Each value that was read or expected, with the earliest invocation of an operation that did
+    /// so.
+    values: BTreeMap<Option<&'a [u8]>, u64>,
+    /// Whether a compare-and-swap returned false. Any write may have caused that.
+    absence: bool,
+    /// Whether the set contains an append, so that a write may be observed as the prefix of a
+    /// value.
+    appends: bool,
+    /// The values that the operations write.
+    written: BTreeSet<Option<&'a [u8]>>,
+    overwrites: Overwrites<'a>,
+}
+
+impl<'a> Answers<'a> {
+    fn of(operations: &[&'a Operation], horizon: u64) -> Self {
+        let mut answers = Answers {
+            values: BTreeMap::new(),
+            absence: false,
+            appends: false,
+            written: BTreeSet::new(),
+            overwrites: Overwrites::of(operations, horizon),
+        };
+        for operation in operations {
+            match operation.op.change() {
+                Change::Keep => {}
+                Change::Append(_) => answers.appends = true,
+                Change::Set(value) => {
+                    answers.written.insert(value.map(|value| &value[..]));
+                }
+            }
+            match noticed_by(operation, horizon) {
+                Observation::Nothing => {}
+                Observation::Absence => answers.absence = true,
+                Observation::Value(value) => {
+                    let first = answers.values.entry(value).or_insert(u64::MAX);
+                    *first = (*first).min(operation.invoked_seq);
+                }
+            }
+        }
+        answers
+    }
+
+    /// Returns whether an observer of `value` may have got it from `write`. That is ruled out only
+    /// if the set has another writer of `value`, and `write` was overwritten before the first
+    /// observer was invoked.
+    fn may_have_seen(&self, value: Option<&[u8]>, write: &Operation) -> bool {
+        let Some(&first) = self.values.get(&value) else { return false };
+        !self.written.contains(&value) || !self.overwrites.hides(write.returned_seq, value, first)
+    }
+
+    /// Returns whether removing `operation` could turn a correct response into an incorrect one.
+    fn may_depend_on(&self, operation: &Operation) -> bool {
+        if is_without_effect(operation) {
+            return false;
+        }
+        if self.absence {
+            return true;
+        }
+        match operation.op.change() {
+            Change::Keep => false,
+            Change::Append(end) => {
+                let shows = |seen: &Option<&[u8]>| seen.is_some_and(|seen| contains(seen, end));
+                self.values.len() > ANSWERS_MAX || self.values.keys().any(shows)
+            }
+            Change::Set(None) if self.appends => !self.values.is_empty(),
+            Change::Set(Some(value)) if self.appends => {
+                let longer = self.values.range(Some(value.as_ref())..).next();
+                longer.is_some_and(|(seen, _)| seen.is_some_and(|seen| seen.starts_with(value)))
+            }
+            Change::Set(value) => self.may_have_seen(value.map(|value| &value[..]), operation),
+        }
+    }
+}
+
+/// A write's invocation sequence number plus one (zero for no write), and its value.
+type LatestWrite<'a> = (u64, Option<&'a [u8]>);
+
+/// An index of completed unconditional writes, sorted by return.
+///
+/// For each return, it stores the two most recently invoked writes of different values that have
+/// completed by then. Whichever value a query asks about, at least one of the two differs from it.
+struct Overwrites<'a> {
+    returns: Vec<u64>,
+    latest: Vec<[LatestWrite<'a>; 2]>,
+}
+
+impl<'a> Overwrites<'a> {
+    fn of(operations: &[&'a Operation], horizon: u64) -> Self {
+        let mut writes: Vec<(u64, u64, Option<&[u8]>)> = operations
+            .iter()
+            .filter(|o| matches!(o.outcome, Outcome::Ok { .. }) && o.returned_seq <= horizon)
+            .filter(|o| o.op.expect().is_none())
+            .filter_map(|o| Some((o.returned_seq, o.invoked_seq + 1, made(o)?)))
+            .collect();
+        writes.sort_unstable();
+        let mut overwrites = Overwrites { returns: Vec::new(), latest: Vec::new() };
+        let mut latest = [(0, None); 2];
+        for (returned, call, value) in writes {
+            if value == latest[0].1 {
+                latest[0].0 = call.max(latest[0].0);
+            } else if call > latest[0].0 {
+                latest = [(call, value), latest[0]];
+            } else if call > latest[1].0 {
+                latest[1] = (call, value);
+            }
+            overwrites.returns.push(returned);
+            overwrites.latest.push(latest);
+        }
+        overwrites
+    }
+
+    /// Returns whether a write of something other than `value` was invoked after `returned` and
+    /// completed before `before`.
+    fn hides(&self, returned: u64, value: Option<&[u8]>, before: u64) -> bool {
+        let place = self.returns.partition_point(|&other| other < before);
+        let Some(latest) = place.checked_sub(1).map(|place| self.latest[place]) else {
+            return false;
+        };
+        latest.iter().any(|&(call, other)| call > 0 && other != value && call - 1 > returned)
+    }
+}
+
+/// Returns whether the operation definitely left the key unchanged.
+fn is_without_effect(operation: &Operation) -> bool {
+    operation.op.is_read()
+        || matches!(
+            &operation.outcome,
+            Outcome::Failed(_) | Outcome::Ok { output: Output::Swapped(false), .. }
+        )
+}
+
+/// The information that an operation reveals about the key's value.
+enum Observation<'a> {
+    Nothing,
+    /// The key differed from an expected value.
+    Absence,
+    Value(Option<&'a [u8]>),
+}
+
+/// Returns what `operation` observed, or may have observed, up to `horizon`.
+fn noticed_by(operation: &Operation, horizon: u64) -> Observation<'_> {
+    let is_over = operation.returned_seq <= horizon;
+    match &operation.outcome {
+        Outcome::Failed(_) => Observation::Nothing,
+        Outcome::Ok { output: Output::Value(seen), .. } if is_over => {
+            Observation::Value(seen.as_deref())
+        }
+        Outcome::Ok { output: Output::Swapped(false), .. } if is_over => Observation::Absence,
+        _ => expected_by(&operation.op).map_or(Observation::Nothing, Observation::Value),
+    }
+}
+
+/// Removes those of the operations at `positions` that can be removed safely, provided that the
+/// rest is still not linearizable. Returns whether anything was removed.
+fn try_remove(part: &mut Part<'_>, places: &[usize]) -> bool {
+    let smaller = without(part, places);
+    let is_shorter = smaller.operations.len() < part.operations.len();
+    let leaves_out = is_shorter && smaller.is_broken();
+    if leaves_out {
+        *part = smaller;
+    }
+    leaves_out
 }

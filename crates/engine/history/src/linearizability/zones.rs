@@ -41,12 +41,12 @@
 //! expected value. In other cases, and for keys with appends or with several writers of an observed
 //! value, the result is [`KeyDecision::Undecided`].
 
-mod blocks;
-mod stream;
+use squall_system::{Change, Op, Output};
 
-pub(super) use stream::{by_key, conflict, first_of, of_key};
-
+use super::effects::{expected_by, seen_by};
+use super::intern::Interner;
 use super::model::{Action, JUNK, Model};
+use crate::{History, Operation, Outcome};
 
 /// Marks the absence of a cluster or block.
 const NONE: u32 = u32::MAX;
@@ -54,6 +54,9 @@ const NONE: u32 = u32::MAX;
 /// The time of an event that never happens. Real events have times from 1, and the initial value is
 /// written at time 0.
 const NEVER: u64 = u64::MAX;
+
+/// The interner namespace for keys. The values of key `n` use namespace `n + 1`.
+const KEYS: u32 = 0;
 
 /// The zone test's result for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,6 +177,206 @@ impl Clusters {
     fn differ(&mut self, cluster: u32, call: u64, returned: u64) {
         self.differing.push(Differing { cluster, call, returned });
     }
+
+    /// Runs the zone test and returns one decision per key. Also assigns clusters to blocks.
+    fn decide(&mut self) -> Vec<KeyDecision> {
+        let mut decisions = vec![KeyDecision::Yes; self.hard.len()];
+        self.drop_unseen();
+        let (blocks, mut zones) = self.build_blocks(&mut decisions);
+        for other in &self.others {
+            if self.list[other.cluster as usize].seen {
+                let key = self.list[other.cluster as usize].key;
+                self.hard[key as usize] = true;
+            } else if other.returned != NEVER {
+                zones.add(other.returned, other.call, other.cluster, self);
+            }
+        }
+        zones.sort();
+        zones.judge(&mut decisions);
+        self.judge_differing(&blocks, &zones.forward, &mut decisions);
+        for (key, decision) in decisions.iter_mut().enumerate() {
+            if self.hard[key] {
+                *decision = KeyDecision::Hard;
+            }
+        }
+        decisions
+    }
+
+    /// Drops the optional writes whose values nobody observed. An observed swap did take effect, so
+    /// the value that it replaced counts as observed too.
+    fn drop_unseen(&mut self) {
+        for cluster in 0..self.list.len() {
+            let mut at = cluster;
+            while self.list[at].seen && self.list[at].from != NONE {
+                let from = self.list[at].from as usize;
+                if std::mem::replace(&mut self.list[from].seen, true) {
+                    break;
+                }
+                at = from;
+            }
+        }
+        for cluster in &mut self.list {
+            if !cluster.seen && cluster.call != NEVER && cluster.returned == NEVER {
+                (cluster.call, cluster.from) = (NEVER, NONE);
+            }
+        }
+    }
+
+    /// Chains clusters into blocks and computes their zones, rejecting keys that violate conditions
+    /// 1 or 2.
+    fn build_blocks(&mut self, decisions: &mut [KeyDecision]) -> (Vec<Block>, Zones) {
+        let mut next: Vec<u32> = Vec::new();
+        let mut zones = Zones::default();
+        let mut tied = 0;
+        for place in 0..self.list.len() {
+            let cluster = &mut self.list[place];
+            if cluster.call == NEVER {
+                if cluster.seen {
+                    refuse(decisions, cluster.key, place as u32, place as u32);
+                }
+                continue;
+            }
+            if cluster.first_return < cluster.call {
+                refuse(decisions, cluster.key, place as u32, place as u32);
+            }
+            cluster.first_return = cluster.first_return.min(cluster.returned);
+            cluster.last_call = cluster.last_call.max(cluster.call);
+            let from = cluster.from;
+            if from != NONE {
+                next.resize(self.list.len(), NONE);
+                let other = std::mem::replace(&mut next[from as usize], place as u32);
+                if other != NONE {
+                    refuse(decisions, self.list[place].key, other, place as u32);
+                }
+                tied += 1;
+            }
+        }
+        let mut blocks = Vec::new();
+        for place in 0..self.list.len() {
+            let cluster = &self.list[place];
+            if cluster.call == NEVER || cluster.from != NONE {
+                continue;
+            }
+            if next.is_empty() || next[place] == NONE {
+                zones.add(cluster.first_return, cluster.last_call, place as u32, self);
+            } else {
+                tied -= self.tie(place, &next, &mut blocks, decisions);
+                let block = blocks.last().expect("chain_block added a block");
+                zones.add(block.first_return, block.last_call, place as u32, self);
+            }
+        }
+        if tied > 0 {
+            self.find_rings(decisions);
+        }
+        (blocks, zones)
+    }
+
+    /// Builds the block that starts at cluster `head`, and returns the number of clusters after the
+    /// head.
+    ///
+    /// Afterward, each cluster's `last_call` includes its predecessors and its `first_return`
+    /// includes its successors. The two then bound the interval in which the key must hold that
+    /// cluster's value.
+    fn tie(
+        &mut self,
+        head: usize,
+        next: &[u32],
+        blocks: &mut Vec<Block>,
+        decisions: &mut [KeyDecision],
+    ) -> usize {
+        let number = blocks.len() as u32;
+        let mut chain = vec![head];
+        let mut latest = (0, head);
+        let mut at = head;
+        loop {
+            let cluster = &mut self.list[at];
+            if at != head && cluster.first_return < latest.0 {
+                refuse(decisions, cluster.key, latest.1 as u32, at as u32);
+            }
+            latest = latest.max((cluster.last_call, at));
+            cluster.last_call = latest.0;
+            cluster.block = number;
+            if next[at] == NONE {
+                break;
+            }
+            at = next[at] as usize;
+            chain.push(at);
+        }
+        let mut first_return = NEVER;
+        for &at in chain.iter().rev() {
+            first_return = first_return.min(self.list[at].first_return);
+            self.list[at].first_return = first_return;
+        }
+        blocks.push(Block { first_return, last_call: latest.0, cluster: head as u32 });
+        chain.len() - 1
+    }
+
+    /// Rejects swaps that no chain reached. They either form a cycle or depend on a value that was
+    /// never written.
+    fn find_rings(&self, decisions: &mut [KeyDecision]) {
+        for (place, cluster) in self.list.iter().enumerate() {
+            if cluster.call != NEVER && cluster.from != NONE && cluster.block == NONE {
+                refuse(decisions, cluster.key, cluster.from, place as u32);
+            }
+        }
+    }
+
+    /// Checks each compare-and-swap that returned false, and marks its key as undecided if no
+    /// simple rule applies.
+    fn judge_differing(
+        &mut self,
+        blocks: &[Block],
+        forward: &[Zone],
+        decisions: &mut [KeyDecision],
+    ) {
+        for differing in &self.differing {
+            let cluster = self.list[differing.cluster as usize];
+            // With several writers, `cluster.call` describes just one, which may have been dropped.
+            if cluster.shared {
+                self.hard[cluster.key as usize] = true;
+                continue;
+            }
+            if cluster.call == NEVER || differing.call < cluster.call {
+                continue;
+            }
+            let (from, to) = (cluster.first_return, cluster.last_call);
+            if from < differing.call && differing.returned < to {
+                refuse(decisions, cluster.key, differing.cluster, differing.cluster);
+                continue;
+            }
+            let (first_return, head) = match blocks.get(cluster.block as usize) {
+                Some(block) => (block.first_return, block.cluster),
+                None => (cluster.first_return, differing.cluster),
+            };
+            let key = cluster.key;
+            let mut place =
+                forward.partition_point(|zone| (zone.key, zone.right) < (key, first_return));
+            if forward.get(place).is_some_and(|zone| zone.cluster == head) {
+                place += 1;
+            }
+            let follows = forward.get(place).filter(|zone| zone.key == key);
+            if follows.is_none_or(|zone| differing.returned < zone.left) {
+                self.hard[key as usize] = true;
+            }
+        }
+    }
+
+    /// Records the cluster's value as the initial one, by giving it a write at time 0.
+    fn begin(&mut self, cluster: u32) {
+        let place = cluster;
+        let cluster = &mut self.list[place as usize];
+        let first = (cluster.call, cluster.returned, cluster.from);
+        (cluster.call, cluster.returned, cluster.from) = (0, 0, NONE);
+        if first.0 == NEVER {
+            return;
+        }
+        // The value already had a writer, which now becomes an extra write.
+        cluster.shared = true;
+        if first.2 != NONE {
+            self.hard[cluster.key as usize] = true;
+        }
+        self.others.push(Other { cluster: place, call: first.0, returned: first.1 });
+    }
 }
 
 /// Runs the zone test on a model, in which appends may have been rewritten as swaps. Cluster
@@ -200,4 +403,294 @@ pub(super) fn of_model(model: &Model) -> KeyDecision {
         }
     }
     clusters.decide().pop().expect("a model has exactly one key")
+}
+
+/// A chain of clusters that are linked by swaps.
+#[derive(Clone, Copy, Debug)]
+struct Block {
+    /// The earliest return in the block.
+    first_return: u64,
+    /// The latest invocation in the block.
+    last_call: u64,
+    /// The first cluster of the chain.
+    cluster: u32,
+}
+
+/// The zone of a block, of a single cluster, or of an unobserved write.
+#[derive(Clone, Copy, Debug)]
+struct Zone {
+    left: u64,
+    right: u64,
+    cluster: u32,
+    key: u32,
+}
+
+/// The zones of all keys. After sorting, they are ordered by key and then by left end.
+#[derive(Debug, Default)]
+struct Zones {
+    forward: Vec<Zone>,
+    backward: Vec<Zone>,
+}
+
+fn refuse(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
+    let decision = &mut decisions[key as usize];
+    if *decision == KeyDecision::Yes {
+        *decision = KeyDecision::No(one, other);
+    }
+}
+
+impl Zones {
+    fn add(&mut self, first_return: u64, last_call: u64, cluster: u32, clusters: &Clusters) {
+        let key = clusters.list[cluster as usize].key;
+        if first_return < last_call {
+            self.forward.push(Zone { left: first_return, right: last_call, cluster, key });
+        } else {
+            self.backward.push(Zone { left: last_call, right: first_return, cluster, key });
+        }
+    }
+
+    fn sort(&mut self) {
+        sort_nearly_sorted(&mut self.forward);
+        sort_nearly_sorted(&mut self.backward);
+    }
+
+    fn judge(&self, decisions: &mut [KeyDecision]) {
+        for pair in self.forward.windows(2) {
+            let [one, other] = pair else { continue };
+            if one.key == other.key && other.left < one.right {
+                refuse(decisions, one.key, one.cluster, other.cluster);
+            }
+        }
+        let mut place = 0;
+        for inner in &self.backward {
+            let begins_before = |zone: &Zone| (zone.key, zone.left) < (inner.key, inner.left);
+            while self.forward.get(place).is_some_and(begins_before) {
+                place += 1;
+            }
+            let Some(outer) = place.checked_sub(1).map(|place| &self.forward[place]) else {
+                continue;
+            };
+            if outer.key == inner.key && inner.right < outer.right {
+                refuse(decisions, inner.key, outer.cluster, inner.cluster);
+            }
+        }
+    }
+}
+
+/// Sorts zones by key and left end. Within a key they are usually almost sorted, so this uses
+/// insertion sort, and falls back to the standard sort after 16 moves per zone.
+fn sort_nearly_sorted(zones: &mut Vec<Zone>) {
+    let order = |zone: &Zone| (zone.key, zone.left);
+    if zones.iter().any(|zone| zone.key != 0) {
+        *zones = spread_by_key(zones);
+    }
+    let mut moves_left = zones.len() * 16;
+    for place in 1..zones.len() {
+        let zone = zones[place];
+        let mut at = place;
+        while at > 0 && order(&zones[at - 1]) > order(&zone) {
+            zones[at] = zones[at - 1];
+            at -= 1;
+        }
+        zones[at] = zone;
+        moves_left = moves_left.saturating_sub(place - at);
+        if moves_left == 0 {
+            zones.sort_unstable_by_key(order);
+            return;
+        }
+    }
+}
+
+/// Groups zones by key with a stable counting sort.
+fn spread_by_key(zones: &[Zone]) -> Vec<Zone> {
+    let keys = zones.iter().map(|zone| zone.key).max().map_or(0, |key| key as usize + 1);
+    let mut starts = vec![0usize; keys + 1];
+    for zone in zones {
+        starts[zone.key as usize + 1] += 1;
+    }
+    for key in 0..keys {
+        starts[key + 1] += starts[key];
+    }
+    let mut spread = zones.to_vec();
+    for zone in zones {
+        let place = &mut starts[zone.key as usize];
+        spread[*place] = *zone;
+        *place += 1;
+    }
+    spread
+}
+
+/// Runs the zone test on all keys in one pass, without building models. Decisions are in order of
+/// the keys' first appearance. Returns `None` if the history contains calls on objects.
+pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
+    let operations = history.operations.iter();
+    let mut stream = Stream::new(operations.len(), u64::MAX);
+    let mut last: Option<(&[u8], u32)> = None;
+    for operation in operations {
+        if matches!(operation.op, Op::Call { .. }) {
+            return None;
+        }
+        let name: &[u8] = operation.op.key();
+        let key = match last {
+            Some((same, key)) if std::ptr::eq(same, name) => key,
+            _ => stream.keys.add(KEYS, Some(name)),
+        };
+        last = Some((name, key));
+        stream.take(key, operation);
+    }
+    Some(stream.decide(history.initial.as_deref()))
+}
+
+/// Returns the first operation on the key that has index `number` in the result of [`by_key`].
+pub(super) fn first_of(history: &History, number: usize) -> Option<&Operation> {
+    let mut keys = Interner::default();
+    history.operations.iter().find(|o| keys.add(KEYS, Some(o.op.key())) as usize == number)
+}
+
+/// Runs the zone test on one key. Operations that returned after `horizon` are optional.
+pub(super) fn of_key(
+    initial: Option<&[u8]>,
+    operations: &[&Operation],
+    horizon: u64,
+) -> KeyDecision {
+    let mut stream = Stream::new(operations.len(), horizon);
+    let key = stream.keys.add(KEYS, Some(b""));
+    for operation in operations {
+        stream.take(key, operation);
+    }
+    stream.decide(initial).pop().unwrap_or(KeyDecision::Yes)
+}
+
+/// Returns the operations of the conflicting blocks, if the zone test finds a violation.
+pub(super) fn conflict<'a>(
+    initial: Option<&[u8]>,
+    operations: &[&'a Operation],
+    horizon: u64,
+) -> Option<Vec<&'a Operation>> {
+    let mut stream = Stream::new(operations.len(), horizon);
+    let key = stream.keys.add(KEYS, Some(b""));
+    for operation in operations {
+        stream.take(key, operation);
+    }
+    stream.begin(initial);
+    let Stream { values, mut clusters, .. } = stream;
+    let mut decisions = clusters.decide();
+    let KeyDecision::No(one, other) = decisions.pop()? else { return None };
+    let block = |cluster: u32| clusters.list[cluster as usize].block;
+    let chosen = |value: Option<&[u8]>| {
+        values.find(key + 1, value).is_some_and(|cluster| {
+            let is_tied = block(cluster) != NONE
+                && (block(cluster) == block(one) || block(cluster) == block(other));
+            cluster == one || cluster == other || is_tied
+        })
+    };
+    let belongs = |operation: &&&Operation| {
+        let made = match operation.op.change() {
+            Change::Keep => seen_by(operation),
+            Change::Set(value) => Some(value.map(|value| &value[..])),
+            Change::Append(end) => Some(Some(&end[..])),
+        };
+        [made, expected_by(&operation.op)].into_iter().flatten().any(chosen)
+    };
+    Some(operations.iter().filter(belongs).copied().collect())
+}
+
+/// Builds clusters directly from operations.
+struct Stream<'a> {
+    keys: Interner<'a>,
+    values: Interner<'a>,
+    clusters: Clusters,
+    /// The cluster of the most recent put or delete on each key. Most reads return that value,
+    /// which saves a hash lookup.
+    latest: Vec<u32>,
+    horizon: u64,
+}
+
+impl<'a> Stream<'a> {
+    fn new(operations: usize, horizon: u64) -> Self {
+        Stream {
+            keys: Interner::default(),
+            values: Interner::with_capacity(operations),
+            clusters: Clusters::with_capacity(operations),
+            latest: Vec::new(),
+            horizon,
+        }
+    }
+
+    fn take(&mut self, key: u32, operation: &'a Operation) {
+        self.clusters.key(key);
+        if self.latest.len() <= key as usize {
+            self.latest.resize(key as usize + 1, NONE);
+        }
+        if operation.invoked_seq > self.horizon {
+            return;
+        }
+        let output = match &operation.outcome {
+            Outcome::Failed(_) => return,
+            Outcome::Ok { output, .. } if operation.returned_seq <= self.horizon => Some(output),
+            _ => None,
+        };
+        let call = operation.invoked_seq + 1;
+        let returned = match output {
+            None => NEVER,
+            Some(_) => operation.returned_seq.saturating_add(1),
+        };
+        match (operation.op.change(), expected_by(&operation.op)) {
+            (Change::Keep, _) => {
+                if let Some(Output::Value(value)) = output {
+                    let value = value.as_deref();
+                    let latest = self.latest[key as usize];
+                    let cluster = match latest {
+                        NONE => self.cluster(key, value),
+                        // With a single key, the lookup hits the CPU cache anyway.
+                        _ if self.latest.len() == 1 => self.cluster(key, value),
+                        latest if self.values.get(latest) == value => latest,
+                        _ => self.cluster(key, value),
+                    };
+                    self.clusters.read(cluster, call, returned);
+                }
+            }
+            (Change::Set(value), None) => {
+                let cluster = self.cluster(key, value.map(|value| &value[..]));
+                self.latest[key as usize] = cluster;
+                self.clusters.write(cluster, NONE, call, returned);
+            }
+            (Change::Set(value), Some(expected)) => {
+                let value = value.map(|value| &value[..]);
+                let from = self.cluster(key, expected);
+                let is_same = expected == value;
+                match output {
+                    Some(Output::Swapped(false)) => self.clusters.differ(from, call, returned),
+                    Some(_) if is_same => self.clusters.read(from, call, returned),
+                    None if is_same => {}
+                    _ => {
+                        let cluster = self.cluster(key, value);
+                        self.clusters.write(cluster, from, call, returned);
+                    }
+                }
+            }
+            (Change::Append(_), _) => self.clusters.hard[key as usize] = true,
+        }
+    }
+
+    #[inline]
+    fn cluster(&mut self, key: u32, value: Option<&'a [u8]>) -> u32 {
+        let cluster = self.values.add(key + 1, value);
+        self.clusters.cluster(cluster, key);
+        cluster
+    }
+
+    /// Records `initial` as the initial value of every key.
+    fn begin(&mut self, initial: Option<&[u8]>) {
+        for key in 0..self.keys.len() as u32 {
+            if let Some(cluster) = self.values.find(key + 1, initial) {
+                self.clusters.begin(cluster);
+            }
+        }
+    }
+
+    fn decide(mut self, initial: Option<&[u8]>) -> Vec<KeyDecision> {
+        self.begin(initial);
+        self.clusters.decide()
+    }
 }

@@ -2,9 +2,10 @@
 //! reference checkers.
 
 use crate::reference::{brute_force, disturb, wing_gong_lowe};
+use crate::scale;
+use crate::synthetic::{Draw, Mix, Shape, history};
 use bytes::Bytes;
 use squall_history::linearizability::{Decision, Limits, Method, decide};
-use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -45,6 +46,7 @@ fn compare(history: &History, tally: &mut Tally) {
 }
 
 fn run(histories: u64, salt: u64, shape: impl Fn(&mut Draw) -> Shape) -> Tally {
+    let histories = histories * scale();
     let mut tally = Tally::default();
     for seed in 0..histories {
         let mut draw = Draw::new(seed ^ salt << 32);
@@ -76,13 +78,13 @@ fn shape(draw: &mut Draw, values: u64, mix: Mix) -> Shape {
 
 #[test]
 fn registers_of_new_values() {
-    let tally = run(40_000, 1, |draw| shape(draw, 0, Mix::REGISTER));
-    assert!(tally.by_zones > 10_000, "{tally:?}");
+    let tally = run(4_000, 1, |draw| shape(draw, 0, Mix::REGISTER));
+    assert!(tally.by_zones > 1_000 * scale(), "{tally:?}");
 }
 
 #[test]
 fn registers_of_few_values() {
-    run(40_000, 2, |draw| {
+    run(4_000, 2, |draw| {
         let values = 1 + draw.below(4);
         shape(draw, values, Mix::REGISTER)
     });
@@ -91,22 +93,22 @@ fn registers_of_few_values() {
 #[test]
 fn registers_with_comparisons() {
     let mix = Mix { get: 30, put: 30, append: 0, cas: 40, delete: 0 };
-    let tally = run(40_000, 3, |draw| {
+    let tally = run(4_000, 3, |draw| {
         let values = draw.below(5);
         shape(draw, values, mix)
     });
-    assert!(tally.by_zones > 10_000, "{tally:?}");
+    assert!(tally.by_zones > 1_000 * scale(), "{tally:?}");
 }
 
 #[test]
 fn stores_of_new_values() {
-    let tally = run(40_000, 4, |draw| shape(draw, 0, Mix::STORE));
-    assert!(tally.by_zones > 10_000, "{tally:?}");
+    let tally = run(4_000, 4, |draw| shape(draw, 0, Mix::STORE));
+    assert!(tally.by_zones > 1_000 * scale(), "{tally:?}");
 }
 
 #[test]
 fn stores_of_few_values() {
-    run(40_000, 5, |draw| {
+    run(4_000, 5, |draw| {
         let values = 1 + draw.below(3);
         shape(draw, values, Mix::STORE)
     });
@@ -114,7 +116,7 @@ fn stores_of_few_values() {
 
 #[test]
 fn many_open_at_once() {
-    run(20_000, 6, |draw| Shape {
+    run(2_000, 6, |draw| Shape {
         clients: 4 + draw.below(6),
         operations: 7 + draw.below(6),
         ..shape(draw, draw.clone().below(4), Mix::STORE)
@@ -124,7 +126,7 @@ fn many_open_at_once() {
 #[test]
 fn logs_of_appends() {
     let mix = Mix { get: 40, put: 10, append: 50, cas: 5, delete: 5 };
-    run(40_000, 7, |draw| {
+    run(4_000, 7, |draw| {
         let values = [0, 0, 2][draw.below(3) as usize];
         let operations = 1 + draw.below(10);
         Shape { operations, ..shape(draw, values, mix) }
@@ -136,7 +138,7 @@ fn logs_of_appends() {
 #[test]
 fn many_unknown_ones() {
     let mix = Mix { get: 15, put: 30, append: 10, cas: 40, delete: 5 };
-    run(40_000, 8, |draw| Shape {
+    run(4_000, 8, |draw| Shape {
         operations: 6 + draw.below(9),
         unknown: 300_000 + draw.below(300_000),
         ..shape(draw, draw.clone().below(4), mix)
@@ -199,9 +201,9 @@ fn an_unknown_write_without_a_slot_happens_once() {
 /// rarely be unknown, but must never be wrong.
 #[test]
 fn stores_with_many_equal_unknown_operations() {
-    const HISTORIES: u64 = 6_000;
+    let histories = 600 * scale();
     let (mut right, mut wrong, mut unknown) = (0, 0, 0);
-    for seed in 0..HISTORIES {
+    for seed in 0..histories {
         let mut draw = Draw::new(seed ^ 7 << 32);
         let mut history = history(&Shape {
             operations: 16 + draw.below(14),
@@ -220,9 +222,9 @@ fn stores_with_many_equal_unknown_operations() {
         }
         *if expected { &mut right } else { &mut wrong } += 1;
     }
-    assert!(right > HISTORIES / 10 && wrong > HISTORIES / 20, "{right} {wrong}");
+    assert!(right > histories / 10 && wrong > histories / 20, "{right} {wrong}");
     println!("{right} linearizable, {wrong} not linearizable, {unknown} undecided");
-    assert!(unknown < HISTORIES / 100, "{unknown}");
+    assert!(unknown < histories / 100, "{unknown}");
 }
 
 /// Twelve optional deletes, most of them deferred, can explain twelve reads of an absent key, but

@@ -139,7 +139,9 @@ fn a_swap_of_a_value_never_written() {
     );
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
-    let Linearizable::No(violation) = linearizable(&history, 100_000) else { panic!("expected a violation") };
+    let Linearizable::No(violation) = linearizable(&history, 100_000) else {
+        panic!("expected a violation")
+    };
     // With 7 as the initial value, the anomaly is that it had been overwritten.
     assert_eq!(violation.kind, "stale-read");
 }
@@ -199,8 +201,11 @@ fn a_comparison_that_should_have_swapped() {
     shows(&lines, "stale-read", 2, message);
     let mut history = history(&lines[1..]);
     history.initial = Some("1".into());
-    let Linearizable::No(found) = linearizable(&history, 100_000) else { panic!("expected a violation") };
-    let message = "c2.1's cas x 1->2 found a different value at 0.040s, but no client had changed the key";
+    let Linearizable::No(found) = linearizable(&history, 100_000) else {
+        panic!("expected a violation")
+    };
+    let message =
+        "c2.1's cas x 1->2 found a different value at 0.040s, but no client had changed the key";
     assert_eq!((found.kind.as_str(), found.message.as_str()), ("value-never-written", message));
 }
 

@@ -2,6 +2,7 @@
 //! that appends overlap, as in `a`, `ab` and `aba`.
 
 use crate::reference::{Held, apply, brute_force};
+use crate::scale;
 use proptest::prelude::*;
 use squall_history::{History, Linearizable, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
@@ -108,7 +109,9 @@ fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
 fn same_answer(history: &History) -> Result<bool, TestCaseError> {
     let expected = brute_force(history);
     match linearizable(history, 1_000_000) {
-        Linearizable::Yes => prop_assert!(expected, "the checker accepted a non-linearizable history"),
+        Linearizable::Yes => {
+            prop_assert!(expected, "the checker accepted a non-linearizable history")
+        }
         Linearizable::No(violation) => {
             prop_assert!(!expected, "the checker rejected a linearizable history");
             // The reported operations must be non-linearizable by themselves.
@@ -123,7 +126,11 @@ fn same_answer(history: &History) -> Result<bool, TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 20_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 2_000 * scale() as u32,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn as_all_orders_say(

@@ -8,8 +8,9 @@
 //! * Histories of twelve operations are far too many to enumerate, so random walks sample them.
 
 use crate::reference::wing_gong_lowe;
+use crate::scale;
+use crate::synthetic::Draw;
 use squall_history::linearizability::{Decision, Limits, Method, decide};
-use squall_history::synthetic::Draw;
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -209,24 +210,37 @@ impl Making {
 fn all(op_set: OpSet, all: usize, sampled: usize, stride: u64) {
     let mut making = Making::new(op_set, all, sampled, stride);
     making.go_on();
-    assert!(making.right > 10_000 && making.wrong > 10_000, "{} {}", making.right, making.wrong);
+    assert!(
+        making.right.min(making.wrong) > 1_000 * scale().min(10),
+        "{} {}",
+        making.right,
+        making.wrong
+    );
     println!("{} linearizable, {} not linearizable", making.right, making.wrong);
 }
 
 #[test]
 fn all_small_histories_of_a_register() {
-    all(OpSet::Register, 4, 5, 199);
+    if scale() >= 10 {
+        all(OpSet::Register, 4, 5, 199);
+    } else {
+        all(OpSet::Register, 3, 4, 7);
+    }
 }
 
 #[test]
 fn all_small_histories_of_a_store() {
-    all(OpSet::Store, 3, 4, 97);
+    if scale() >= 10 {
+        all(OpSet::Store, 3, 4, 97);
+    } else {
+        all(OpSet::Store, 2, 3, 7);
+    }
 }
 
 #[test]
 fn walks_through_histories_of_four_operations_of_each_client() {
     let (mut right, mut wrong) = (0, 0);
-    for seed in 0..4_000 {
+    for seed in 0..400 * scale() {
         let op_set = if seed % 2 == 0 { OpSet::Register } else { OpSet::Store };
         let mut making = Making::new(op_set, 0, 0, 1);
         making.walk(&mut Draw::new(seed));
@@ -234,6 +248,6 @@ fn walks_through_histories_of_four_operations_of_each_client() {
         right += making.right;
         wrong += making.wrong;
     }
-    assert!(right > 10_000 && wrong > 5_000, "{right} {wrong}");
+    assert!(right > 1_000 * scale() && wrong > 500 * scale(), "{right} {wrong}");
     println!("{right} linearizable, {wrong} not linearizable");
 }

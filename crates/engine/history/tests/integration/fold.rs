@@ -1,7 +1,8 @@
 //! Tests that pruning bounds a history's size and never hides a violation.
 
+use crate::scale;
+use crate::synthetic::{Draw, Mix, Shape, history};
 use squall_history::linearizability::{Decision, Limits, decide};
-use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::{History, HistoryBuilder, Outcome};
 use squall_system::Output;
 
@@ -45,7 +46,7 @@ fn a_long_history_stays_small() {
 #[test]
 fn no_wrong_answer_is_folded_away_whatever_the_indexes_say() {
     let (mut wrong, mut confirmed) = (0, 0);
-    for seed in 0..10_000 {
+    for seed in 0..1_000 * scale() {
         let mut draw = Draw::new(seed);
         let mut whole = history(&Shape { values: 3, ..shape(30, 1, seed) });
         let values: Vec<_> = whole.operations.iter().map(|o| o.op.value().cloned()).collect();
@@ -62,5 +63,8 @@ fn no_wrong_answer_is_folded_away_whatever_the_indexes_say() {
         wrong += u64::from(!is_right);
         confirmed += u64::from(is_confirmed && rest.operations.len() < 30);
     }
-    assert!(wrong > 2000 && confirmed > 2000, "{wrong} histories had violations, {confirmed} passed after pruning");
+    assert!(
+        wrong.min(confirmed) > 200 * scale(),
+        "{wrong} histories had violations, {confirmed} passed after pruning"
+    );
 }

@@ -150,9 +150,11 @@ fn one_value_of_nil_and_no_reads_at_all_leave_a_file_keyed() {
 #[test]
 fn who_knows_whether_there_are_keys_says_so() {
     let known = |keyed| FormatHints { keyed: Some(keyed), ..FormatHints::default() };
-    let found = foreign::read(TIMED_OUT.as_bytes(), &known(false)).expect("pairs are valid values of a single register");
+    let found = foreign::read(TIMED_OUT.as_bytes(), &known(false))
+        .expect("pairs are valid values of a single register");
     assert!(!found.keyed && found.history.operations.iter().all(|o| *o.op.key() == "x"));
-    let problem = foreign::read(EDN.as_bytes(), &known(true)).expect_err("the values are not pairs");
+    let problem =
+        foreign::read(EDN.as_bytes(), &known(true)).expect_err("the values are not pairs");
     assert_eq!((problem.line, problem.message.contains("should be a [key value] pair")), (2, true));
     for (text, keyed) in [(LINES, false), (JSON, false), (KV, false), (LOG, true)] {
         let problem = foreign::read(text.as_bytes(), &known(keyed)).expect_err(text);
@@ -310,7 +312,11 @@ fn operations_that_touch_overlap() {
 fn what_is_wrong_is_refused_with_its_line() {
     let twice = format!("{MUTEX}{MUTEX}").replace(":ok", ":invoke");
     let cases: [(&str, u64, &str); 19] = [
-        (&EDN.replace(":ok, :f :write, :value 3", ":ok, :f :write, :value 4"), 6, "differs from the invocation: 4"),
+        (
+            &EDN.replace(":ok, :f :write, :value 3", ":ok, :f :write, :value 4"),
+            6,
+            "differs from the invocation: 4",
+        ),
         (&UNREAD.replacen("[nil 1]", "[nil 2]", 1), 2, "differs from the invocation: [nil 1]"),
         (&UNREAD.replacen("[1 2]", "2", 1), 3, "--keyed or --plain"),
         (&INDEPENDENT.replacen(":value", ":key 0 :value", 1), 2, "`:key` is missing"),
@@ -348,7 +354,8 @@ fn what_is_written_is_read_back() {
     let history = read(LINES).history;
     let mut text = Vec::new();
     write_history_lines(&history, &mut text).expect("memory");
-    let again = foreign::read(&text, &FormatHints::default()).expect("the exported history should parse");
+    let again =
+        foreign::read(&text, &FormatHints::default()).expect("the exported history should parse");
     assert_eq!(outcomes(&again), outcomes(&read(LINES)));
     assert_eq!(again.history.initial, history.initial);
     let times = |found: &Foreign| -> Vec<(u64, u64, u64)> {
@@ -359,11 +366,13 @@ fn what_is_written_is_read_back() {
 
     text.clear();
     write_jepsen_edn(&history, &mut text).expect("memory");
-    let again = foreign::read(&text, &FormatHints::default()).expect("the exported EDN should parse");
+    let again =
+        foreign::read(&text, &FormatHints::default()).expect("the exported EDN should parse");
     assert_eq!(outcomes(&again), ["put done", "get 7", "cas unknown", "append failed"]);
 
     text.clear();
     write_porcupine_json(&history, &mut text).expect("memory");
-    let again = foreign::read(&text, &FormatHints::default()).expect("the exported JSON should parse");
+    let again =
+        foreign::read(&text, &FormatHints::default()).expect("the exported JSON should parse");
     assert_eq!(outcomes(&again), ["put done", "get 7", "cas unknown"]);
 }

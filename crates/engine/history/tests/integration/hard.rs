@@ -1,8 +1,9 @@
 //! Histories that defeat one of the two searches, but that the combination decides.
 
+use crate::scale;
+use crate::synthetic::{Draw, Mix, Shape, history};
 use squall_history::foreign::{self, FormatHints};
 use squall_history::linearizability::{Decision, Explained, Limits, Method, decide, explain};
-use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -20,7 +21,7 @@ fn by(method: Method, configurations_max: u64, history: &History) -> Decision {
 #[test]
 fn a_register_with_many_unknown_outcomes_is_decided() {
     let mut undecided = 0;
-    for seed in 1..=10 {
+    for seed in 1..=scale() {
         for (operations, unknown) in [(500, 100_000), (1_000, 50_000), (1_000, 100_000)] {
             let history = history(&shape(operations, unknown, REGISTER, 5, seed));
             assert_eq!(
@@ -32,7 +33,10 @@ fn a_register_with_many_unknown_outcomes_is_decided() {
             undecided += u64::from(matches!(frontier, Decision::Unknown(_)));
         }
     }
-    assert!(undecided > 10, "the histories are too easy: the frontier search left only {undecided} undecided");
+    assert!(
+        undecided >= scale(),
+        "the histories are too easy: the frontier search left only {undecided} undecided"
+    );
 }
 
 #[test]
@@ -111,7 +115,9 @@ fn open_comparisons(seed: u64) -> History {
         text += &line(0, "invoke", "read", "nil".to_owned());
         text += &line(0, "ok", "read", draw.below(8).to_string());
     }
-    foreign::read(text.as_bytes(), &FormatHints::default()).expect("the history should parse").history
+    foreign::read(text.as_bytes(), &FormatHints::default())
+        .expect("the history should parse")
+        .history
 }
 
 #[test]
@@ -133,6 +139,8 @@ fn a_budget_that_is_spent_is_no_answer() {
     };
     assert!(why.contains("undecided after exploring 10000 configurations"), "{why}");
     let limits = Limits { bytes_max: 1_000, ..Limits::new(u64::MAX) };
-    let Decision::Unknown(why) = decide(&history, limits) else { panic!("expected an unknown result") };
+    let Decision::Unknown(why) = decide(&history, limits) else {
+        panic!("expected an unknown result")
+    };
     assert!(why.contains("of memory"), "{why}");
 }

@@ -2,11 +2,13 @@
 //! counterexample.
 
 use crate::reference::wing_gong_lowe;
+use crate::scale;
+use crate::synthetic::{Draw, Lie, Mix, Shape, history, inject};
 use squall_history::History;
 use squall_history::linearizability::{Explained, Limits, explain};
-use squall_history::synthetic::{Draw, Lie, Mix, Shape, history, inject};
 
-const LIES: usize = 200;
+/// The number of anomalies to inject per unit of test scale.
+const ANOMALIES: usize = 40;
 
 /// The limit on the median number of operations in a counterexample.
 const MEDIAN_MAX: usize = 6;
@@ -55,7 +57,7 @@ fn assert_minimal(history: &History, ops: &[squall_history::OpId], horizon: u64)
 fn every_lie_is_found_named_and_small() {
     let mut sizes = Vec::new();
     let mut misnamed = Vec::new();
-    for (number, seed) in (0..LIES).zip(1..) {
+    for (number, seed) in (0..ANOMALIES * scale() as usize).zip(1..) {
         let lie = Lie::ALL[number % Lie::ALL.len()];
         let found = (0..50).find_map(|more| {
             let mut history = history(&shape(lie, seed + 1000 * more));
@@ -77,5 +79,10 @@ fn every_lie_is_found_named_and_small() {
     sizes.sort_unstable();
     let median = sizes[sizes.len() / 2];
     assert!(median <= MEDIAN_MAX, "the median counterexample has {median} operations: {sizes:?}");
-    assert!(misnamed.is_empty(), "{} anomalies were misclassified:\n{}", misnamed.len(), misnamed.join("\n"));
+    assert!(
+        misnamed.is_empty(),
+        "{} anomalies were misclassified:\n{}",
+        misnamed.len(),
+        misnamed.join("\n")
+    );
 }

@@ -4,12 +4,22 @@ mod agreement;
 mod anomalies;
 mod brute_force;
 mod claims;
+mod conformance;
 mod definition;
 mod exhaustive;
 mod fold;
 mod foreign;
+mod fuzz;
 mod hard;
 mod injected;
 mod minimal;
 mod objects;
 mod reference;
+mod synthetic;
+
+/// Returns the multiplier for long randomized tests, from `SQUALL_TEST_SCALE` (default 1).
+fn scale() -> u64 {
+    let Ok(text) = std::env::var("SQUALL_TEST_SCALE") else { return 1 };
+    let scale = text.parse().ok().filter(|scale| *scale > 0);
+    scale.expect("SQUALL_TEST_SCALE must be a positive integer")
+}

@@ -5,13 +5,14 @@
 //! violation that says nothing about the original history, so the two are removed together.
 
 use crate::reference::{disturb, wing_gong_lowe};
+use crate::scale;
+use crate::synthetic::{Draw, Lie, Mix, Shape, history, inject};
 use squall_history::linearizability::{Explained, Limits, explain};
-use squall_history::synthetic::{Draw, Lie, Mix, Shape, history, inject};
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output, Value};
 
 /// The number of counterexamples that each test examines per unit of test scale.
-const LOOKED_AT: u64 = 400;
+const LOOKED_AT: u64 = 40;
 /// The largest history that the reference checker supports.
 const OPERATIONS_MAX: usize = 64;
 
@@ -85,7 +86,10 @@ fn shown(history: &History) -> Option<History> {
     let witnesses = proof.claim.witnesses();
     for id in &violation.ops {
         let is_witness = witnesses.iter().any(|witness| witness.id == *id);
-        assert!(is_witness || proof.part.contains(id), "the violation lists an unrelated operation");
+        assert!(
+            is_witness || proof.part.contains(id),
+            "the violation lists an unrelated operation"
+        );
     }
     for operation in &mut operations {
         if operation.returned_seq > horizon {
@@ -138,7 +142,12 @@ fn all_are_needed(part: &History, explained: impl Fn(&History) -> bool) -> bool 
 
 /// Returns whether `part` is a minimal non-linearizable window for some start.
 fn is_minimal_window(part: &History) -> bool {
-    let first_return = part.operations.iter().map(|o| o.returned_seq).min().expect("the counterexample is not empty");
+    let first_return = part
+        .operations
+        .iter()
+        .map(|o| o.returned_seq)
+        .min()
+        .expect("the counterexample is not empty");
     (0..first_return).any(|start| {
         let explained = |rest: &History| from_anywhere(&window(rest, start));
         !explained(part) && all_are_needed(part, explained)
@@ -178,7 +187,7 @@ fn of_a_lie_nothing_is_shown_that_is_not_needed() {
         {
             looked_at += 1;
         }
-        if looked_at == LOOKED_AT {
+        if looked_at == LOOKED_AT * scale() {
             return;
         }
     }
@@ -201,7 +210,7 @@ fn of_few_values_nothing_is_shown_that_is_not_needed() {
         });
         disturb(&mut history, &mut draw, 20_000);
         sizes.extend(assert_minimal(&history, &format!("seed {seed}")));
-        if sizes.len() as u64 == LOOKED_AT {
+        if sizes.len() as u64 == LOOKED_AT * scale() {
             break;
         }
     }
@@ -228,7 +237,7 @@ fn of_a_muddle_nothing_is_shown_that_is_not_needed() {
         if assert_minimal(&history, &format!("seed {seed}")).is_some() {
             looked_at += 1;
         }
-        if looked_at == LOOKED_AT {
+        if looked_at == LOOKED_AT * scale() {
             return;
         }
     }

@@ -1,6 +1,7 @@
 //! Compares the search for objects with independent implementations of each model and an
 //! enumeration of all orders.
 
+use crate::scale;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::foreign::{self, FormatHints};
@@ -181,7 +182,7 @@ fn every_model_agrees_with_the_definition() {
     for model in model::all() {
         let mut draw = Draw(7);
         let mut count = [0; 2];
-        for _ in 0..4_000 {
+        for _ in 0..400 * scale() {
             let history = drawn(model, &mut draw);
             let right =
                 has_order(&State::of(model.name()), &history.operations.iter().collect::<Vec<_>>());
@@ -191,7 +192,10 @@ fn every_model_agrees_with_the_definition() {
             assert_eq!(is_yes, right, "{model:?}: {history:#?}");
             count[usize::from(right)] += 1;
         }
-        assert!(count.iter().all(|count| *count > 200), "{model:?}: one verdict is too rare: {count:?}");
+        assert!(
+            count.iter().all(|count| *count > 20 * scale()),
+            "{model:?}: one verdict is too rare: {count:?}"
+        );
     }
 }
 
@@ -210,7 +214,8 @@ fn calls_are_read_back_from_edn() {
             foreign::write_jepsen_edn(&history, &mut text).expect("memory");
             let model = Some(foreign::Model::Object(model));
             let hints = FormatHints { model, ..FormatHints::default() };
-            let again = foreign::read(&text, &hints).expect("the exported EDN should parse").history;
+            let again =
+                foreign::read(&text, &hints).expect("the exported EDN should parse").history;
             let known = |history: &History| -> Vec<(Op, Option<Outcome>)> {
                 let is_known = |o: &Operation| matches!(o.outcome, Outcome::Ok { .. });
                 let known = |o: &Operation| is_known(o).then(|| o.outcome.clone());

@@ -100,7 +100,11 @@ impl Disk {
         // An injected bug may have removed calls from the node's effect queue. Skip their records.
         let answered = loop {
             let next = self.calls.answered.pop_front().expect("every performed call has a record");
-            assert!(next.number <= called.number, "call {} was performed out of order", called.number);
+            assert!(
+                next.number <= called.number,
+                "call {} was performed out of order",
+                called.number
+            );
             if next.number == called.number {
                 break next;
             }
@@ -116,7 +120,11 @@ impl Disk {
         self.limit = now;
         if !crashes {
             let error = result.err();
-            assert!(error == called.error, "the call returned {:?}, but performing it gave {error:?}", called.error);
+            assert!(
+                error == called.error,
+                "the call returned {:?}, but performing it gave {error:?}",
+                called.error
+            );
             // The fault may have ended since the call, so report what was recorded then.
             self.injected.truncate(struck);
             self.injected.extend(injected);

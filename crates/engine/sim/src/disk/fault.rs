@@ -19,11 +19,14 @@
 //! always keeps the changes. File systems journal their metadata, and stop if they can't write the
 //! journal.
 
-pub use squall_system::DiskFault;
-use squall_system::{Effect, FilePath};
+use std::sync::Arc;
+
+use squall_system::{Effect, FilePath, Nanos};
 
 use super::fate::Fate;
 use crate::chance::{MILLION, hits, mix};
+
+pub use squall_system::DiskFault;
 
 /// The probability of each per-operation fault, in parts per million.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +42,27 @@ pub struct Rates {
     pub lying_sync: u32,
     /// The probability of [`DiskFault::Misdirect`] for a write.
     pub misdirect: u32,
+}
+
+/// The way in which a disk misbehaves while a fault is active. The default has no effect.
+#[derive(Clone, Debug)]
+pub struct Trouble {
+    /// The probabilities that operations fail.
+    pub rates: Rates,
+    /// The free space that remains when the fault starts, in bytes. `None` sets no limit.
+    pub room: Option<u64>,
+    /// The factor by which latencies are multiplied.
+    pub times: u32,
+    /// The minimum latency of a sync, in nanoseconds.
+    pub sync: Nanos,
+    /// The files that the rates and latencies apply to, or `None` for all files.
+    pub files: Option<PathPrefix>,
+}
+
+impl Default for Trouble {
+    fn default() -> Self {
+        Trouble { rates: Rates::default(), room: None, times: 1, sync: 0, files: None }
+    }
 }
 
 /// A record of a disk fault that fired.
@@ -139,4 +163,58 @@ impl Rates {
 /// `word`.
 pub(super) fn strikes(word: u64, what: DiskFault, rate: u32) -> bool {
     rate > 0 && hits((mix(word ^ (what as u64 + 1) << 32) >> 32) as u32, rate)
+}
+
+/// A pattern that matches the start of a file path, in which `*` matches any sequence of
+/// characters.
+///
+/// For example, `wal` matches `wal-000001`, and `snap*.tmp` matches `snapshot-3.tmp`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PathPrefix(Arc<str>);
+
+impl PathPrefix {
+    /// Creates a pattern from its text.
+    #[must_use]
+    pub fn new(text: &str) -> Self {
+        PathPrefix(text.into())
+    }
+
+    /// Returns the pattern's text.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns whether `path` starts with a match of the pattern.
+    #[must_use]
+    pub fn matches(&self, path: &str) -> bool {
+        let mut parts = self.0.split('*');
+        let start = parts.next().unwrap_or_default();
+        let Some(mut rest) = path.strip_prefix(start) else { return false };
+        parts.all(|part| match rest.split_once(part) {
+            Some((_, after)) => {
+                rest = after;
+                true
+            }
+            None => false,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_anything() {
+        let is_meant = |prefix: &str, path| PathPrefix::new(prefix).matches(path);
+        assert!(is_meant("wal", "wal-000001"));
+        assert!(!is_meant("wal", "snapshot-3"));
+        assert!(!is_meant("wal", "old/wal-000001"));
+        assert!(is_meant("*wal", "old/wal-000001"));
+        assert!(is_meant("snap*.tmp", "snapshot-3.tmp"));
+        assert!(!is_meant("snap*.tmp", "snapshot-3"));
+        assert!(!is_meant("a*b*b", "ab"));
+        assert!(is_meant("", "wal"));
+    }
 }

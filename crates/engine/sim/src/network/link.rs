@@ -90,7 +90,8 @@ impl Link {
             return None;
         }
         let takes = (u128::from(bytes) * SECOND).div_ceil(u128::from(bandwidth));
-        let takes = Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");
+        let takes =
+            Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");
         self.free_at = now.max(self.free_at) + takes;
         let (end, latest) = (self.free_at, now + BACKLOG_MAX + takes);
         assert!(end <= latest, "a message departs at {end}, after the limit of {latest}");
@@ -123,8 +124,11 @@ impl Link {
         }
         assert!(arrival >= departure, "a message arrives before it departs");
         let is_after = copy.is_none_or(|copy| copy >= departure.max(free_at));
-        assert!(is_after, "a duplicate arrives at {copy:?}, before its departure at {departure} or the end of \
-             the clog at {free_at}");
+        assert!(
+            is_after,
+            "a duplicate arrives at {copy:?}, before its departure at {departure} or the end of \
+             the clog at {free_at}"
+        );
         let damage = (options.corrupt > 0).then(|| self.damaged(options.corrupt)).flatten();
         Fate { arrival: Some(arrival), copy, lost: None, damage }
     }
@@ -150,5 +154,9 @@ pub fn damage(bytes: &mut [u8], random: u64) {
             bytes[(bit / 8) as usize] ^= 1 << (bit % 8);
         }
     }
-    assert!((1..=3).contains(&seen.len()), "flipped {} of {bits} bits, expected 1 to 3", seen.len());
+    assert!(
+        (1..=3).contains(&seen.len()),
+        "flipped {} of {bits} bits, expected 1 to 3",
+        seen.len()
+    );
 }

@@ -75,11 +75,16 @@ fn chances_come_true_as_often_as_they_say() {
         let hits = (0..1_000_000).filter(|_| stream.chance(ppm)).count() as u64;
         // The square of five standard deviations.
         let spread = 25 * u64::from(ppm) * (1_000_000 - u64::from(ppm)) / 1_000_000;
-        assert!(hits.abs_diff(u64::from(ppm)).pow(2) < spread, "{hits} hits in a million samples at {ppm} ppm");
+        assert!(
+            hits.abs_diff(u64::from(ppm)).pow(2) < spread,
+            "{hits} hits in a million samples at {ppm} ppm"
+        );
     }
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
+
     #[test]
     fn a_position_holds_the_same_word_however_it_is_reached(
         seed: u64,

@@ -198,7 +198,11 @@ fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() 
     effects.push(Effect::Sync { path: "d/absent".into() });
     assert_eq!(handle.append("d/f", b"ten."), Err(DiskError::NotFound));
     assert_eq!(handle.sync("d/f"), Err(DiskError::NotFound));
-    assert_eq!(effects.len(), 1, "a call that failed because of an earlier effect must not be queued");
+    assert_eq!(
+        effects.len(),
+        1,
+        "a call that failed because of an earlier effect must not be queued"
+    );
 }
 
 /// One step of a random test program.
@@ -254,6 +258,8 @@ fn files(handle: &DiskHandle) -> Vec<Option<Vec<u8>>> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
+
     /// For any operations and faults, performing the pending calls must not change what the node
     /// reads.
     #[test]

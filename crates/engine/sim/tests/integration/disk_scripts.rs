@@ -45,7 +45,8 @@ impl Script {
                 let content = match self.disk.read(&path) {
                     Ok(content) => content.expect("a listed file exists"),
                     Err(error) => {
-                        writeln!(text, "{path}: {}", error.name()).expect("writing to a String cannot fail");
+                        writeln!(text, "{path}: {}", error.name())
+                            .expect("writing to a String cannot fail");
                         continue;
                     }
                 };
@@ -79,7 +80,7 @@ impl goldenscript::Runner for Script {
             writeln!(text, "! {} f{fault} {path} {bytes} bytes", what.name())?;
         }
         if self.disk.has_lost_silently() && !self.has_lost {
-            text.push_str("! something is lost silently\n");
+            text.push_str("! data was lost silently\n");
         }
         self.has_lost = self.disk.has_lost_silently();
         Ok(text)
@@ -167,7 +168,8 @@ fn number<T: FromStr>(args: &mut ArgumentConsumer<'_>, name: &str) -> Result<Opt
 #[test]
 fn scripts() {
     let folder = std::fs::read_dir("tests/scripts").expect("the script directory exists");
-    let mut paths: Vec<_> = folder.map(|entry| entry.expect("the directory entry is readable").path()).collect();
+    let mut paths: Vec<_> =
+        folder.map(|entry| entry.expect("the directory entry is readable").path()).collect();
     paths.sort();
     assert!(paths.len() > 5, "scripts are missing");
     for path in paths {

@@ -62,7 +62,8 @@ fn duplication_takes_its_share() {
 fn reordering_holds_its_share_back() {
     let options = NetworkOptions { delay: Delay::Fixed(50), reorder: 100_000, ..CALM };
     let fates = fates(&mut network(options), (0..100_000).map(|number| number * 10));
-    let arrivals: Vec<_> = fates.iter().map(|fate| fate.arrival.expect("no message is lost")).collect();
+    let arrivals: Vec<_> =
+        fates.iter().map(|fate| fate.arrival.expect("no message is lost")).collect();
     let holds = arrivals.iter().enumerate().map(|(number, at)| at - number as u64 * 10 - 50);
     let held: Vec<_> = holds.filter(|&hold| hold > 0).collect();
     assert_tenth(held.len());
@@ -80,7 +81,11 @@ fn bandwidth_sends_one_message_after_the_other() {
     let arrivals: Vec<_> =
         fates(&mut network, [0, 0, 5 * tenth]).iter().map(|fate| fate.arrival).collect();
     assert_eq!(arrivals, [Some(tenth + 7), Some(2 * tenth + 7), Some(6 * tenth + 7)]);
-    assert_eq!(network.send(0, 2, 1, 100).fate.arrival, Some(tenth + 7), "each link has its own bandwidth");
+    assert_eq!(
+        network.send(0, 2, 1, 100).fate.arrival,
+        Some(tenth + 7),
+        "each link has its own bandwidth"
+    );
 }
 
 #[test]
@@ -121,7 +126,10 @@ fn a_clogged_link_holds_its_messages_and_releases_all_at_once() {
     network.clog(3, [(1, 2)], 50_000);
     let held: Vec<_> = fates(&mut network, [0, 10, 20]).iter().map(|fate| fate.arrival).collect();
     assert_eq!(held, [Some(50_000); 3]);
-    assert!(network.send(0, 2, 1, 100).fate.arrival < Some(1_000), "the reverse link is not clogged");
+    assert!(
+        network.send(0, 2, 1, 100).fate.arrival < Some(1_000),
+        "the reverse link is not clogged"
+    );
     let late = network.send(49_950, 1, 2, 100).fate.arrival;
     assert!(late > Some(50_000), "a clog never makes a message arrive earlier");
     network.clog(4, [(1, 2)], 90_000);
@@ -144,8 +152,10 @@ fn a_quality_turns_datagrams_into_a_stream() {
     let mut network = network(CALM);
     let in_order = Quality { in_order: Some(true), bandwidth: Some(1_000), ..Quality::default() };
     network.set_quality(1, &Scope::ALL, in_order);
-    let arrivals: Vec<_> =
-        fates(&mut network, 0..8).iter().map(|fate| fate.arrival.expect("no message is lost")).collect();
+    let arrivals: Vec<_> = fates(&mut network, 0..8)
+        .iter()
+        .map(|fate| fate.arrival.expect("no message is lost"))
+        .collect();
     assert!(arrivals.is_sorted() && arrivals[0] >= 100_000_000, "{arrivals:?}");
 }
 
@@ -196,14 +206,27 @@ fn a_quality_concerns_its_links_and_kinds() {
     let kind = |kind| Load { bytes: 10, kind };
     assert_eq!(network.send(0, 1, 2, kind(4)).fate.lost, Some(LossCause::Chance));
     assert_eq!(network.send(0, 1, 2, kind(5)).fate.arrival, Some(7_000));
-    assert_eq!(network.send(0, 1, 2, 10).fate.arrival, Some(7_000), "untyped messages are unaffected");
-    assert!(network.send(0, 2, 1, kind(4)).fate.arrival < Some(1_000), "the reverse link is unaffected");
+    assert_eq!(
+        network.send(0, 1, 2, 10).fate.arrival,
+        Some(7_000),
+        "untyped messages are unaffected"
+    );
+    assert!(
+        network.send(0, 2, 1, kind(4)).fate.arrival < Some(1_000),
+        "the reverse link is unaffected"
+    );
     network.heal_all();
-    assert_eq!(network.send(0, 1, 2, kind(4)).fate.arrival, Some(7_000), "permanent conditions survive healing");
+    assert_eq!(
+        network.send(0, 1, 2, kind(4)).fate.arrival,
+        Some(7_000),
+        "permanent conditions survive healing"
+    );
     assert!(network.send(0, 2, 3, kind(4)).fate.arrival < Some(1_000));
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
+
     #[test]
     fn an_in_order_link_never_reorders(
         seed: u64,

@@ -43,6 +43,8 @@ fn reference(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
+
     #[test]
     fn items_are_taken_by_time_and_arrival(
         steps in proptest::collection::vec((0_u64..6, 0_usize..3), 0..80),

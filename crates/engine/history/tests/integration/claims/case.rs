@@ -148,17 +148,29 @@ impl Case<'_> {
         let seen = self.seen();
         let happened = || self.others().filter(|o| !failed(o));
         assert!(write.invoked_seq > self.last.returned_seq && !failed(write));
-        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "the value was written in time");
+        assert!(
+            !self.can_build(&seen, self.in_time().filter(|o| !failed(o))),
+            "the value was written in time"
+        );
         let before = |o: &&Operation| o.invoked_seq < write.invoked_seq;
-        assert!(!self.can_build(&seen, happened().filter(before)), "earlier writes already produce the value");
+        assert!(
+            !self.can_build(&seen, happened().filter(before)),
+            "earlier writes already produce the value"
+        );
         let with = |o: &&Operation| o.invoked_seq <= write.invoked_seq;
-        assert!(self.can_build(&seen, happened().filter(with)), "the write does not produce the value");
+        assert!(
+            self.can_build(&seen, happened().filter(with)),
+            "the write does not produce the value"
+        );
     }
 
     fn dirty(&self, write: &Operation) {
         let seen = self.seen();
         assert!(failed(write) && write.invoked_seq < self.last.returned_seq);
-        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "a write that did not fail produces the value");
+        assert!(
+            !self.can_build(&seen, self.in_time().filter(|o| !failed(o))),
+            "a write that did not fail produces the value"
+        );
         assert!(self.can_build(&seen, self.in_time()), "the write does not produce the value");
         // The failed write must be either sufficient or necessary.
         let alone = self.in_time().filter(|o| !failed(o) || o.id == write.id);
@@ -195,18 +207,27 @@ impl Case<'_> {
         let (seen, last) = (self.seen(), self.last);
         for one in [other, last] {
             assert_eq!(output(one), Some(&Output::Swapped(true)));
-            assert!(saw(one).as_ref() == Some(&seen) && denies(one, &seen), "the swap did not replace the value");
+            assert!(
+                saw(one).as_ref() == Some(&seen) && denies(one, &seen),
+                "the swap did not replace the value"
+            );
         }
         let from = other.invoked_seq.min(last.invoked_seq);
         let until = other.returned_seq.max(last.returned_seq);
         let makers = self.in_time().filter(|o| turns_into(o, &seen)).count();
         let once = makers + usize::from(self.initial == seen) <= 1;
-        assert!(once || self.nobody_brings(&seen, from, until, seer), "the value may have been written twice");
+        assert!(
+            once || self.nobody_brings(&seen, from, until, seer),
+            "the value may have been written twice"
+        );
     }
 
     fn replaced(&self, by: &Operation, seer: Option<&Operation>, kind: Kind) {
         let (seen, last) = (self.seen(), self.last);
-        assert!(by.returned_seq < last.invoked_seq, "the witness did not return before the failing operation started");
+        assert!(
+            by.returned_seq < last.invoked_seq,
+            "the witness did not return before the failing operation started"
+        );
         assert!(denies(by, &seen), "the witness does not rule out the value");
         let (from, until) = (by.invoked_seq, last.returned_seq);
         let part = Case { initial: self.initial.clone(), all: self.part, ..*self };
@@ -233,7 +254,10 @@ impl Case<'_> {
                     }
                     Op::Get { .. } | Op::Call { .. } => panic!("the witness is not a write"),
                 };
-                assert!(!self.all.iter().filter_map(saw).any(|held| held == left), "the lost write was observed");
+                assert!(
+                    !self.all.iter().filter_map(saw).any(|held| held == left),
+                    "the lost write was observed"
+                );
             }
             Kind::ValueCameBack => {
                 assert!(saw(by).is_some_and(|held| held != seen));
@@ -243,7 +267,10 @@ impl Case<'_> {
                         || matches!(&o.op, Op::Cas { value, .. } if Some(bytes(value)) == seen)
                 };
                 let before = |o: &&Operation| o.returned_seq < by.invoked_seq;
-                assert!(self.others().filter(before).any(was_there), "the value did not exist before the witness");
+                assert!(
+                    self.others().filter(before).any(was_there),
+                    "the value did not exist before the witness"
+                );
             }
             Kind::NonMonotonicReads => {
                 assert!(by.op.is_read() && last.op.is_read());
@@ -254,7 +281,8 @@ impl Case<'_> {
     }
 
     fn beside(&self, other: &Operation, seers: &[Operation]) {
-        let (mine, theirs) = (self.seen(), saw(other).expect("the other operation observed a value"));
+        let (mine, theirs) =
+            (self.seen(), saw(other).expect("the other operation observed a value"));
         assert!(mine != theirs && other.returned_seq < self.last.returned_seq);
         let not_after = |held: &Held, first: &Operation, second: &Operation| {
             let case = Case { last: second, initial: self.initial.clone(), ..*self };
@@ -263,8 +291,14 @@ impl Case<'_> {
             let (from, until) = (first.invoked_seq, second.returned_seq);
             seers.into_iter().any(|seer| case.nobody_brings(held, from, until, seer))
         };
-        assert!(not_after(&mine, other, self.last), "the failing operation could follow the other one");
-        assert!(not_after(&theirs, self.last, other), "the failing operation could precede the other one");
+        assert!(
+            not_after(&mine, other, self.last),
+            "the failing operation could follow the other one"
+        );
+        assert!(
+            not_after(&theirs, self.last, other),
+            "the failing operation could precede the other one"
+        );
     }
 
     fn held(&self, holder: &Operation) {
@@ -302,7 +336,9 @@ impl Case<'_> {
     }
 
     fn unchanged(&self, by: Option<&Operation>) {
-        let Op::Cas { expect, .. } = &self.last.op else { panic!("the failing operation is not a cas") };
+        let Op::Cas { expect, .. } = &self.last.op else {
+            panic!("the failing operation is not a cas")
+        };
         assert_eq!(output(self.last), Some(&Output::Swapped(false)));
         let expected = expect.as_ref().map(bytes);
         let from = match by {
@@ -315,7 +351,9 @@ impl Case<'_> {
                     Op::Put { value, .. } | Op::Cas { value, .. } => Some(bytes(value)),
                     Op::Delete { .. } => None,
                     Op::Get { .. } => saw(by).expect("the read completed"),
-                    Op::Append { .. } | Op::Call { .. } => panic!("the witness does not determine the value"),
+                    Op::Append { .. } | Op::Call { .. } => {
+                        panic!("the witness does not determine the value")
+                    }
                 };
                 assert!(left == expected && by.returned_seq < self.last.invoked_seq);
                 assert!(matches!(output(by), Some(output) if *output != Output::Swapped(false)));
@@ -333,7 +371,11 @@ impl Case<'_> {
             }
         };
         let between = |o: &&Operation| by.is_none_or(|by| by.id != o.id) && o.returned_seq > from;
-        assert_eq!(self.in_time().filter(between).filter(changes).count(), 0, "the value may have changed in between");
+        assert_eq!(
+            self.in_time().filter(between).filter(changes).count(),
+            0,
+            "the value may have changed in between"
+        );
     }
 
     pub(crate) fn verify(&self, claim: &Claim) {

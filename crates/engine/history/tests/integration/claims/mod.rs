@@ -4,24 +4,22 @@
 
 mod case;
 
+use crate::scale;
 use std::collections::BTreeMap;
 
 use crate::reference::{disturb, wing_gong_lowe};
+use crate::synthetic::{Draw, Mix, Shape, history};
 use case::{Case, bytes, output};
 use squall_history::foreign::lock;
 use squall_history::linearizability::{Explained, Kind, Limits, Proof, explain};
-use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::violation::ViolationKind;
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED};
 use squall_system::{Op, Output, Value};
 
-const HISTORIES: u64 = 12_000;
+/// The number of histories that each test generates per unit of test scale.
+const HISTORIES: u64 = 1_200;
 /// Larger counterexamples are too slow for the reference checker.
 const PART_MAX: usize = 24;
-
-fn name(id: OpId) -> String {
-    format!("c{}.{}", id.client, id.number)
-}
 
 /// Returns the counterexample's operations, making those that returned after its last event
 /// optional.
@@ -77,7 +75,9 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
     let Explained::No(proof) = explain(history, Limits::new(10_000_000), &mut |_, _| true) else {
         return None;
     };
-    let find = |id: OpId| history.operations.iter().find(|o| o.id == id).expect("the operation is in the history");
+    let find = |id: OpId| {
+        history.operations.iter().find(|o| o.id == id).expect("the operation is in the history")
+    };
     let last = find(proof.next);
     let violation = &proof.violation;
     let show = || format!("{what}: {}\n{:#?}\n{history:#?}", violation.message, proof.claim);
@@ -88,13 +88,13 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
     });
     assert!(result.is_ok(), "{}", show());
     assert_eq!(violation.kind, proof.claim.kind().name());
-    assert!(violation.message.starts_with(&name(last.id)), "{}", show());
+    assert!(violation.message.starts_with(&last.id.to_string()), "{}", show());
     for witness in proof.claim.witnesses() {
         assert_eq!(witness, find(witness.id), "{}", show());
         assert!(
             violation.ops.contains(&witness.id),
             "witness {} is not listed: {}",
-            name(witness.id),
+            witness.id,
             show()
         );
     }
@@ -103,7 +103,11 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
     let is_timed = last.returned_at & UNTIMED == 0;
     assert_eq!(violation.message.contains(" at event "), !is_timed, "{}", show());
     if part.len() <= PART_MAX {
-        assert!(has_no_order(&part, history.initial.as_ref()), "the counterexample is linearizable: {}", show());
+        assert!(
+            has_no_order(&part, history.initial.as_ref()),
+            "the counterexample is linearizable: {}",
+            show()
+        );
     }
     Some(proof.claim.kind())
 }
@@ -111,7 +115,7 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
 /// Verifies the reports on many random histories, and counts each kind of anomaly.
 fn verify_all(seed: u64, draw_one: impl Fn(&mut Draw) -> History) -> BTreeMap<Kind, u64> {
     let mut kinds = BTreeMap::new();
-    for number in 0..HISTORIES {
+    for number in 0..HISTORIES * scale() {
         let seed = seed << 32 | number;
         let mut history = draw_one(&mut Draw::new(seed));
         if number % 2 == 0 {
@@ -145,12 +149,15 @@ fn disturbed(draw: &mut Draw, mix: Mix, values: u64) -> History {
 
 fn expect(kinds: &BTreeMap<Kind, u64>, wanted: &[Kind]) {
     for kind in wanted {
-        assert!(kinds.get(kind).is_some_and(|&count| count >= 20), "{kind:?}: {kinds:?}");
+        assert!(kinds.get(kind).is_some_and(|&count| count >= 2 * scale()), "{kind:?}: {kinds:?}");
     }
     // Most violations should get a specific kind.
     let all: u64 = kinds.values().sum();
     let unnamed = kinds.get(&Kind::NotLinearizable).copied().unwrap_or(0);
-    assert!(all > HISTORIES / 4 && unnamed < all / 8, "{unnamed} of {all} violations are unclassified");
+    assert!(
+        all > HISTORIES * scale() / 4 && unnamed < all / 8,
+        "{unnamed} of {all} violations are unclassified"
+    );
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod object;
 mod order;
 mod record;
 
+use crate::scale;
 use std::collections::BTreeMap;
 
 use dialects::{Dialect, Keys};
@@ -139,9 +140,11 @@ fn compare_all(
     dialects: usize,
     draw_one: &dyn Fn(&mut Rng) -> Draws,
 ) {
+    let histories = histories * scale() as usize;
     let mut tallies: BTreeMap<&str, Tally> = BTreeMap::new();
     for number in 0..histories as u64 {
-        let place = Model::all().position(|known| known == model).expect("the model is built in") as u64;
+        let place =
+            Model::all().position(|known| known == model).expect("the model is built in") as u64;
         let seed = (place + 1) << 32 | number;
         let draws = draw_one(&mut Rng::new(seed ^ 0xaaaa));
         compare(draws, seed, &mut tallies);
@@ -221,22 +224,22 @@ fn locks(rng: &mut Rng) -> Draws {
 
 #[test]
 fn registers_as_the_definition_says() {
-    compare_all(Model::Register, 50_000, 6, &|rng| registers(rng, Model::Register));
+    compare_all(Model::Register, 5_000, 6, &|rng| registers(rng, Model::Register));
 }
 
 #[test]
 fn registers_with_comparisons_as_the_definition_says() {
-    compare_all(Model::CasRegister, 60_000, 6, &|rng| registers(rng, Model::CasRegister));
+    compare_all(Model::CasRegister, 6_000, 6, &|rng| registers(rng, Model::CasRegister));
 }
 
 #[test]
 fn stores_as_the_definition_says() {
-    compare_all(Model::Kv, 60_000, 5, &stores);
+    compare_all(Model::Kv, 6_000, 5, &stores);
 }
 
 #[test]
 fn locks_as_the_definition_says() {
-    compare_all(Model::Mutex, 40_000, 2, &locks);
+    compare_all(Model::Mutex, 4_000, 2, &locks);
 }
 
 /// Checks that the reference's own optimizations (memoization and symmetry breaking) don't change
@@ -244,7 +247,7 @@ fn locks_as_the_definition_says() {
 #[test]
 fn all_orders_say_the_same() {
     let (mut right, mut wrong) = (0, 0);
-    for seed in 0..4_000 {
+    for seed in 0..400 * scale() {
         let mut rng = Rng::new(seed ^ 0xaaaa);
         let draws =
             if rng.once_in(2) { stores(&mut rng) } else { registers(&mut rng, Model::CasRegister) };
@@ -265,5 +268,5 @@ fn all_orders_say_the_same() {
         assert_eq!(is_linearizable(&draws.initial, &events), expected, "seed {seed}: {events:?}");
         *if expected { &mut right } else { &mut wrong } += 1;
     }
-    assert!(right > 300 && wrong > 100, "{right} {wrong}");
+    assert!(right > 30 * scale() && wrong > 10 * scale(), "{right} {wrong}");
 }

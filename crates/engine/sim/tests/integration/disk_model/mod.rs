@@ -45,7 +45,8 @@ fn view(disk: &mut Disk) -> View {
         for path in disk.list(dir).expect("listing never fails") {
             // Reads can fail at random, so retry.
             let content = (0..100).find_map(|_| disk.read(&path).ok());
-            let content = content.expect("a read eventually succeeds").expect("a listed file exists");
+            let content =
+                content.expect("a read eventually succeeds").expect("a listed file exists");
             view.insert(path.to_string(), content);
         }
     }
@@ -214,7 +215,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(1_000 * crate::scale()))]
 
     #[test]
     fn a_disk_shows_and_leaves_what_the_model_says(

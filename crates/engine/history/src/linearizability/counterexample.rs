@@ -1,0 +1,208 @@
+//! Assembles the report for a key that is not linearizable: the violation, the length of the
+//! linearizable prefix, and an order that explains every response but the last.
+
+use std::collections::BTreeSet;
+
+use squall_system::Value;
+
+use super::anomaly;
+use super::claim::Claim;
+use super::describe::Vocabulary;
+use super::effects::failed;
+use super::objects::Longest;
+use super::subhistory::{self, Part};
+use crate::{OpId, Operation, Outcome, Violation};
+
+/// The largest counterexample for which an order is computed. [`OrderSearch`] uses a 64-bit set.
+const ORDERED_MAX: usize = 64;
+
+/// Limits the search for an order. Many optional operations can allow billions of orders, and the
+/// result is only an illustration that the verdict doesn't depend on.
+const TRIED_MAX: usize = 1 << 16;
+/// The number of operations to report from the end of an object's longest partial linearization.
+const SHOWN: usize = 12;
+
+/// The verdict of [`explain`](super::explain).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Explained {
+    /// The history is linearizable.
+    Yes,
+    /// The history is not linearizable.
+    No(Box<Proof>),
+    /// The check reached a resource limit or was cancelled. The string names the key and the limit.
+    Unknown(String),
+}
+
+/// One step of a partial linearization.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Placed {
+    /// The operation that takes effect.
+    pub id: OpId,
+    /// The key's value after the operation, or `None` if the key is absent.
+    pub held: Option<Vec<u8>>,
+}
+
+/// Evidence that the operations on one key are not linearizable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proof {
+    /// The violation to report. It lists the claim's witnesses, the failing operation, and other
+    /// operations of the counterexample, up to 64 in total.
+    pub violation: Violation,
+    /// The contradiction that the violation's message describes.
+    pub claim: Claim,
+    /// The terms to use when describing the operations.
+    pub words: Vocabulary,
+    /// The operations that prove the violation, in invocation order.
+    ///
+    /// For a key-value history, this set is minimized as far as the shrinking budget allows:
+    /// removing an operation either makes the rest linearizable or removes a write that a remaining
+    /// operation may have observed. For an object, it is the end of the longest partial
+    /// linearization, plus the failing operation.
+    pub part: Vec<OpId>,
+    /// The key on which the violation occurred.
+    pub key: Vec<u8>,
+    /// The number of responses on the key that precede the failing one. The history up to that
+    /// point is linearizable.
+    pub explained: usize,
+    /// The total number of responses on the key.
+    pub answers: usize,
+    /// The first operation whose response no linearization can explain.
+    pub next: OpId,
+    /// An order of the counterexample's operations that explains every response except the failing
+    /// one. Empty if the counterexample is too large or no order was found quickly.
+    pub order: Vec<Placed>,
+}
+
+/// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
+pub(super) fn of(part: &Part<'_>, all: &[&Operation]) -> Proof {
+    let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
+    let answers = all.iter().filter(is_answer);
+    let last = part.last();
+    let claim = anomaly::claim(part, all);
+    let words = Vocabulary::of(part.initial, all);
+    Proof {
+        violation: anomaly::violation(part, &claim, words),
+        part: part.operations.iter().filter(|o| !failed(o)).map(|o| o.id).collect(),
+        claim,
+        words,
+        key: last.op.key().to_vec(),
+        explained: answers.clone().filter(|o| o.returned_seq < last.returned_seq).count(),
+        answers: answers.count(),
+        next: last.id,
+        order: order(part),
+    }
+}
+
+/// Finds an order of `part` that explains every response but the last. Returns an empty list if it
+/// gives up.
+fn order(part: &Part<'_>) -> Vec<Placed> {
+    let horizon = part.last().returned_seq;
+    let operations: Vec<&Operation> =
+        part.operations.iter().filter(|o| !failed(o)).copied().collect();
+    if operations.len() > ORDERED_MAX {
+        return Vec::new();
+    }
+    let beginnings = match part.start {
+        0 => vec![part.initial.map(Value::copy_from_slice)],
+        _ => subhistory::beginnings(&subhistory::operations(part)).into_iter().flatten().collect(),
+    };
+    let start = part.start;
+    let orders = beginnings.into_iter().find_map(|initial| {
+        let operations = operations.clone();
+        let (tried, order) = (BTreeSet::new(), Vec::new());
+        let mut search = OrderSearch { operations, start, horizon, tried, order };
+        search.look(0, &initial).then_some(search.order)
+    });
+    orders.unwrap_or_default()
+}
+
+/// A plain memoized backtracking search that, unlike the optimized searches, records the order that
+/// it finds.
+struct OrderSearch<'a> {
+    operations: Vec<&'a Operation>,
+    start: u64,
+    horizon: u64,
+    tried: BTreeSet<(u64, Option<Value>)>,
+    order: Vec<Placed>,
+}
+
+impl OrderSearch<'_> {
+    /// Returns the sequence number by which `operation` must take effect, or `u64::MAX` if it is
+    /// optional here.
+    fn deadline(&self, operation: &Operation) -> u64 {
+        let is_inside = operation.invoked_seq > self.start || self.start == 0;
+        let must = is_inside && operation.returned_seq < self.horizon;
+        if must { operation.returned_seq } else { u64::MAX }
+    }
+
+    fn look(&mut self, done: u64, held: &Option<Value>) -> bool {
+        let left: Vec<usize> =
+            (0..self.operations.len()).filter(|place| done & 1 << place == 0).collect();
+        let first = left.iter().map(|&place| self.deadline(self.operations[place])).min();
+        let Some(first) = first.filter(|&first| first != u64::MAX) else { return true };
+        if self.tried.len() >= TRIED_MAX || !self.tried.insert((done, held.clone())) {
+            return false;
+        }
+        for place in left {
+            let operation = self.operations[place];
+            let is_known = self.deadline(operation) != u64::MAX;
+            if operation.invoked_seq > first || operation.op.is_read() && !is_known {
+                continue;
+            }
+            let Some(next) = operation.apply(held.as_ref(), is_known) else { continue };
+            self.order.push(Placed { id: operation.id, held: next.clone().map(Into::into) });
+            if self.look(done | 1 << place, &next) {
+                return true;
+            }
+            self.order.pop();
+        }
+        false
+    }
+}
+
+/// Builds the counterexample for an object from the end of its longest partial linearization.
+pub(super) fn of_object(
+    initial: Option<&[u8]>,
+    operations: &[&Operation],
+    longest: &Longest,
+) -> Proof {
+    let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
+    let answers = operations.iter().filter(is_answer);
+    let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
+    let next = *next.expect("the search was blocked by a completed operation");
+    let mut held = initial.map(Value::copy_from_slice);
+    let mut order = Vec::new();
+    for place in &longest.order {
+        let operation = operations[*place];
+        held = operation
+            .apply(held.as_ref(), true)
+            .expect("the search has already applied this order");
+        order.push((operation, held.clone()));
+    }
+    let shown = &order[order.len().saturating_sub(SHOWN)..];
+    let mut part: Vec<&Operation> = shown.iter().map(|(operation, _)| *operation).collect();
+    part.push(next);
+    part.sort_by_key(|operation| operation.invoked_seq);
+    let words = Vocabulary::Store;
+    let claim = Claim::NotInOrder(held);
+    let mut violation =
+        Violation::new(claim.kind(), claim.sentence(next, words)).with_operations(&part);
+    violation.core.retain(|&seq| seq <= next.returned_seq);
+    Proof {
+        violation,
+        claim,
+        words,
+        part: part.iter().map(|operation| operation.id).collect(),
+        key: next.op.key().to_vec(),
+        explained: answers.clone().filter(|o| o.returned_seq < next.returned_seq).count(),
+        answers: answers.count(),
+        next: next.id,
+        order: shown
+            .iter()
+            .map(|(operation, held)| Placed {
+                id: operation.id,
+                held: held.as_ref().map(|held| held.to_vec()),
+            })
+            .collect(),
+    }
+}

@@ -1,0 +1,112 @@
+//! Formats operations, values and times for violation messages.
+
+use squall_system::{Change, Nanos, Output};
+
+use super::effects::seen_by;
+use crate::foreign::lock;
+use crate::{Operation, Outcome, UNTIMED};
+
+/// The set of terms in which messages describe the operations on a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Vocabulary {
+    /// Key-value terms: read, put, cas, append and delete.
+    Store,
+    /// Lock terms: acquire and release.
+    Lock,
+}
+
+impl Vocabulary {
+    /// Chooses the vocabulary for a key. The key is a lock if it is initially free and all its
+    /// operations are acquires or releases.
+    #[must_use]
+    pub fn of(initial: Option<&[u8]>, operations: &[&Operation]) -> Vocabulary {
+        let is_lock = |o: &&Operation| lock::is_acquire(&o.op) || lock::is_release(&o.op);
+        if initial == Some(lock::FREE) && operations.iter().all(is_lock) {
+            Vocabulary::Lock
+        } else {
+            Vocabulary::Store
+        }
+    }
+
+    /// Describes an operation's request, for example `put x=7` or `acquire`.
+    #[must_use]
+    pub fn asked(self, operation: &Operation) -> String {
+        let op = &operation.op;
+        let (name, key) = (op.name(), text(op.key()));
+        if self == Vocabulary::Lock {
+            let verb = if lock::is_acquire(op) { "acquire" } else { "release" };
+            return match op.key().as_ref() {
+                lock::ONLY_KEY => verb.to_owned(),
+                _ => format!("{verb} {key}"),
+            };
+        }
+        if let Some(call) = op.call() {
+            let asked = format!("{} {}", call.kind.name, call.argument);
+            return match op.key().as_ref() {
+                lock::ONLY_KEY => asked.trim_end().to_owned(),
+                _ => format!("{} on {key}", asked.trim_end()),
+            };
+        }
+        let expect = op.expect().map(|expect| expect.map_or("nothing".to_owned(), |e| text(e)));
+        match (op.change(), expect) {
+            (Change::Keep, _) => format!("read {key}"),
+            (Change::Set(None), _) => format!("{name} {key}"),
+            (Change::Set(Some(value)), None) => format!("{name} {key}={}", text(value)),
+            (Change::Append(value), None) => format!("{name} {key}+{}", text(value)),
+            (Change::Set(Some(value)) | Change::Append(value), Some(expect)) => {
+                format!("{name} {key} {expect}->{}", text(value))
+            }
+        }
+    }
+
+    /// Describes an operation's result and return time, for example
+    /// `c2.5 read x and got 3 at 1.500s`.
+    pub(super) fn describe(self, operation: &Operation) -> String {
+        format!("{} at {}", self.told_short(operation), time(operation.returned_at))
+    }
+
+    /// Describes an operation's result, for example `c2.5 read x and got 3`.
+    pub(super) fn told_short(self, operation: &Operation) -> String {
+        let who = operation.id;
+        let key = text(operation.op.key());
+        let op = &operation.op;
+        match &operation.outcome {
+            Outcome::Ok { output: Output::Swapped(true), .. } if self == Vocabulary::Lock => {
+                let verb = if lock::is_acquire(op) { "acquired" } else { "released" };
+                match op.key().as_ref() {
+                    lock::ONLY_KEY => format!("{who} {verb} the lock"),
+                    _ => format!("{who} {verb} lock {key}"),
+                }
+            }
+            Outcome::Ok { output: Output::Value(answer), .. } if op.call().is_some() => {
+                let answer = answer.as_deref().map_or("nothing".to_owned(), text);
+                format!("{who}'s {} returned {answer}", self.asked(operation))
+            }
+            _ if op.is_read() => {
+                let seen = seen_by(operation).flatten().map_or("nothing".to_owned(), text);
+                format!("{who} read {key} and got {seen}")
+            }
+            Outcome::Ok { output: Output::Swapped(swapped), .. } => {
+                let found = if *swapped { "swapped" } else { "found a different value" };
+                format!("{who}'s {} {found}", self.asked(operation))
+            }
+            _ => format!("{who}'s {} completed", self.asked(operation)),
+        }
+    }
+}
+
+/// Formats a key or value, showing an empty one as `""`.
+pub(super) fn text(bytes: &[u8]) -> String {
+    if bytes.is_empty() {
+        return "\"\"".to_owned();
+    }
+    crate::violation::shown(bytes)
+}
+
+/// Formats a time as `1.500s`, or as `event 5` if the history has no timestamps.
+pub(super) fn time(at: Nanos) -> String {
+    if at & UNTIMED != 0 {
+        return format!("event {}", at & !UNTIMED);
+    }
+    format!("{}.{:03}s", at / 1_000_000_000, at / 1_000_000 % 1000)
+}

@@ -1,0 +1,206 @@
+//! Predicates that describe what operations read and write, and which of them can be the source of
+//! a value.
+
+use std::collections::BTreeMap;
+
+use squall_system::{Change, Op, Output};
+
+use crate::{Operation, Outcome};
+
+/// The value of a key, or `None` if the key is absent.
+pub(super) type Content<'a> = Option<&'a [u8]>;
+
+/// Returns the value that a completed operation found: the result of a read, or the expected value
+/// of a successful compare-and-swap.
+pub(super) fn observed(operation: &Operation) -> Option<Content<'_>> {
+    swapped_from(operation).or_else(|| seen_by(operation))
+}
+
+/// Returns the value that a successful compare-and-swap replaced.
+pub(super) fn swapped_from(operation: &Operation) -> Option<Content<'_>> {
+    match &operation.outcome {
+        Outcome::Ok { output: Output::Swapped(true), .. } => expected_by(&operation.op),
+        _ => None,
+    }
+}
+
+/// Returns the value that a put, delete or compare-and-swap leaves if it takes effect. Returns
+/// `None` for reads, appends, and a compare-and-swap that returned false.
+pub(super) fn made(operation: &Operation) -> Option<Content<'_>> {
+    match (operation.op.change(), &operation.outcome) {
+        (_, Outcome::Ok { output: Output::Swapped(false), .. }) => None,
+        (Change::Set(value), _) => Some(value.map(|value| &value[..])),
+        _ => None,
+    }
+}
+
+/// Returns whether the operation definitely didn't take effect.
+pub(super) fn failed(operation: &Operation) -> bool {
+    matches!(operation.outcome, Outcome::Failed(_))
+}
+
+/// Returns whether `one` returned before `other` was invoked.
+pub(super) fn is_before(one: &Operation, other: &Operation) -> bool {
+    one.returned_seq < other.invoked_seq
+}
+
+/// Returns whether the operation can change the key from another value to `value`.
+pub(super) fn brings(operation: &Operation, held: Content<'_>) -> bool {
+    match operation.op.change() {
+        _ if failed(operation) => false,
+        Change::Append(end) if end.is_empty() => held == Some(b""),
+        Change::Append(end) => held.is_some_and(|held| held.ends_with(end)),
+        _ => made(operation) == Some(held) && expected_by(&operation.op) != Some(held),
+    }
+}
+
+/// Returns whether the operation proves that the key didn't hold `value` just after it took effect.
+pub(super) fn rules_out(operation: &Operation, held: Content<'_>) -> bool {
+    let Outcome::Ok { output, .. } = &operation.outcome else { return false };
+    match operation.op.change() {
+        Change::Keep => seen_by(operation).is_some_and(|seen| seen != held),
+        _ if *output == Output::Swapped(false) => expected_by(&operation.op) == Some(held),
+        Change::Append(end) => held.is_none_or(|held| !held.ends_with(end)),
+        Change::Set(_) => made(operation).is_some_and(|made| made != held),
+    }
+}
+
+/// Returns whether the operation proves that the key held `value` just after it took effect.
+pub(super) fn confirms(operation: &Operation, held: Content<'_>) -> bool {
+    let Outcome::Ok { .. } = &operation.outcome else { return false };
+    seen_by(operation) == Some(held) || made(operation) == Some(held)
+}
+
+/// Returns whether the operation can change the key from `value` to another value.
+pub(super) fn takes(operation: &Operation, held: Content<'_>) -> bool {
+    match operation.op.change() {
+        _ if failed(operation) => false,
+        _ if expected_by(&operation.op).is_some_and(|expected| expected != held) => false,
+        Change::Append(end) => !end.is_empty() || held.is_none(),
+        _ => made(operation).is_some_and(|made| made != held),
+    }
+}
+
+/// An upper bound on the time at which a value was written.
+pub(super) struct LastMade<'a> {
+    /// The value can't have been written after this sequence number.
+    pub(super) until: u64,
+    /// The operation whose response gives the bound, if it observed the value before the only
+    /// writer returned.
+    pub(super) seer: Option<&'a Operation>,
+    /// Whether the value has at most one source, counting the initial value as a source.
+    pub(super) is_once: bool,
+}
+
+/// Computes how late the value `seen`, which `last` observed, can have been written.
+pub(super) fn since<'a>(
+    last: &Operation,
+    seen: Content<'_>,
+    initial: Content<'_>,
+    all: &[&'a Operation],
+) -> LastMade<'a> {
+    let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
+    let mut makers = all.iter().filter(in_time).filter(|o| brings(o, seen));
+    let (first, more) = (makers.next(), makers.next());
+    let is_once = more.is_none() && !(first.is_some() && initial == seen);
+    let returns = [first, more].into_iter().flatten().chain(makers).map(|o| o.returned_seq);
+    let until = returns.max().unwrap_or(0);
+    let seers = all.iter().filter(|o| o.id != last.id && observed(o) == Some(seen));
+    let seer = seers.min_by_key(|o| o.returned_seq).copied();
+    match seer.filter(|seer| is_once && seer.returned_seq < until) {
+        Some(seer) => LastMade { until: seer.returned_seq, seer: Some(seer), is_once },
+        None => LastMade { until, seer: None, is_once },
+    }
+}
+
+/// Returns whether `bytes` can be built from the initial value or a written one, followed by
+/// appended suffixes. Timing is ignored, and each suffix may be used any number of times.
+pub(super) fn can_be_made<'a>(
+    bytes: &[u8],
+    initial: Content<'a>,
+    operations: impl Iterator<Item = &'a Operation> + Clone,
+) -> bool {
+    fewest_uses(bytes, initial, operations, None).is_some()
+}
+
+/// Returns the minimum number of times that the suffix `counted` must be appended to build `bytes`,
+/// or `None` if `bytes` can't be built at all. Uses dynamic programming over the prefixes of
+/// `bytes`.
+pub(super) fn fewest_uses<'a>(
+    bytes: &[u8],
+    initial: Content<'a>,
+    operations: impl Iterator<Item = &'a Operation> + Clone,
+    counted: Option<&[u8]>,
+) -> Option<usize> {
+    let mut fewest: Vec<Option<usize>> = vec![None; bytes.len() + 1];
+    let fronts = operations.clone().filter_map(made).chain([initial]).flatten();
+    for front in fronts {
+        if bytes.starts_with(front) {
+            fewest[front.len()] = Some(0);
+        }
+    }
+    let is_absent = initial.is_none() || operations.clone().any(|o| made(o) == Some(None));
+    let appended = appended(operations);
+    if is_absent && !appended.is_empty() && (!bytes.is_empty() || appended.contains_key(&0)) {
+        fewest[0] = Some(0);
+    }
+    for place in 0..bytes.len() {
+        let Some(so_far) = fewest[place] else { continue };
+        for (&length, backs) in appended.range(1..=bytes.len() - place) {
+            let back = &bytes[place..place + length];
+            if backs.contains_key(back) {
+                let uses = so_far + usize::from(counted == Some(back));
+                let there = &mut fewest[place + length];
+                *there = Some(there.map_or(uses, |known| known.min(uses)));
+            }
+        }
+    }
+    fewest[bytes.len()]
+}
+
+/// Counts the appends of each suffix. The result is grouped by suffix length.
+pub(super) fn appended<'a>(
+    operations: impl Iterator<Item = &'a Operation>,
+) -> BTreeMap<usize, BTreeMap<&'a [u8], usize>> {
+    let mut appended: BTreeMap<usize, BTreeMap<&[u8], usize>> = BTreeMap::new();
+    for operation in operations {
+        if let Change::Append(end) = operation.op.change() {
+            *appended.entry(end.len()).or_default().entry(end).or_default() += 1;
+        }
+    }
+    appended
+}
+
+/// Returns the suffixes that occur in `bytes` more often than they were appended.
+pub(super) fn shown_too_often<'a>(
+    bytes: &'a [u8],
+    appended: &BTreeMap<usize, BTreeMap<&'a [u8], usize>>,
+) -> Vec<&'a [u8]> {
+    let mut often = Vec::new();
+    for (&length, backs) in appended.range(1..) {
+        let mut places: BTreeMap<&[u8], usize> = BTreeMap::new();
+        for back in bytes.windows(length).filter(|back| backs.contains_key(back)) {
+            *places.entry(back).or_default() += 1;
+        }
+        often.extend(places.into_iter().filter(|(back, count)| *count > backs[back]).map(|p| p.0));
+    }
+    often
+}
+
+/// Returns the value that a completed read returned, or `None` for other operations.
+pub(super) fn seen_by(operation: &Operation) -> Option<Content<'_>> {
+    match &operation.outcome {
+        Outcome::Ok { output: Output::Value(value), .. } => Some(value.as_deref()),
+        _ => None,
+    }
+}
+
+/// Returns the value that a compare-and-swap expects, or `None` for other operations.
+pub(super) fn expected_by(op: &Op) -> Option<Content<'_>> {
+    op.expect().map(|expect| expect.map(|value| &value[..]))
+}
+
+/// Returns whether `part` is a substring of `whole`.
+pub(super) fn contains(whole: &[u8], part: &[u8]) -> bool {
+    part.is_empty() || whole.windows(part.len()).any(|window| window == part)
+}

@@ -1,0 +1,111 @@
+//! Configurations of the frontier search, and the dominance relation between them.
+//!
+//! A configuration summarizes a partial linearization. It records the key's state, and one of three
+//! statuses for every open operation:
+//!
+//! * *done*: the operation has been linearized;
+//! * *not done*: it must still be linearized before it returns;
+//! * *either*: both are possible.
+//!
+//! The third status lets one configuration stand for many. Suppose that `put 1`, `put 2` and
+//! `put 3` are open, and `put 3` is linearized. Each of the other two may have taken effect just
+//! before it, where nobody could see it, or may take effect later. Marking both as *either*
+//! replaces four configurations with one. An optional operation is *either* from its invocation,
+//! because it doesn't have to take effect at all.
+
+use crate::linearizability::model::{JUNK, State};
+
+/// A bit set of slots. Each open operation occupies one slot.
+pub(super) type Slots = u128;
+
+/// The number of open operations that the frontier search can track at once.
+pub(super) const SLOTS_MAX: u32 = Slots::BITS;
+
+/// A summary of one way to linearize the history so far. `done` and `either` are disjoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Configuration {
+    /// The key's value after the linearized operations.
+    pub(super) state: State,
+    /// The open operations that have been linearized.
+    pub(super) done: Slots,
+    /// The open operations that may be treated as linearized or not, whichever is needed later.
+    pub(super) either: Slots,
+    /// The number of operations taken from the pool, which holds optional writes of unobserved
+    /// values.
+    pub(super) spent: u32,
+}
+
+impl Configuration {
+    /// Returns whether every continuation of `other` is also a continuation of `self`.
+    ///
+    /// `pure` holds the slots of operations that don't change the state; having linearized one of
+    /// these is never a disadvantage. `no_mismatch_left` means that no remaining response requires
+    /// the key to differ from some value. In that case any state is at least as good as
+    /// [`UNOBSERVED`], and the pool is irrelevant.
+    pub(super) fn covers(&self, other: &Configuration, pure: Slots, junk_is_worst: bool) -> bool {
+        let state_covers = self.state == other.state || junk_is_worst && other.state == JUNK;
+        let spares = self.spent <= other.spent || junk_is_worst;
+        let differs = self.done ^ other.done | other.either;
+        state_covers
+            && spares
+            && differs & !self.either & !pure == 0
+            && other.done & !self.done & pure == 0
+    }
+}
+
+/// A set of configurations in which none dominates another.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Frontier {
+    list: Vec<Configuration>,
+    /// The work done on this set: one unit per insertion attempt, plus one per 16 comparisons.
+    pub(super) cost: u64,
+}
+
+impl Frontier {
+    /// Adds `new` and removes the configurations that it dominates. Returns `false`, without
+    /// changing the set, if an existing configuration dominates `new`.
+    pub(super) fn add(&mut self, new: Configuration, pure: Slots, junk_is_worst: bool) -> bool {
+        self.cost += 1 + self.list.len() as u64 / 16;
+        if self.list.iter().any(|old| old.covers(&new, pure, junk_is_worst)) {
+            return false;
+        }
+        self.list.retain(|old| !new.covers(old, pure, junk_is_worst));
+        self.list.push(new);
+        true
+    }
+
+    /// Returns the allocated memory in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        (self.list.capacity() * size_of::<Configuration>()) as u64
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Configuration> {
+        self.list.pop()
+    }
+
+    pub(super) fn list(&self) -> &[Configuration] {
+        &self.list
+    }
+
+    /// Returns the configurations for modification, without dominance checks.
+    pub(super) fn list_mut(&mut self) -> &mut Vec<Configuration> {
+        &mut self.list
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn either_way_covers_both_ways() {
+        let configuration = |done, either| Configuration { state: 3, done, either, spent: 0 };
+        let either = configuration(0, 0b1);
+        assert!(either.covers(&configuration(0b1, 0), 0, false));
+        assert!(either.covers(&configuration(0, 0), 0, false));
+        assert!(!configuration(0b1, 0).covers(&configuration(0, 0), 0, false));
+        assert!(configuration(0b1, 0).covers(&configuration(0, 0), 0b1, false));
+        assert!(!configuration(0, 0).covers(&configuration(0b1, 0), 0b1, false));
+        assert!(!configuration(0, 0).covers(&either, 0, false));
+    }
+}

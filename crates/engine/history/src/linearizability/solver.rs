@@ -1,0 +1,127 @@
+//! Decides a single key by combining the zone test with the two searches.
+//!
+//! The zone test runs first. If it can't decide, the two searches take turns, because each is fast
+//! on histories on which the other is hopeless. The frontier search copes well with many concurrent
+//! clients, and the depth-first search with many unknown outcomes on a few values.
+//!
+//! The frontier search goes first, and keeps running alone as long as it makes steady progress.
+//! When the second half of its turn covers less than half as many endpoints as the first half, the
+//! depth-first search gets a turn of the same length. Turns double in length, so while the searches
+//! alternate, the total work stays within a small factor (about four) of what the faster one needs
+//! alone. A search that runs out of memory or slots drops out, and the other continues.
+
+use super::depth::Depth;
+use super::frontier::Search;
+use super::limits::{BYTES_MAX, Bounds, Budget, Method, SearchResult, Watch};
+use super::model::Model;
+use super::zones::{self, KeyDecision};
+use crate::Operation;
+
+/// The first turn lasts `FIRST_TURN` configurations, plus `FIRST_TURN_PER_ENDPOINT` per endpoint.
+const FIRST_TURN: u64 = 50_000;
+const FIRST_TURN_PER_ENDPOINT: u64 = 128;
+
+/// Runs the searches that `method` enables in alternating turns, and charges their work to
+/// `budget`.
+fn search(
+    model: &Model,
+    budget: &mut Budget,
+    method: Method,
+    watch: &mut Watch<'_>,
+) -> SearchResult {
+    if !watch(0, model.endpoints.len() as u64) {
+        return SearchResult::Stopped;
+    }
+    let mut frontier = method.has_frontier().then(|| Search::new(model));
+    let mut depth: Option<Depth<'_>> = None;
+    let mut can_go_deep = method.has_depth();
+    let mut turn = FIRST_TURN + FIRST_TURN_PER_ENDPOINT * model.endpoints.len() as u64;
+    while budget.configurations > 0 {
+        let mut is_steady = false;
+        if let Some(search) = &mut frontier {
+            match take_turn(search, turn, budget, watch) {
+                Ok(steady) => is_steady = steady,
+                Err(SearchResult::TooOpen | SearchResult::Full) => frontier = None,
+                Err(answer) => return answer,
+            }
+        }
+        if can_go_deep && !is_steady {
+            let held = frontier.as_ref().map_or(0, Search::bytes);
+            let search = depth.get_or_insert_with(|| Depth::new(model));
+            let bytes = budget.bytes.saturating_sub(held);
+            let bounds = Bounds { cost: turn.min(budget.configurations), bytes };
+            let answer = search.run(bounds, watch);
+            budget.spend(search.cost());
+            match answer {
+                Some(SearchResult::Full) => (depth, can_go_deep) = (None, false),
+                Some(answer) => return answer,
+                None => {}
+            }
+        }
+        if frontier.is_none() && !can_go_deep {
+            return SearchResult::Full;
+        }
+        turn = turn.saturating_mul(2);
+    }
+    SearchResult::Spent
+}
+
+/// Runs the frontier search for one turn. Returns whether its progress was steady, meaning that the
+/// second half of the turn covered at least half as many endpoints as the first.
+///
+/// # Errors
+///
+/// Returns the search's result if it finished or gave up during the turn.
+fn take_turn(
+    search: &mut Search<'_>,
+    turn: u64,
+    budget: &mut Budget,
+    watch: &mut Watch<'_>,
+) -> Result<bool, SearchResult> {
+    let mut explained = [0; 2];
+    for explained in &mut explained {
+        let before = search.done();
+        let bounds = Bounds { cost: (turn / 2).min(budget.configurations), bytes: budget.bytes };
+        let answer = search.run(bounds, watch);
+        budget.spend(search.cost());
+        if let Some(answer) = answer {
+            return Err(answer);
+        }
+        *explained = search.done() - before;
+    }
+    Ok(explained[1] * 2 >= explained[0])
+}
+
+/// Decides a key with the zone test if possible, and with the searches otherwise.
+pub(super) fn decide_model(
+    model: &Model,
+    budget: &mut Budget,
+    method: Method,
+    watch: &mut Watch<'_>,
+) -> SearchResult {
+    let by_zones = if method.has_zones() { zones::of_model(model) } else { KeyDecision::Hard };
+    match by_zones {
+        KeyDecision::Yes => SearchResult::Yes,
+        KeyDecision::No(..) => SearchResult::No,
+        KeyDecision::Hard => search(model, budget, method, watch),
+    }
+}
+
+/// Returns whether the operations on one key, cut off at `horizon`, can be proved non-linearizable
+/// within `configurations_max` configurations.
+pub(super) fn is_broken(
+    initial: Option<&[u8]>,
+    operations: &[&Operation],
+    horizon: u64,
+    configurations_max: u64,
+) -> bool {
+    match zones::of_key(initial, operations, horizon) {
+        KeyDecision::Yes => false,
+        KeyDecision::No(..) => true,
+        KeyDecision::Hard => {
+            let model = Model::new(initial, operations, horizon);
+            let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
+            decide_model(&model, &mut budget, Method::Both, &mut |_, _| true) == SearchResult::No
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Prefixes and windows of a key's history, which are the candidates for a counterexample.
+//!
+//! A *prefix* starts from the key's initial value and ends at a horizon. If a workload writes the
+//! same few values repeatedly, almost any write may have been observed, so little can be removed
+//! from a prefix. Often, however, the last few operations contradict each other regardless of what
+//! came before. An example is two clients that acquire a lock with no release in between.
+//!
+//! A *window* captures this by also cutting off the beginning:
+//!
+//! * Operations that returned before the window starts are dropped, and the initial value is
+//!   arbitrary.
+//! * Operations that were in flight at the start become optional, because they may already have
+//!   taken effect.
+//!
+//! A window of a linearizable history is linearizable from the value that the key really held at
+//! its start. So if a window fails for every initial value, the full history is not linearizable.
+//! Windows that contain appends aren't supported, because they have too many relevant initial
+//! values.
+
+use std::collections::BTreeSet;
+
+use squall_system::{Change, Output, Value};
+
+use super::solver::is_broken;
+use crate::{Operation, Outcome};
+
+/// The maximum number of returns in a window.
+const RETURNS_MAX: usize = 400;
+/// The maximum number of initial values to try for a window.
+const BEGINNINGS_MAX: usize = 40;
+
+/// The budget for checking one subhistory, in configurations. An undecided subhistory counts as
+/// linearizable, so shrinking keeps the operations that it tried to remove.
+const LOOK_MAX: u64 = 4_000_000;
+
+/// A subset of the operations on one key, limited to an interval of the history.
+#[derive(Clone, Debug)]
+pub(super) struct Part<'a> {
+    /// The operations, in invocation order.
+    pub(super) operations: Vec<&'a Operation>,
+    /// The sequence number at which the subhistory ends. Operations that returned later are
+    /// optional.
+    pub(super) horizon: u64,
+    /// The key's value at the start of the full history.
+    pub(super) initial: Option<&'a [u8]>,
+    /// For a window, the sequence number after which it begins, with an arbitrary value. Zero for a
+    /// prefix.
+    pub(super) start: u64,
+}
+
+impl<'a> Part<'a> {
+    /// Returns the operation with the last response before the horizon.
+    pub(super) fn last(&self) -> &'a Operation {
+        let returned = self.operations.iter().filter(|o| o.returned_seq <= self.horizon);
+        returned
+            .filter(|o| matches!(o.outcome, Outcome::Ok { .. }))
+            .max_by_key(|o| o.returned_seq)
+            .expect("a non-linearizable history has at least one response")
+    }
+
+    pub(super) fn contains(&self, operation: &Operation) -> bool {
+        self.operations.iter().any(|other| other.id == operation.id)
+    }
+
+    /// Returns whether the subhistory is provably not linearizable. A window must fail for every
+    /// possible initial value.
+    pub(super) fn is_broken(&self) -> bool {
+        if self.start == 0 {
+            return is_broken(self.initial, &self.operations, self.horizon, LOOK_MAX);
+        }
+        let operations = operations(self);
+        let Some(beginnings) = beginnings(&operations) else { return false };
+        let operations: Vec<&Operation> = operations.iter().collect();
+        let is_broken_from = |initial: &Option<Value>| {
+            is_broken(initial.as_deref(), &operations, self.horizon, LOOK_MAX)
+        };
+        beginnings.iter().all(is_broken_from)
+    }
+}
+
+/// Returns the shortest non-linearizable window at the end of `part`, found by doubling the size
+/// and then bisecting.
+pub(super) fn narrow<'a>(part: &Part<'a>) -> Option<Part<'a>> {
+    let mut returns: Vec<u64> =
+        part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq <= part.horizon).collect();
+    returns.sort_unstable();
+    // A window with `size` returns starts just after the return that precedes them.
+    let window = |size: usize| {
+        let start = returns[returns.len() - 1 - size];
+        let operations = part.operations.iter().filter(|o| o.returned_seq > start);
+        Part { operations: operations.copied().collect(), start, ..*part }
+    };
+    let size_max = RETURNS_MAX.min(returns.len().saturating_sub(1));
+    let mut size = 2;
+    while size <= size_max && !window(size).is_broken() {
+        size *= 2;
+    }
+    if size > size_max {
+        return None;
+    }
+    let (mut low, mut high) = (size / 2, size);
+    while low + 1 < high {
+        let middle = usize::midpoint(low, high);
+        if window(middle).is_broken() {
+            high = middle;
+        } else {
+            low = middle;
+        }
+    }
+    Some(window(high))
+}
+
+/// Returns the operations of a window. Of those in flight at its start, the ones that can change
+/// the key become optional, and the rest are dropped.
+pub(super) fn operations(part: &Part<'_>) -> Vec<Operation> {
+    let (before, inside): (Vec<&Operation>, Vec<&Operation>) =
+        part.operations.iter().partition(|operation| operation.invoked_seq <= part.start);
+    let writes = before.into_iter().filter(|operation| {
+        let differed = Output::Swapped(false);
+        let is_differed =
+            matches!(&operation.outcome, Outcome::Ok { output, .. } if *output == differed);
+        !operation.op.is_read() && !is_differed
+    });
+    let mut operations: Vec<Operation> = writes.cloned().collect();
+    for operation in &mut operations {
+        if !matches!(operation.outcome, Outcome::Failed(_)) {
+            operation.outcome = Outcome::Unknown("in flight".into());
+            operation.returned_seq = u64::MAX;
+        }
+    }
+    operations.extend(inside.into_iter().cloned());
+    operations
+}
+
+/// Returns the initial values to try for a window: absence, every value that its operations
+/// mention, and one fresh value that represents all others. Returns `None` if there are too many,
+/// or if the window contains an append.
+pub(super) fn beginnings(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
+    let mut values: BTreeSet<Option<Value>> = [None].into();
+    let mut longest = 0;
+    for operation in operations {
+        let seen = match &operation.outcome {
+            Outcome::Ok { output: Output::Value(value), .. } => value.as_ref(),
+            _ => None,
+        };
+        let made = match operation.op.change() {
+            Change::Append(_) => return None,
+            Change::Set(value) => value,
+            Change::Keep => None,
+        };
+        for value in [seen, made, operation.op.expect().flatten()] {
+            longest = longest.max(value.map_or(0, Value::len));
+            values.insert(value.cloned());
+        }
+        if values.len() >= BEGINNINGS_MAX {
+            return None;
+        }
+    }
+    let other = vec![b'?'; longest + 1];
+    Some(values.into_iter().chain([Some(other.into())]).collect())
+}
