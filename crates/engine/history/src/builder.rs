@@ -43,8 +43,8 @@ impl HistoryBuilder {
     /// Records that an operation returned or that its client gave up. Does nothing if the operation
     /// isn't open.
     pub fn end(&mut self, id: OpId, outcome: &Outcome, seq: u64, at: Nanos) {
-        let Some(place) = self.open.remove(&id) else { return };
-        let operation = &mut self.operations[place];
+        let Some(pos) = self.open.remove(&id) else { return };
+        let operation = &mut self.operations[pos];
         operation.outcome = outcome.clone();
         operation.returned_at = at;
         if !matches!(outcome, Outcome::Unknown(_)) {
@@ -75,13 +75,13 @@ impl HistoryBuilder {
     /// Open operations and the `recent` newest ones are always kept. `on_pruned` receives the
     /// dropped operations, one key at a time. `limits` applies to each linearizability check
     /// separately.
-    pub fn fold(&mut self, recent: usize, limits: Limits, decided: &mut dyn FnMut(&History)) {
+    pub fn fold(&mut self, recent: usize, limits: Limits, on_pruned: &mut dyn FnMut(&History)) {
         let first_recent = self.operations.len().saturating_sub(recent);
-        let first_kept = self.open.values().copied().fold(first_recent, usize::min);
-        let horizon = self.operations.get(first_kept).map_or(u64::MAX, |kept| kept.invoked_seq);
-        fold(&mut self.operations, horizon, limits, decided);
-        for (place, operation) in self.operations.iter().enumerate() {
-            self.open.entry(operation.id).and_modify(|open| *open = place);
+        let first_retained = self.open.values().copied().fold(first_recent, usize::min);
+        let horizon = self.operations.get(first_retained).map_or(u64::MAX, |kept| kept.invoked_seq);
+        fold(&mut self.operations, horizon, limits, on_pruned);
+        for (pos, operation) in self.operations.iter().enumerate() {
+            self.open.entry(operation.id).and_modify(|open| *open = pos);
         }
     }
 
@@ -98,7 +98,7 @@ mod tests {
 
     use super::*;
     #[test]
-    fn only_a_known_outcome_closes_an_operation() {
+    fn unknown_outcome_leaves_operation_open() {
         let mut builder = HistoryBuilder::new();
         let op = Op::Get { key: "x".into() };
         let id = |number| OpId { client: 1, number };

@@ -57,7 +57,7 @@ pub(crate) fn fold(
     operations: &mut Vec<Operation>,
     horizon: u64,
     limits: Limits,
-    decided: &mut dyn FnMut(&History),
+    on_pruned: &mut dyn FnMut(&History),
 ) {
     let mut keys: BTreeMap<&Key, Vec<&Operation>> = BTreeMap::new();
     for operation in &*operations {
@@ -69,7 +69,7 @@ pub(crate) fn fold(
         let writes = writes.filter(|write| write.returned_seq < horizon && overwrites(write));
         match writes.take(TRIES_MAX).find_map(|write| cut(&of_key, write, limits)) {
             Some([before, after]) => {
-                decided(&before);
+                on_pruned(&before);
                 remaining.extend(after.operations);
             }
             None => remaining.extend(of_key.into_iter().cloned()),

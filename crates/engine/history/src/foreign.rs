@@ -28,10 +28,10 @@ mod lines;
 pub mod lock;
 mod model;
 mod objects;
-mod other;
 mod porcupine;
 #[cfg(test)]
 mod tests;
+mod unsupported;
 
 pub use export::{write_history_lines, write_jepsen_edn, write_porcupine_json};
 pub use model::Model;
@@ -141,7 +141,7 @@ pub fn detect(bytes: &[u8]) -> Result<Format, HistoryProblem> {
     if bytes.starts_with(&ZSTD) {
         return Ok(Format::Trace);
     }
-    if let Some(what) = other::binary(bytes) {
+    if let Some(what) = unsupported::binary(bytes) {
         return Err(HistoryProblem::new(0, what));
     }
     let head = String::from_utf8_lossy(&bytes[..bytes.len().min(4096)]);
@@ -149,7 +149,7 @@ pub fn detect(bytes: &[u8]) -> Result<Format, HistoryProblem> {
     if first.is_empty() && bytes.trim_ascii().is_empty() {
         return Err(HistoryProblem::new(0, "the file is empty: expected a history or a trace"));
     }
-    if let Some(what) = other::text(&head) {
+    if let Some(what) = unsupported::text(&head) {
         return Err(HistoryProblem::new(0, what));
     }
     if first.starts_with("{\"squall\":\"trace\"") {
@@ -242,7 +242,7 @@ pub fn without_mark(bytes: &[u8]) -> &[u8] {
 
 fn text(bytes: &[u8]) -> Result<&str, HistoryProblem> {
     std::str::from_utf8(bytes).map_err(|error| {
-        if let Some(what) = other::binary(bytes) {
+        if let Some(what) = unsupported::binary(bytes) {
             return HistoryProblem::new(0, what);
         }
         let before = &bytes[..error.valid_up_to()];

@@ -82,10 +82,10 @@ pub struct Operation {
 impl Operation {
     /// Applies the operation to a key that holds `value`, and returns the new value. If `known` is
     /// set, returns `None` when the result contradicts the recorded response.
-    pub(crate) fn apply(&self, held: Option<&Value>, known: bool) -> Option<Option<Value>> {
-        let (after, answer) = self.op.apply(held);
+    pub(crate) fn apply(&self, value: Option<&Value>, known: bool) -> Option<Option<Value>> {
+        let (after, result) = self.op.apply(value);
         match &self.outcome {
-            Outcome::Ok { output, .. } if known && !self.op.accepts(&answer, output) => None,
+            Outcome::Ok { output, .. } if known && !self.op.accepts(&result, output) => None,
             _ => Some(after),
         }
     }

@@ -103,9 +103,9 @@ impl Violation {
 
     /// Appends `#` and a source location to the kind. Does nothing if the location is empty.
     #[must_use]
-    pub fn with_place(mut self, place: &str) -> Violation {
-        if !place.is_empty() {
-            self.kind = format!("{}#{place}", self.kind);
+    pub fn with_place(mut self, pos: &str) -> Violation {
+        if !pos.is_empty() {
+            self.kind = format!("{}#{pos}", self.kind);
         }
         self
     }

@@ -40,11 +40,11 @@
 //! randomness of the next. [`Disk::power_loss_with`] enumerates outcomes instead of sampling them.
 
 mod calls;
-mod fate;
 pub mod fault;
 mod inode;
 mod names;
 mod options;
+mod outcome;
 mod shared;
 
 use std::ops::Range;
@@ -55,10 +55,10 @@ use squall_system::{DiskError, Effect, FilePath, Nanos, NodeId};
 
 use crate::chance::{Chance, MILLION, Stream, StreamName, mix, scale};
 use calls::Calls;
-use fate::{Fate, OperationDraws, Survivors};
 use fault::OperationKind;
 use inode::Inode;
-use names::{InodeId, Names};
+use names::{InodeId, Namespace};
+use outcome::{OpOutcome, OpRandomness, Survivors};
 
 pub use fault::{DiskFault, InjectedFault, PathPrefix, Rates, Trouble};
 pub use options::{DiskOptions, Loss};
@@ -72,7 +72,7 @@ pub const FILE_BYTES_MAX: u64 = 1 << 30;
 const LATENCIES: u64 = 1 << 40;
 
 /// The position in a disk's random stream at which the words for read errors start.
-const READINGS: u64 = 1 << 41;
+const READS: u64 = 1 << 41;
 
 /// A fault that has been set and not yet cleared.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ struct ActiveFault {
 
 impl ActiveFault {
     /// Returns whether the fault applies to the file or directory at `path`.
-    fn meets(&self, path: &str) -> bool {
+    fn applies_to(&self, path: &str) -> bool {
         self.trouble.files.as_ref().is_none_or(|files| files.matches(path))
     }
 }
@@ -101,14 +101,14 @@ pub struct DiskCopy(Vec<(FilePath, Vec<u8>)>);
 #[derive(Clone, Debug)]
 pub struct Disk {
     options: DiskOptions,
-    names: Names,
+    names: Namespace,
     inodes: Vec<Option<Inode>>,
     free: Vec<InodeId>,
     dirty_bytes: u64,
     /// The total size of all files, in bytes.
     used: u64,
     /// The baseline fault rates from `options`.
-    own_rates: Rates,
+    base_rates: Rates,
     faults: Vec<ActiveFault>,
     /// The maximum of the baseline rates and those of all active faults.
     rates: Rates,
@@ -120,8 +120,8 @@ pub struct Disk {
     /// The most recently used file, cached because consecutive operations usually share a path.
     recent: Option<(FilePath, InodeId)>,
     latencies: Stream,
-    fates: Stream,
-    readings: Stream,
+    outcomes: Stream,
+    reads: Stream,
     /// Synchronous calls whose results the node already has, but which haven't been performed yet.
     calls: Calls,
 }
@@ -145,27 +145,27 @@ impl Disk {
             options.stall
         );
         options.rates().assert_valid();
-        let fates = chance.stream(StreamName::Disk(node));
-        let [mut latencies, mut readings] = [fates.clone(), fates.clone()];
+        let outcomes = chance.stream(StreamName::Disk(node));
+        let [mut latencies, mut reads] = [outcomes.clone(), outcomes.clone()];
         latencies.seek(LATENCIES);
-        readings.seek(READINGS);
+        reads.seek(READS);
         Disk {
             options,
             used: 0,
             faults: Vec::new(),
-            own_rates: options.rates(),
+            base_rates: options.rates(),
             rates: options.rates(),
             limit: options.capacity.unwrap_or(u64::MAX),
             injected: Vec::new(),
             lost_silently: false,
-            names: Names::default(),
+            names: Namespace::default(),
             inodes: Vec::new(),
             free: Vec::new(),
             dirty_bytes: 0,
             recent: None,
             latencies,
-            fates,
-            readings,
+            outcomes,
+            reads,
             calls: Calls::default(),
         }
     }
@@ -184,7 +184,7 @@ impl Disk {
         if !self.faults.is_empty() {
             latency = self.slowed(effect, latency);
         }
-        if !fault::strikes(word, DiskFault::Stall, self.options.stall) {
+        if !fault::fires(word, DiskFault::Stall, self.options.stall) {
             return latency;
         }
         self.record_fault(DiskFault::Stall, String::new().into(), 0);
@@ -241,7 +241,7 @@ impl Disk {
     /// lost.
     pub fn power_loss(&mut self) -> Loss {
         let options = self.options;
-        self.lose_power(Survivors::Drawn(&options))
+        self.lose_power(Survivors::Random(&options))
     }
 
     /// Simulates a power failure with a chosen outcome, so that callers can enumerate the outcomes.
@@ -257,7 +257,7 @@ impl Disk {
         let mut loss = Loss::default();
         let sector = self.options.sector_bytes as usize;
         self.forget_calls();
-        self.lose_copy();
+        self.discard_lookahead();
         self.names.power_loss(&mut survivors, &mut loss);
         // Process the most recently used file last, so that its newest change is the most
         // significant digit of the outcome number.
@@ -275,17 +275,17 @@ impl Disk {
         }
         self.count_used();
         self.lost_silently |= loss.broken_promises > 0;
-        self.assert_files();
+        self.assert_consistent();
         loss
     }
 
     /// Switches to the random streams of another seed for all future operations.
     pub fn reseed(&mut self, node: NodeId, chance: &Chance) {
-        let fates = chance.stream(StreamName::Disk(node));
-        (self.latencies, self.readings) = (fates.clone(), fates.clone());
+        let outcomes = chance.stream(StreamName::Disk(node));
+        (self.latencies, self.reads) = (outcomes.clone(), outcomes.clone());
         self.latencies.seek(LATENCIES);
-        self.readings.seek(READINGS);
-        self.fates = fates;
+        self.reads.seek(READS);
+        self.outcomes = outcomes;
     }
 
     /// Returns the number of bytes that have been written but not synced.
@@ -312,7 +312,7 @@ impl Disk {
     }
 
     /// Asserts that names, inodes and byte counts are consistent. This scans every file.
-    fn assert_files(&self) {
+    fn assert_consistent(&self) {
         let files = || self.inodes.iter().flatten();
         let used: u64 = files().map(|inode| inode.content().len() as u64).sum();
         assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
@@ -327,12 +327,12 @@ impl Disk {
         for (path, id) in self.names.iter() {
             assert!(self.inodes[id as usize].is_some(), "{path} refers to free inode {id}");
         }
-        self.names.assert_single();
+        self.names.assert_no_hard_links();
         let mut is_named = vec![false; all];
-        self.names.referred().for_each(|id| is_named[id as usize] = true);
+        self.names.referenced().for_each(|id| is_named[id as usize] = true);
         for (id, inode) in self.inodes.iter().enumerate() {
             let Some(inode) = inode else { continue };
-            inode.assert_counted();
+            inode.assert_dirty_count();
             assert!(is_named[id], "inode {id} is in use but has no name");
         }
         if let Some((path, id)) = &self.recent {
@@ -355,29 +355,29 @@ impl Disk {
         if let Effect::Called(called) = effect {
             return self.perform_called(called, crashes);
         }
-        let draws = OperationDraws::draw(&mut self.fates);
-        let fate = self.decide(draws, OperationKind::of(effect), effect.path(), crashes);
-        self.follow(effect, draws, fate);
-        self.act(effect, draws, fate)
+        let randomness = OpRandomness::draw(&mut self.outcomes);
+        let outcome = self.decide(randomness, OperationKind::of(effect), effect.path(), crashes);
+        self.apply_to_lookahead(effect, randomness, outcome);
+        self.execute(effect, randomness, outcome)
     }
 
     /// Executes an operation whose outcome has been decided. The result depends only on the
     /// arguments, the files and the capacity, which is what lets the lookahead copy predict it.
     #[inline]
-    fn act<M>(
+    fn execute<M>(
         &mut self,
         effect: &Effect<M>,
-        draws: OperationDraws,
-        fate: Fate,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
         match effect {
-            Effect::Append { path, data } => self.write(path, None, data, draws, fate),
+            Effect::Append { path, data } => self.write(path, None, data, randomness, outcome),
             Effect::Write { path, offset, data } => {
-                self.write(path, Some(*offset), data, draws, fate)
+                self.write(path, Some(*offset), data, randomness, outcome)
             }
-            Effect::Sync { path } => self.sync(path, fate),
-            Effect::SyncDir { dir } => self.sync_dir(dir, fate),
-            other => self.change(other, other.path(), draws, fate),
+            Effect::Sync { path } => self.sync(path, outcome),
+            Effect::SyncDir { dir } => self.sync_dir(dir, outcome),
+            other => self.change(other, other.path(), randomness, outcome),
         }
     }
 
@@ -385,16 +385,16 @@ impl Disk {
         &mut self,
         effect: &Effect<M>,
         path: &FilePath,
-        draws: OperationDraws,
-        fate: Fate,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
-        if let Fate::Fails(_) = fate {
-            return Err(self.fails(DiskFault::IoError, path, 0));
+        if let OpOutcome::Fails(_) = outcome {
+            return Err(self.fail_with(DiskFault::IoError, path, 0));
         }
         match effect {
-            Effect::Truncate { path, len } => self.truncate(path, *len, draws, fate),
-            Effect::Rename { from, to } => self.rename(from, to, draws, fate),
-            _ => Ok(self.remove(path, draws, fate)),
+            Effect::Truncate { path, len } => self.truncate(path, *len, randomness, outcome),
+            Effect::Rename { from, to } => self.rename(from, to, randomness, outcome),
+            _ => Ok(self.remove(path, randomness, outcome)),
         }
     }
 
@@ -402,17 +402,17 @@ impl Disk {
     #[inline]
     fn decide(
         &self,
-        draws: OperationDraws,
-        act: OperationKind,
+        randomness: OpRandomness,
+        execute: OperationKind,
         path: &FilePath,
         crashes: bool,
-    ) -> Fate {
+    ) -> OpOutcome {
         if crashes {
-            Fate::Inside(draws.inside)
+            OpOutcome::Interrupted(randomness.interruption)
         } else if self.rates == Rates::default() {
-            Fate::Whole
+            OpOutcome::Whole
         } else {
-            self.rates_on(path).fate(draws.fault, act)
+            self.rates_on(path).outcome(randomness.fault, execute)
         }
     }
 
@@ -421,8 +421,8 @@ impl Disk {
         path: &FilePath,
         offset: Option<u64>,
         data: &[u8],
-        draws: OperationDraws,
-        fate: Fate,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
         let known = self.find(path);
         let end = known.map_or(0, |id| self.inode(id).content().len() as u64);
@@ -433,24 +433,26 @@ impl Disk {
         // Only the bytes that extend the file need free space.
         let room = (end + self.limit.saturating_sub(self.used)).saturating_sub(offset);
         let fits = data.len().min(usize::try_from(room).unwrap_or(usize::MAX));
-        let wanted = fate.prefix(data.len());
+        let wanted = outcome.prefix(data.len());
         let written = wanted.min(fits);
         // A node that crashes during the write never sees an error.
-        let is_full = written < wanted && !matches!(fate, Fate::Inside(_));
+        let is_full = written < wanted && !matches!(outcome, OpOutcome::Interrupted(_));
         let id = match known {
             Some(id) => id,
-            None if written > 0 || fate.happens() && !is_full => self.create(path, draws),
-            None if is_full => return Err(self.fails(DiskFault::Full, path, 0)),
-            None if matches!(fate, Fate::Fails(_)) => {
-                return Err(self.fails(DiskFault::IoError, path, 0));
+            None if written > 0 || outcome.takes_effect() && !is_full => {
+                self.create(path, randomness)
+            }
+            None if is_full => return Err(self.fail_with(DiskFault::Full, path, 0)),
+            None if matches!(outcome, OpOutcome::Fails(_)) => {
+                return Err(self.fail_with(DiskFault::IoError, path, 0));
             }
             None => return Ok(0),
         };
         let used = self.used;
-        if let Fate::Misdirected(bits) = fate {
-            self.misdirect(path, id, offset, &data[..written], draws, bits);
+        if let OpOutcome::Misdirected(bits) = outcome {
+            self.misdirect(path, id, offset, &data[..written], randomness, bits);
         } else {
-            self.put(id, offset, &data[..written], draws);
+            self.put(id, offset, &data[..written], randomness);
         }
         assert!(
             self.used <= self.limit.max(used),
@@ -459,20 +461,20 @@ impl Disk {
             self.limit
         );
         let bytes = written as u64;
-        match fate {
-            Fate::Fails(_) => Err(self.fails(DiskFault::IoError, path, bytes)),
-            _ if is_full => Err(self.fails(DiskFault::Full, path, bytes)),
+        match outcome {
+            OpOutcome::Fails(_) => Err(self.fail_with(DiskFault::IoError, path, bytes)),
+            _ if is_full => Err(self.fail_with(DiskFault::Full, path, bytes)),
             _ => Ok(bytes),
         }
     }
 
     /// Writes `data` to a file's cache, and updates the disk's byte counts.
     #[inline]
-    fn put(&mut self, id: InodeId, offset: u64, data: &[u8], draws: OperationDraws) {
+    fn put(&mut self, id: InodeId, offset: u64, data: &[u8], randomness: OpRandomness) {
         let sector = self.options.sector_bytes as usize;
         let inode = self.inode_mut(id);
         let before = inode.content().len();
-        inode.write(offset, data, draws);
+        inode.write(offset, data, randomness);
         inode.remap(offset as usize, data.len(), sector);
         let [after, end] = [inode.content().len(), offset as usize + data.len()];
         let expected = if data.is_empty() { before } else { before.max(end) };
@@ -489,13 +491,13 @@ impl Disk {
         &mut self,
         path: &FilePath,
         len: u64,
-        draws: OperationDraws,
-        fate: Fate,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
         let id = self.find(path).ok_or(DiskError::NotFound)?;
-        if fate.happens() {
+        if outcome.takes_effect() {
             let before = self.inode(id).content().len() as u64;
-            self.inode_mut(id).truncate(len, draws);
+            self.inode_mut(id).truncate(len, randomness);
             let after = self.inode(id).content().len() as u64;
             assert!(
                 after == before.min(len),
@@ -506,24 +508,24 @@ impl Disk {
         Ok(0)
     }
 
-    fn sync(&mut self, path: &FilePath, fate: Fate) -> Result<u64, DiskError> {
+    fn sync(&mut self, path: &FilePath, outcome: OpOutcome) -> Result<u64, DiskError> {
         let id = self.find(path).ok_or(DiskError::NotFound)?;
         let dirty = self.inode(id).dirty_bytes();
         let all = self.dirty_bytes;
         assert!(dirty <= all, "{path} has {dirty} dirty bytes, but the disk total is {all}");
-        match fate {
-            Fate::Inside(bits) => return Ok(self.inode_mut(id).sync_some(bits)),
-            Fate::Fails(_) => return Err(self.fails(DiskFault::IoError, path, dirty)),
-            Fate::Keeps => return Err(self.fails(DiskFault::SyncKeeps, path, dirty)),
-            Fate::Drops { evicts } => {
+        match outcome {
+            OpOutcome::Interrupted(bits) => return Ok(self.inode_mut(id).sync_some(bits)),
+            OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, path, dirty)),
+            OpOutcome::SyncKeeps => return Err(self.fail_with(DiskFault::SyncKeeps, path, dirty)),
+            OpOutcome::SyncDrops { evicts } => {
                 self.drop_dirty(id, evicts);
-                return Err(self.fails(DiskFault::SyncDrops, path, dirty));
+                return Err(self.fail_with(DiskFault::SyncDrops, path, dirty));
             }
-            Fate::Lies => {
-                self.inode_mut(id).promise();
+            OpOutcome::LyingSync => {
+                self.inode_mut(id).pretend_sync();
                 self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
             }
-            Fate::Whole | Fate::Misdirected(_) => {
+            OpOutcome::Whole | OpOutcome::Misdirected(_) => {
                 self.dirty_bytes -= self.inode_mut(id).sync();
                 let left = all - self.dirty_bytes;
                 assert!(left == dirty, "a sync of {dirty} dirty bytes made {left} durable");
@@ -536,48 +538,48 @@ impl Disk {
         &mut self,
         from: &FilePath,
         to: &FilePath,
-        draws: OperationDraws,
-        fate: Fate,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
         self.find(from).ok_or(DiskError::NotFound)?;
-        if fate.happens() && from != to {
-            self.names.rename(from, to, draws);
+        if outcome.takes_effect() && from != to {
+            self.names.rename(from, to, randomness);
             self.recent = None;
-            self.names.assert_single();
+            self.names.assert_no_hard_links();
         }
         Ok(0)
     }
 
-    fn remove(&mut self, path: &FilePath, draws: OperationDraws, fate: Fate) -> u64 {
-        if fate.happens() {
-            self.names.remove(path, draws);
+    fn remove(&mut self, path: &FilePath, randomness: OpRandomness, outcome: OpOutcome) -> u64 {
+        if outcome.takes_effect() {
+            self.names.remove(path, randomness);
             self.recent = None;
         }
         0
     }
 
-    fn sync_dir(&mut self, dir: &FilePath, fate: Fate) -> Result<u64, DiskError> {
-        match fate {
-            Fate::Inside(bits) => self.names.sync_some(dir, bits),
-            Fate::Fails(_) => return Err(self.fails(DiskFault::IoError, dir, 0)),
-            Fate::Keeps | Fate::Drops { .. } => {
-                return Err(self.fails(DiskFault::SyncKeeps, dir, 0));
+    fn sync_dir(&mut self, dir: &FilePath, outcome: OpOutcome) -> Result<u64, DiskError> {
+        match outcome {
+            OpOutcome::Interrupted(bits) => self.names.sync_some(dir, bits),
+            OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, dir, 0)),
+            OpOutcome::SyncKeeps | OpOutcome::SyncDrops { .. } => {
+                return Err(self.fail_with(DiskFault::SyncKeeps, dir, 0));
             }
-            Fate::Lies => {
-                self.names.promise(dir);
+            OpOutcome::LyingSync => {
+                self.names.pretend_sync(dir);
                 self.record_fault(DiskFault::LyingSync, dir.clone(), 0);
             }
-            Fate::Whole | Fate::Misdirected(_) => {
+            OpOutcome::Whole | OpOutcome::Misdirected(_) => {
                 for id in self.names.sync(dir) {
                     self.release(id);
                 }
-                self.assert_files();
+                self.assert_consistent();
             }
         }
         Ok(0)
     }
 
-    fn create(&mut self, path: &FilePath, draws: OperationDraws) -> InodeId {
+    fn create(&mut self, path: &FilePath, randomness: OpRandomness) -> InodeId {
         let id = self.free.pop().unwrap_or_else(|| {
             self.inodes.push(None);
             (self.inodes.len() - 1) as InodeId
@@ -585,7 +587,7 @@ impl Disk {
         let slot = &mut self.inodes[id as usize];
         assert!(slot.is_none(), "inode {id} is already in use");
         *slot = Some(Inode::default());
-        self.names.create(path, id, draws.of_name());
+        self.names.create(path, id, randomness.of_name());
         self.recent = Some((path.clone(), id));
         id
     }
@@ -641,13 +643,13 @@ impl Disk {
         range: Range<usize>,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, DiskError> {
-        let word = self.readings.next_u64();
+        let word = self.reads.next_u64();
         let rates = if self.faults.is_empty() { self.rates } else { self.rates_on(path) };
-        let seen = self.seen();
-        let Some(id) = seen.names.find(path) else { return Ok(None) };
-        let inode = seen.inode(id);
+        let visible = self.visible();
+        let Some(id) = visible.names.find(path) else { return Ok(None) };
+        let inode = visible.inode(id);
         let readable = inode.is_readable(range, self.options.sector_bytes as usize);
-        if readable && !fault::strikes(word, DiskFault::IoError, rates.io_error) {
+        if readable && !fault::fires(word, DiskFault::IoError, rates.io_error) {
             return Ok(Some(read(inode.content())));
         }
         let what = if readable { DiskFault::IoError } else { DiskFault::Unreadable };
@@ -658,8 +660,8 @@ impl Disk {
     /// Returns the length of a file in bytes, or `None` if it doesn't exist.
     #[must_use]
     pub fn len(&self, path: &str) -> Option<u64> {
-        let seen = self.seen();
-        seen.names.find(path).map(|id| seen.inode(id).content().len() as u64)
+        let visible = self.visible();
+        visible.names.find(path).map(|id| visible.inode(id).content().len() as u64)
     }
 
     /// Returns the full paths of the files directly in `dir`, in ascending order.
@@ -668,7 +670,7 @@ impl Disk {
     ///
     /// Never fails, because the model keeps directories in memory.
     pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
-        Ok(self.seen().names.list(dir))
+        Ok(self.visible().names.list(dir))
     }
 
     /// Activates a fault under the id `number`. If several faults are active, the worst value of
@@ -681,26 +683,26 @@ impl Disk {
         assert!(number > 0, "fault number 0 is reserved for the disk's own options");
         let limit = trouble.room.map(|room| self.used.saturating_add(room));
         self.faults.push(ActiveFault { number, trouble, has_slowed: false, limit });
-        self.settle_faults();
+        self.update_effective_faults();
     }
 
     /// Deactivates the fault `number`. Any damage that it caused remains.
     pub fn clear_fault(&mut self, number: u32) {
         self.faults.retain(|fault| fault.number != number);
-        self.settle_faults();
+        self.update_effective_faults();
     }
 
     /// Deactivates all faults, including the fault rates, stalls and capacity limit from the disk's
     /// options.
     pub fn heal(&mut self) {
         self.faults.clear();
-        self.own_rates = Rates::default();
+        self.base_rates = Rates::default();
         self.options.stall = 0;
         self.options.capacity = None;
-        self.settle_faults();
-        let is_sound = self.rates == Rates::default() && self.limit == u64::MAX;
+        self.update_effective_faults();
+        let is_healthy = self.rates == Rates::default() && self.limit == u64::MAX;
         assert!(
-            is_sound,
+            is_healthy,
             "a healed disk still has {:?} and a limit of {} bytes",
             self.rates, self.limit
         );
@@ -737,9 +739,9 @@ impl Disk {
         self.used
     }
 
-    fn settle_faults(&mut self) {
+    fn update_effective_faults(&mut self) {
         let rates = self.faults.iter().map(|fault| fault.trouble.rates);
-        self.rates = rates.fold(self.own_rates, Rates::max);
+        self.rates = rates.fold(self.base_rates, Rates::max);
         let limits = self.faults.iter().filter_map(|fault| fault.limit);
         self.limit = limits.chain(self.options.capacity).min().unwrap_or(u64::MAX);
         self.rates.assert_valid();
@@ -747,8 +749,8 @@ impl Disk {
 
     /// Returns the effective fault rates for the file at `path`.
     fn rates_on(&self, path: &str) -> Rates {
-        let here = self.faults.iter().filter(|fault| fault.meets(path));
-        here.map(|fault| fault.trouble.rates).fold(self.own_rates, Rates::max)
+        let here = self.faults.iter().filter(|fault| fault.applies_to(path));
+        here.map(|fault| fault.trouble.rates).fold(self.base_rates, Rates::max)
     }
 
     /// Applies the slowest active fault to an operation whose normal latency is `usual`.
@@ -758,7 +760,7 @@ impl Disk {
             let least = if effect.is_sync() { trouble.sync } else { 0 };
             least.max(usual * u64::from(trouble.times))
         };
-        let here = self.faults.iter_mut().filter(|fault| fault.meets(path));
+        let here = self.faults.iter_mut().filter(|fault| fault.applies_to(path));
         let Some(worst) = here.max_by_key(|fault| time(&fault.trouble)) else { return usual };
         let slowed = time(&worst.trouble);
         if slowed > usual && !std::mem::replace(&mut worst.has_slowed, true) {
@@ -778,9 +780,9 @@ impl Disk {
                 DiskFault::Full => fault.limit == Some(self.limit),
                 // On a directory, `sync_drops` also shows up as `SyncKeeps`.
                 DiskFault::SyncKeeps => {
-                    rates.sync_keeps.max(rates.sync_drops) > 0 && fault.meets(&path)
+                    rates.sync_keeps.max(rates.sync_drops) > 0 && fault.applies_to(&path)
                 }
-                _ => rates.of(what) > 0 && fault.meets(&path),
+                _ => rates.of(what) > 0 && fault.applies_to(&path),
             }
         });
         let fault = owner.map_or(0, |fault| fault.number);
@@ -788,7 +790,7 @@ impl Disk {
     }
 
     /// Records that a fault fired, and returns the error that the operation reports.
-    fn fails(&mut self, what: DiskFault, path: &FilePath, bytes: u64) -> DiskError {
+    fn fail_with(&mut self, what: DiskFault, path: &FilePath, bytes: u64) -> DiskError {
         self.record_fault(what, path.clone(), bytes);
         if what == DiskFault::Full { DiskError::Full } else { DiskError::Io }
     }
@@ -798,10 +800,10 @@ impl Disk {
     /// Each flip picks a non-empty file first and then a byte in it, so a small metadata file is
     /// hit as often as a large log.
     pub fn rot(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
-        self.lose_copy();
+        self.discard_lookahead();
         for _ in 0..count {
             let bits = stream.next_u64();
-            if let Some((path, id, byte)) = self.byte_of_a_file(stream.next_u64(), files) {
+            if let Some((path, id, byte)) = self.pick_file_then_byte(stream.next_u64(), files) {
                 self.inode_mut(id).rot(byte, (bits & 7) as u32);
                 self.record_fault(DiskFault::BitRot, path, 1);
             }
@@ -811,10 +813,10 @@ impl Disk {
     /// Makes `count` random sectors unreadable until they are overwritten. Sectors are chosen in
     /// the same way as bytes in [`Disk::flip_bits`].
     pub fn lose_sectors(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
-        self.lose_copy();
+        self.discard_lookahead();
         let sector = self.options.sector_bytes as usize;
         for _ in 0..count {
-            if let Some((path, id, byte)) = self.byte_of_a_file(stream.next_u64(), files) {
+            if let Some((path, id, byte)) = self.pick_file_then_byte(stream.next_u64(), files) {
                 self.inode_mut(id).lose_sector(byte / sector, sector);
                 self.record_fault(DiskFault::Unreadable, path, sector as u64);
             }
@@ -827,14 +829,14 @@ impl Disk {
         self.clear();
         // An operator who replaces a disk knows that its data is gone.
         self.lost_silently = false;
-        self.assert_files();
+        self.assert_consistent();
         self.record_fault(DiskFault::Wipe, String::new().into(), used);
     }
 
     /// Removes all files without recording a fault.
     fn clear(&mut self) {
-        self.lose_copy();
-        self.names = Names::default();
+        self.discard_lookahead();
+        self.names = Namespace::default();
         self.inodes.clear();
         self.free.clear();
         self.recent = None;
@@ -850,18 +852,18 @@ impl Disk {
         id: InodeId,
         offset: u64,
         data: &[u8],
-        draws: OperationDraws,
+        randomness: OpRandomness,
         bits: u64,
     ) {
         let len = self.inode(id).content().len() as u64;
         let end = offset + data.len() as u64;
         if end > len {
             let start = offset.max(len);
-            self.put(id, start, &vec![0; (end - start) as usize], draws);
+            self.put(id, start, &vec![0; (end - start) as usize], randomness);
         }
         let sector = self.options.sector_bytes as usize;
         if bits & 7 != 0
-            && let Some((_, victim, byte)) = self.byte_at(mix(bits))
+            && let Some((_, victim, byte)) = self.pick_byte(mix(bits))
             && (victim != id || byte / sector != offset as usize / sector)
         {
             self.inode_mut(victim).overwrite(byte / sector * sector, data);
@@ -888,7 +890,7 @@ impl Disk {
             self.inode_mut(id).drop_dirty();
         }
         self.dirty_bytes -= dirty;
-        self.assert_files();
+        self.assert_consistent();
     }
 
     fn count_used(&mut self) {
@@ -897,14 +899,14 @@ impl Disk {
     }
 
     /// Picks a non-empty file uniformly, and then an offset in it.
-    fn byte_of_a_file(
+    fn pick_file_then_byte(
         &self,
         bits: u64,
-        meant: Option<&PathPrefix>,
+        pattern: Option<&PathPrefix>,
     ) -> Option<(FilePath, InodeId, usize)> {
-        let is_meant = |path: &str| meant.is_none_or(|files| files.matches(path));
+        let is_match = |path: &str| pattern.is_none_or(|files| files.matches(path));
         let has_bytes = |id| !self.inode(id).content().is_empty();
-        let files = || self.names.iter().filter(|(path, id)| has_bytes(*id) && is_meant(path));
+        let files = || self.names.iter().filter(|(path, id)| has_bytes(*id) && is_match(path));
         let count = files().count() as u64;
         let (path, id) = files().nth((count > 0).then(|| scale(bits, count))? as usize)?;
         let len = self.inode(id).content().len() as u64;
@@ -912,7 +914,7 @@ impl Disk {
     }
 
     /// Picks a byte uniformly among the bytes of all files, and returns its file and offset.
-    fn byte_at(&self, bits: u64) -> Option<(FilePath, InodeId, usize)> {
+    fn pick_byte(&self, bits: u64) -> Option<(FilePath, InodeId, usize)> {
         let files = || {
             self.names.iter().map(|(path, id)| {
                 let content: &Inode = self.inode(id);
@@ -948,11 +950,11 @@ impl Disk {
         self.clear();
         for (id, (path, data)) in (0..).zip(&copy.0) {
             let id: InodeId = id;
-            self.inodes.push(Some(Inode::holding(data.clone())));
-            self.names.hold(path, id);
+            self.inodes.push(Some(Inode::durable(data.clone())));
+            self.names.insert_durable(path, id);
         }
         self.count_used();
-        self.assert_files();
+        self.assert_consistent();
         assert!(self.dirty_bytes == 0, "{} bytes are dirty after a restore", self.dirty_bytes);
         self.record_fault(DiskFault::Restore, String::new().into(), self.used);
     }
@@ -965,17 +967,18 @@ mod tests {
     use squall_system::Effect;
     use squall_system::options::Delay;
 
-    type Act = Effect<()>;
+    type TestEffect = Effect<()>;
 
     fn write(disk: &mut Disk, path: &str, data: &[u8]) {
         let (path, data) = (FilePath::from(path), data.to_vec());
-        for act in [Act::Append { path: path.clone(), data }, Act::Sync { path }] {
-            disk.perform(&act).expect("no fault is active");
+        for execute in [TestEffect::Append { path: path.clone(), data }, TestEffect::Sync { path }]
+        {
+            disk.perform(&execute).expect("no fault is active");
         }
     }
 
     #[test]
-    fn a_copy_that_is_put_back_is_durable_and_takes_what_came_later() {
+    fn restore_is_durable_and_discards_later_writes() {
         let options = DiskOptions { survive: 0, tear: 0, ..DiskOptions::default() };
         let mut disk = Disk::new(options, 1, &Chance::new(1));
         write(&mut disk, "wal", b"old");
@@ -991,14 +994,14 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_takes_time_for_its_bytes() {
+    fn sync_latency_includes_transfer_time() {
         let (write, sync) = (Delay::Fixed(1), Delay::Fixed(5));
         let options =
             DiskOptions { write, sync, bandwidth: Some(1_000_000), ..DiskOptions::default() };
         let mut disk = Disk::new(options, 1, &Chance::new(1));
         let (path, data) = (FilePath::from("wal"), vec![7; 2_000]);
-        disk.perform(&Act::Append { path: path.clone(), data }).expect("no fault is active");
-        let sync = Act::Sync { path };
+        disk.perform(&TestEffect::Append { path: path.clone(), data }).expect("no fault is active");
+        let sync = TestEffect::Sync { path };
         assert_eq!(disk.latency(&sync), 2_000_005);
         disk.perform(&sync).expect("no fault is active");
         assert_eq!(disk.latency(&sync), 5, "no dirty bytes remain");

@@ -29,7 +29,7 @@ use squall_system::Nanos;
 
 use crate::chance::{Chance, MILLION, StreamName, hits};
 pub use layers::Scope;
-use layers::{Clogs, Cuts, Layers};
+use layers::{Clogs, Layers, LinkSets};
 pub use link::{BACKLOG_MAX, Fate, LossCause, damage};
 use link::{Link, MessageDraws};
 pub use options::{BANDWIDTH_MAX, NetworkOptions, Quality};
@@ -72,7 +72,7 @@ pub struct Sent {
 #[derive(Clone, Debug)]
 pub struct Network {
     layers: Layers,
-    cuts: Cuts,
+    cuts: LinkSets,
     /// Whether the caller holds messages on partitioned links, so that `send` must not drop them.
     holds: bool,
     clogs: Clogs,
@@ -97,7 +97,7 @@ impl Network {
         );
         Network {
             layers: Layers::new(options),
-            cuts: Cuts::default(),
+            cuts: LinkSets::default(),
             holds: false,
             clogs: Clogs::default(),
             links: Vec::new(),
@@ -140,16 +140,19 @@ impl Network {
             (None, Some(departure)) => link.arrive(departure, free_at, &draws, &options),
             _ => Fate { arrival: None, copy: None, lost, damage: None },
         };
-        let (arrival, why) = (fate.arrival, fate.lost);
+        let (arrival, cause) = (fate.arrival, fate.lost);
         assert!(
-            arrival.is_some() != why.is_some(),
-            "a message must either arrive ({arrival:?}) or be lost ({why:?})"
+            arrival.is_some() != cause.is_some(),
+            "a message must either arrive ({arrival:?}) or be lost ({cause:?})"
         );
         assert!(
             arrival.is_none_or(|at| at >= now),
             "a message sent at {now} arrives at {arrival:?}"
         );
-        assert!(why.is_none() || fate.copy.is_none(), "a lost message ({why:?}) has a duplicate");
+        assert!(
+            cause.is_none() || fate.copy.is_none(),
+            "a lost message ({cause:?}) has a duplicate"
+        );
         Sent { number: link.sent, fate }
     }
 
@@ -220,7 +223,7 @@ impl Network {
 
     /// Removes all partitions, clogs and link conditions that faults created.
     pub fn heal_all(&mut self) {
-        self.cuts = Cuts::default();
+        self.cuts = LinkSets::default();
         self.clogs = Clogs::default();
         self.layers.heal();
     }

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_hear_themselves_and_the_groupless_nobody() {
+    fn groups_are_separated_and_other_nodes_isolated() {
         let all = NodeSet::first(5);
         let cut = groups(&[set(&[1, 2]), set(&[3, 4])], all);
         let expected = [set(&[1, 2]), set(&[1, 2]), set(&[3, 4]), set(&[3, 4]), set(&[5])];
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn isolation_is_muteness_with_deafness() {
+    fn isolate_cuts_both_directions() {
         let all = NodeSet::first(3);
         assert_eq!(mute(2, all), [(2, 1), (2, 3)]);
         assert_eq!(deaf(2, all), [(1, 2), (3, 2)]);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn all_others_hear_both_of_a_pair() {
+    fn pair_leaves_other_links_intact() {
         let all = NodeSet::first(4);
         let cut = pair(1, 4);
         assert_eq!(heard(1, all, &cut), set(&[1, 2, 3]));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn one_way_leaves_the_other_way() {
+    fn one_way_leaves_reverse_link_intact() {
         let all = NodeSet::first(3);
         let cut = one_way(1, 3);
         assert_eq!(heard(3, all, &cut), set(&[2, 3]));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bridge_hears_both_sides() {
+    fn bridge_node_reaches_both_sides() {
         let all = NodeSet::first(5);
         let cut = bridge(3, set(&[1, 2]), set(&[4, 5]));
         assert_eq!(heard(3, all, &cut), all);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_ring_each_hears_another_majority() {
+    fn ring_gives_each_node_a_different_majority() {
         for count in 3..12 {
             let order: Vec<_> = (1..=count).rev().collect();
             let all = NodeSet::first(count);

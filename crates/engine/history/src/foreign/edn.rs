@@ -27,8 +27,9 @@ impl Form {
     /// Looks up the keyword `key`. Returns `None` if it is missing or `self` isn't a map.
     pub(super) fn get(&self, key: &str) -> Option<&Form> {
         let Form::Map(pairs) = self else { return None };
-        let is_it = |(name, _): &&(Form, Form)| matches!(name, Form::Keyword(name) if name == key);
-        pairs.iter().find(is_it).map(|(_, value)| value)
+        let has_key =
+            |(name, _): &&(Form, Form)| matches!(name, Form::Keyword(name) if name == key);
+        pairs.iter().find(has_key).map(|(_, value)| value)
     }
 
     /// Formats the value for an error message, truncated to 60 characters.
@@ -50,15 +51,15 @@ impl fmt::Display for Form {
             Form::Word(word) => f.write_str(word),
             Form::List(items) => {
                 f.write_str("[")?;
-                for (place, item) in items.iter().enumerate() {
-                    write!(f, "{}{item}", if place > 0 { " " } else { "" })?;
+                for (pos, item) in items.iter().enumerate() {
+                    write!(f, "{}{item}", if pos > 0 { " " } else { "" })?;
                 }
                 f.write_str("]")
             }
             Form::Map(pairs) => {
                 f.write_str("{")?;
-                for (place, (key, value)) in pairs.iter().enumerate() {
-                    write!(f, "{}{key} {value}", if place > 0 { ", " } else { "" })?;
+                for (pos, (key, value)) in pairs.iter().enumerate() {
+                    write!(f, "{}{key} {value}", if pos > 0 { ", " } else { "" })?;
                 }
                 f.write_str("}")
             }
@@ -76,7 +77,7 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
         _ => None,
     };
     if let Some(end) = end {
-        reader.passes(if end == ']' { '[' } else { '(' })?;
+        reader.consume(if end == ']' { '[' } else { '(' })?;
     }
     let mut forms = Vec::new();
     loop {
@@ -92,7 +93,7 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
         forms.push((line, form));
     }
     if let Some(end) = end
-        && !reader.passes(end)?
+        && !reader.consume(end)?
     {
         return Err(HistoryProblem::new(
             reader.line(),
@@ -130,11 +131,11 @@ impl<'a> Reader<'a> {
         self.rest
     }
 
-    fn wrong<T>(&self, message: impl Into<String>) -> Result<T, HistoryProblem> {
+    fn error<T>(&self, message: impl Into<String>) -> Result<T, HistoryProblem> {
         Err(HistoryProblem::new(self.line, message))
     }
 
-    fn step(&mut self) -> Option<char> {
+    fn next_char(&mut self) -> Option<char> {
         let mut chars = self.rest.chars();
         let next = chars.next()?;
         self.rest = chars.as_str();
@@ -148,13 +149,13 @@ impl<'a> Reader<'a> {
         loop {
             match self.rest.chars().next() {
                 Some(c) if c.is_whitespace() || c == ',' => {
-                    self.step();
+                    self.next_char();
                 }
-                Some(';') => while self.step().is_some_and(|c| c != '\n') {},
+                Some(';') => while self.next_char().is_some_and(|c| c != '\n') {},
                 Some('#') if self.rest.starts_with("#_") => {
                     self.rest = &self.rest[2..];
                     if self.form()?.is_none() {
-                        return self.wrong("expected a value after `#_`");
+                        return self.error("expected a value after `#_`");
                     }
                 }
                 other => return Ok(other),
@@ -163,12 +164,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Consumes `bracket` if it comes next, and returns whether it did.
-    pub(super) fn passes(&mut self, bracket: char) -> Result<bool, HistoryProblem> {
-        let comes = self.peek()? == Some(bracket);
-        if comes {
-            self.step();
+    pub(super) fn consume(&mut self, bracket: char) -> Result<bool, HistoryProblem> {
+        let is_next = self.peek()? == Some(bracket);
+        if is_next {
+            self.next_char();
         }
-        Ok(comes)
+        Ok(is_next)
     }
 
     /// Parses the next value. Returns `None` at a closing bracket or the end of the input.
@@ -178,7 +179,7 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         if self.depth == DEPTH_MAX {
-            return self.wrong(format!("values are nested more than {DEPTH_MAX} levels deep"));
+            return self.error(format!("values are nested more than {DEPTH_MAX} levels deep"));
         }
         self.depth += 1;
         let form = self.nested(next);
@@ -194,19 +195,19 @@ impl<'a> Reader<'a> {
             '{' => self.map(),
             '#' => self.tagged(),
             '\\' => {
-                self.step();
-                let first = self.step().map(String::from).unwrap_or_default();
+                self.next_char();
+                let first = self.next_char().map(String::from).unwrap_or_default();
                 Ok(Form::Word(first + self.word()))
             }
             ':' => {
-                self.step();
+                self.next_char();
                 match self.word() {
-                    "" => self.wrong("expected a keyword name after `:`"),
+                    "" => self.error("expected a keyword name after `:`"),
                     word => Ok(Form::Keyword(word.to_owned())),
                 }
             }
             _ => match self.word() {
-                "" => self.wrong(format!("unexpected character `{next}`")),
+                "" => self.error(format!("unexpected character `{next}`")),
                 "nil" => Ok(Form::Nil),
                 word => Ok(Form::Word(word.to_owned())),
             },
@@ -222,14 +223,15 @@ impl<'a> Reader<'a> {
     }
 
     fn items(&mut self, end: char) -> Result<Vec<Form>, HistoryProblem> {
-        let began = self.line;
-        self.step();
+        let start_line = self.line;
+        self.next_char();
         let mut items = Vec::new();
         while let Some(form) = self.form()? {
             items.push(form);
         }
-        if !self.passes(end)? {
-            return self.wrong(format!("missing `{end}` to close the bracket on line {began}"));
+        if !self.consume(end)? {
+            return self
+                .error(format!("missing `{end}` to close the bracket on line {start_line}"));
         }
         Ok(items)
     }
@@ -237,13 +239,13 @@ impl<'a> Reader<'a> {
     fn map(&mut self) -> Result<Form, HistoryProblem> {
         let mut items = self.items('}')?;
         if !items.len().is_multiple_of(2) {
-            return self.wrong("the map has a key without a value");
+            return self.error("the map has a key without a value");
         }
         let mut pairs = Vec::with_capacity(items.len() / 2);
         let mut items = items.drain(..);
         while let (Some(key), Some(value)) = (items.next(), items.next()) {
             if pairs.iter().any(|(other, _)| *other == key) {
-                return self.wrong(format!("duplicate map key `{key}`"));
+                return self.error(format!("duplicate map key `{key}`"));
             }
             pairs.push((key, value));
         }
@@ -251,27 +253,27 @@ impl<'a> Reader<'a> {
     }
 
     fn tagged(&mut self) -> Result<Form, HistoryProblem> {
-        self.step();
+        self.next_char();
         if self.rest.starts_with('{') {
             return self.items('}').map(Form::List);
         }
         if self.word().is_empty() {
-            return self.wrong("expected a tag or a set after `#`");
+            return self.error("expected a tag or a set after `#`");
         }
         match self.form()? {
             Some(form) => Ok(form),
-            None => self.wrong("expected a value after the tag"),
+            None => self.error("expected a value after the tag"),
         }
     }
 
     fn text(&mut self) -> Result<Form, HistoryProblem> {
-        let began = self.line;
-        self.step();
+        let start_line = self.line;
+        self.next_char();
         let mut text = String::new();
         loop {
-            match self.step() {
+            match self.next_char() {
                 Some('"') => return Ok(Form::Text(text)),
-                Some('\\') => match self.step() {
+                Some('\\') => match self.next_char() {
                     Some('n') => text.push('\n'),
                     Some('t') => text.push('\t'),
                     Some('r') => text.push('\r'),
@@ -279,11 +281,13 @@ impl<'a> Reader<'a> {
                     Some(c @ ('"' | '\\')) => text.push(c),
                     other => {
                         let found = other.map(String::from).unwrap_or_default();
-                        return self.wrong(format!("unknown escape sequence `\\{found}`"));
+                        return self.error(format!("unknown escape sequence `\\{found}`"));
                     }
                 },
                 Some(c) => text.push(c),
-                None => return self.wrong(format!("unterminated string starting on line {began}")),
+                None => {
+                    return self.error(format!("unterminated string starting on line {start_line}"));
+                }
             }
         }
     }
@@ -296,7 +300,7 @@ impl<'a> Reader<'a> {
                 self.rest = &self.rest[4..];
                 Ok(c)
             }
-            None => self.wrong(format!("invalid Unicode escape `\\u{digits}`")),
+            None => self.error(format!("invalid Unicode escape `\\u{digits}`")),
         }
     }
 }

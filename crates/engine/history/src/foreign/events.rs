@@ -49,13 +49,13 @@ impl Events {
             EventKind::Invoke(op) => return self.invoke(line, process, at, op, seq),
             other => other,
         };
-        let Some((place, _)) = self.open.remove(&process) else {
+        let Some((pos, _)) = self.open.remove(&process) else {
             return Err(HistoryProblem::new(
                 line,
                 format!("process {process} completes an operation that it did not invoke"),
             ));
         };
-        let operation = &mut self.operations[place];
+        let operation = &mut self.operations[pos];
         operation.returned_at = at;
         operation.outcome = match kind {
             EventKind::Ok(output) => Outcome::Ok { output, path: ReadPath::Log, index: 0 },
@@ -100,7 +100,7 @@ impl Events {
 
     /// Returns the open operation of `process`, if it has one.
     pub(super) fn open(&self, process: u64) -> Option<&Op> {
-        self.open.get(&process).map(|(place, _)| &self.operations[*place].op)
+        self.open.get(&process).map(|(pos, _)| &self.operations[*pos].op)
     }
 
     /// Returns the history, and whether any event had a timestamp.

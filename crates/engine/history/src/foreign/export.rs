@@ -28,7 +28,7 @@ pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
             continue;
         }
         let returned = match operation.returned_seq {
-            u64::MAX => given_up(history, operation),
+            u64::MAX => timeout_position(history, operation),
             seq => (seq, 0),
         };
         endpoints.push((returned, Endpoint { operation, returns: true }));
@@ -40,14 +40,14 @@ pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
 /// Returns the sort key for the completion of an operation with an unknown outcome, which has no
 /// sequence number. It follows the last invocation up to the time when the client gave up, but
 /// precedes that client's next invocation.
-fn given_up(history: &History, operation: &Operation) -> (u64, u64) {
+fn timeout_position(history: &History, operation: &Operation) -> (u64, u64) {
     let at = operation.returned_at;
     let end = history.operations.partition_point(|other| other.invoked_at <= at);
-    let mine = |other: &&Operation| {
+    let is_later_call = |other: &&Operation| {
         other.id.client == operation.id.client && other.invoked_seq > operation.invoked_seq
     };
     let start = history.operations.partition_point(|o| o.invoked_seq <= operation.invoked_seq);
-    let next = history.operations[start..end.max(start)].iter().find(mine);
+    let next = history.operations[start..end.max(start)].iter().find(is_later_call);
     match next {
         Some(next) => (next.invoked_seq.saturating_sub(1), 1),
         None => {
@@ -207,13 +207,13 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
         object.number("Call", operation.invoked_seq);
         match &operation.outcome {
             Outcome::Ok { output, .. } => {
-                let mut answer = Object::open(object.key("Output"));
+                let mut response = Object::open(object.key("Output"));
                 match output {
-                    Output::Value(value) => answer.optional_bytes("Value", value.as_ref()),
-                    Output::Swapped(swapped) => answer.flag("Swapped", *swapped),
+                    Output::Value(value) => response.optional_bytes("Value", value.as_ref()),
+                    Output::Swapped(swapped) => response.flag("Swapped", *swapped),
                     Output::Done => {}
                 }
-                answer.close();
+                response.close();
                 object.number("Return", operation.returned_seq);
             }
             _ => {

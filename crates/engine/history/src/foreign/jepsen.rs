@@ -15,13 +15,13 @@ use squall_system::{Answer, Key, Op, OpKind, Output, Value};
 use super::edn::{Form, forms};
 use super::events::{EventKind, Events};
 use super::keys::{self, Keys};
-use super::{Foreign, Format, FormatHints, HistoryProblem, Model, lock, objects, other};
+use super::{Foreign, Format, FormatHints, HistoryProblem, Model, lock, objects, unsupported};
 
 /// The comment that marks a file in which a read of `nil` means that the key was absent.
 pub(super) const NIL_IS_ABSENCE: &str = "; squall: nil is absence";
 
 /// Translates the maps of one file into events.
-struct Meaning {
+struct Translator {
     /// Whether a read of `nil` means that the key is absent.
     nil_is_absence: bool,
     keys: Keys,
@@ -29,7 +29,7 @@ struct Meaning {
     /// The object's model, if the operations are calls on objects.
     object: Option<&'static dyn squall_system::Model>,
     /// The kinds of operation seen so far, from which the model is inferred.
-    asked: BTreeSet<OpKind>,
+    kinds: BTreeSet<OpKind>,
     has_locks: bool,
 }
 
@@ -55,23 +55,23 @@ pub(super) fn history(
         None => objects::guess(forms),
     };
     named(forms, object)?;
-    let mut meaning = Meaning {
+    let mut translator = Translator {
         nil_is_absence,
         keys: keys::decide(forms, hints.keyed)?,
         model: hints.model,
         object,
-        asked: BTreeSet::new(),
+        kinds: BTreeSet::new(),
         has_locks: false,
     };
     let mut events = Events::default();
     for (line, form) in forms {
-        let wrong = |message: String| HistoryProblem::new(*line, message);
-        let Some(process) = process(form).map_err(wrong)? else { continue };
-        let at = time(form).map_err(wrong)?;
-        let kind = meaning.event(form, events.open(process)).map_err(wrong)?;
+        let error_at = |message: String| HistoryProblem::new(*line, message);
+        let Some(process) = process(form).map_err(error_at)? else { continue };
+        let at = time(form).map_err(error_at)?;
+        let kind = translator.event(form, events.open(process)).map_err(error_at)?;
         events.take(*line, process, at, kind)?;
     }
-    let model = meaning.model();
+    let model = translator.model();
     let initial = match (&hints.initial, format) {
         (Some(initial), _) => Some(Bytes::from(initial.clone())),
         (None, _) if model == Model::Mutex => Some(Bytes::from_static(lock::FREE)),
@@ -82,7 +82,7 @@ pub(super) fn history(
     if history.operations.is_empty() && hints.model.is_none() {
         return Err(HistoryProblem::new(0, "the history contains no operations by clients"));
     }
-    Ok(Foreign { history, format, model, timed, keyed: meaning.keys != Keys::One })
+    Ok(Foreign { history, format, model, timed, keyed: translator.keys != Keys::One })
 }
 
 /// Returns a specific error if the maps are a Jepsen results file or belong to an unsupported
@@ -93,7 +93,7 @@ fn named(
 ) -> Result<(), HistoryProblem> {
     let is_call = |f: &str| object.is_some_and(|o| o.calls().iter().any(|call| call.name == f));
     for (line, form) in forms {
-        if other::is_results(form) {
+        if unsupported::is_results(form) {
             let what = "this is Jepsen's results.edn, which contains no operations; check history.edn \
                  or history.txt in the same directory";
             return Err(HistoryProblem::new(*line, what));
@@ -103,7 +103,7 @@ fn named(
             continue;
         };
         if !is_call(f)
-            && let Some(what) = other::operation(f, form.get("value"))
+            && let Some(what) = unsupported::operation(f, form.get("value"))
         {
             return Err(HistoryProblem::new(*line, what));
         }
@@ -142,13 +142,13 @@ fn value(form: &Form) -> Option<Value> {
 
 /// Returns whether the value in a completion is consistent with the invocation `open`. `nil` always
 /// is.
-fn repeats(open: &Op, inner: &Form) -> bool {
+fn matches_invocation(open: &Op, inner: &Form) -> bool {
     if *inner == Form::Nil || lock::is_acquire(open) || lock::is_release(open) {
         return true;
     }
     match (open.expect(), open.value(), inner) {
         (_, None, _) => true,
-        (None, asked, _) => value(inner).as_ref() == asked,
+        (None, kinds, _) => value(inner).as_ref() == kinds,
         (Some(expect), to, Form::List(items)) => {
             matches!(items.as_slice(), [from, into]
                 if value(from).as_ref() == expect && value(into).as_ref() == to)
@@ -171,7 +171,7 @@ fn kind_of(f: &str) -> Option<OpKind> {
     OpKind::ALL.into_iter().find(|kind| f == name_of(*kind) || f == kind.name())
 }
 
-impl Meaning {
+impl Translator {
     fn event(&mut self, form: &Form, open: Option<&Op>) -> Result<EventKind, String> {
         let kind = match form.get("type") {
             Some(Form::Keyword(kind)) => kind.as_str(),
@@ -253,7 +253,7 @@ impl Meaning {
             return Err(format!("model `{}` does not support `:{f}`", model.name()));
         }
         self.has_locks |= matches!(f, "acquire" | "release");
-        self.asked.insert(op.kind());
+        self.kinds.insert(op.kind());
         Ok(op)
     }
 
@@ -280,7 +280,7 @@ impl Meaning {
         {
             return Err("the key differs from the invocation".to_owned());
         }
-        if open.is_some_and(|open| !repeats(open, inner)) {
+        if open.is_some_and(|open| !matches_invocation(open, inner)) {
             return Err(format!("the value differs from the invocation: {}", inner.short()));
         }
         Ok(match (open.map(Op::answer), value(inner)) {
@@ -295,7 +295,7 @@ impl Meaning {
         if let Some(model) = self.model.or(self.object.map(Model::Object)) {
             return model;
         }
-        let suffices = |model: &Model| self.asked.iter().all(|kind| model.has_kind(*kind));
+        let suffices = |model: &Model| self.kinds.iter().all(|kind| model.has_kind(*kind));
         match (self.has_locks, self.keys) {
             (true, _) => Model::Mutex,
             (_, Keys::One) => {

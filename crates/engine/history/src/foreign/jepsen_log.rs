@@ -27,8 +27,8 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
         if line.trim().is_empty() {
             continue;
         }
-        let wrong = |message: String| HistoryProblem::new(number, message);
-        if let Some((process, found)) = event(line, &events).map_err(wrong)? {
+        let error_at = |message: String| HistoryProblem::new(number, message);
+        if let Some((process, found)) = event(line, &events).map_err(error_at)? {
             events.take(number, process, None, found)?;
         }
     }

@@ -56,7 +56,7 @@ enum Line<'a> {
 
 /// Reads a `history.txt`.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
-    let line = |line| match is_operation(line) || begins_like_one(line) {
+    let line = |line| match is_operation(line) || looks_like_operation(line) {
         true => Line::Operation(line),
         false => Line::Continued,
     };
@@ -85,12 +85,12 @@ fn message(entry: &str) -> Option<&str> {
     });
     let message = logger?;
     let has_type = message.split_whitespace().take(3).any(|word| TYPES.contains(&word));
-    (has_type || begins_like_one(message)).then_some(message)
+    (has_type || looks_like_operation(message)).then_some(message)
 }
 
 /// Returns whether `line` could be a truncated or malformed operation: a process number, followed
 /// by a keyword or by nothing.
-fn begins_like_one(line: &str) -> bool {
+fn looks_like_operation(line: &str) -> bool {
     let mut words = line.split_whitespace();
     words.next().is_some_and(is_number) && words.next().is_none_or(|word| word.starts_with(':'))
 }
@@ -106,8 +106,8 @@ fn forms<'a>(
         match line_of(line) {
             _ if line.trim().is_empty() => {}
             Line::Operation(fields) => {
-                let wrong = |message: String| HistoryProblem::new(number, message);
-                let (form, may_have_error) = operation(fields).map_err(wrong)?;
+                let error_at = |message: String| HistoryProblem::new(number, message);
+                let (form, may_have_error) = operation(fields).map_err(error_at)?;
                 may_continue = may_have_error;
                 forms.push((number, form));
             }
@@ -137,12 +137,13 @@ fn operation(fields: &str) -> Result<(Form, bool), String> {
     };
     let (process, kind, f) = (next("process")?, next("type")?, next("f")?);
     let Form::Keyword(name) = &kind else { return Err(expected(fields.trim())) };
-    let ended_badly = matches!(name.as_str(), "fail" | "info");
+    let is_unsuccessful = matches!(name.as_str(), "fail" | "info");
     let is_nemesis = matches!(process, Form::Keyword(_));
-    let value = if ended_badly || is_nemesis { Form::Nil } else { next("value")? };
+    let value = if is_unsuccessful || is_nemesis { Form::Nil } else { next("value")? };
     let rest = reader.rest();
     // A tab separates the value from the error.
-    let may_follow = ended_badly || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
+    let may_follow =
+        is_unsuccessful || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
     if !may_follow {
         let rest = Form::Word(rest.trim().to_owned()).short();
         return Err(format!("expected the end of the line after the value, found `{rest}`"));
@@ -151,5 +152,5 @@ fn operation(fields: &str) -> Result<(Form, bool), String> {
     let pairs = fields.into_iter().map(|(name, form)| (Form::Keyword(name.to_owned()), form));
     // For these events the value wasn't parsed, so `rest` is the value, a tab and the error.
     let has_error = rest.trim().contains('\t');
-    Ok((Form::Map(pairs.collect()), (ended_badly || is_nemesis) && has_error))
+    Ok((Form::Map(pairs.collect()), (is_unsuccessful || is_nemesis) && has_error))
 }

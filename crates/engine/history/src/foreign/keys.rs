@@ -31,7 +31,7 @@ pub(super) enum Keys {
 
 /// The evidence that a single event gives about keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum KeyPlace {
+enum KeyEvidence {
     One,
     Pair,
     Either,
@@ -55,10 +55,10 @@ pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys,
     }
     let (mut one, mut pair, mut either) = (None, None, false);
     for (line, form) in clients() {
-        match sign(form) {
-            Some(KeyPlace::One) => one = one.or(Some((*line, form))),
-            Some(KeyPlace::Pair) => pair = pair.or(Some((*line, form))),
-            Some(KeyPlace::Either) => either = true,
+        match evidence(form) {
+            Some(KeyEvidence::One) => one = one.or(Some((*line, form))),
+            Some(KeyEvidence::Pair) => pair = pair.or(Some((*line, form))),
+            Some(KeyEvidence::Either) => either = true,
             None => {}
         }
     }
@@ -86,7 +86,7 @@ fn is_nemesis(form: &Form) -> bool {
     matches!(form.get("process"), Some(Form::Keyword(_)))
 }
 
-fn sign(form: &Form) -> Option<KeyPlace> {
+fn evidence(form: &Form) -> Option<KeyEvidence> {
     let (Some(Form::Keyword(kind)), Some(Form::Keyword(f))) = (form.get("type"), form.get("f"))
     else {
         return None;
@@ -98,17 +98,17 @@ fn sign(form: &Form) -> Option<KeyPlace> {
         "ok" if is_read && *value != Form::Nil => {}
         _ => return None,
     }
-    let Form::List(items) = value else { return Some(KeyPlace::One) };
+    let Form::List(items) = value else { return Some(KeyEvidence::One) };
     let [Form::Word(_) | Form::Text(_) | Form::Keyword(_), inner] = items.as_slice() else {
-        return Some(KeyPlace::One);
+        return Some(KeyEvidence::One);
     };
     let is_pair = matches!(inner, Form::List(items) if items.len() == 2);
     Some(match (f.as_str(), inner) {
-        ("cas", _) if is_pair => KeyPlace::Pair,
-        ("cas", _) => KeyPlace::One,
-        ("write" | "put" | "append", _) => KeyPlace::Either,
-        (_, Form::Nil) if kind == "invoke" => KeyPlace::Pair,
-        _ => KeyPlace::Either,
+        ("cas", _) if is_pair => KeyEvidence::Pair,
+        ("cas", _) => KeyEvidence::One,
+        ("write" | "put" | "append", _) => KeyEvidence::Either,
+        (_, Form::Nil) if kind == "invoke" => KeyEvidence::Pair,
+        _ => KeyEvidence::Either,
     })
 }
 
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_decides_and_not_the_value() {
+    fn key_layout_is_inferred_from_the_whole_file() {
         let cases: [(&[&str], Keys); 14] = [
             (&["invoke read nil", "ok read 3"], Keys::One),
             (&["invoke read nil", "ok read [1 3]", "invoke write [1 3]"], Keys::One),
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_contradict_each_other_are_refused() {
+    fn contradictory_key_layouts_are_rejected() {
         let problem = decided(&["invoke read [0 nil]", "ok read [0 1]", "invoke read nil"]);
         let problem = problem.expect_err("both");
         assert_eq!(problem.line, 3, "{problem}");

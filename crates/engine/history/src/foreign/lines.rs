@@ -17,7 +17,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use squall_system::{Answer, Op, OpKind, Output, ReadPath, Value};
 
-use super::{Foreign, Format, FormatHints, HistoryProblem, Model, other};
+use super::{Foreign, Format, FormatHints, HistoryProblem, Model, unsupported};
 use crate::json::{Fields, bytes as json_bytes};
 use crate::line::{parse_id, parse_op};
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
@@ -29,17 +29,18 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
         if line.trim().is_empty() {
             continue;
         }
-        let wrong = |message: String| HistoryProblem::new(number, message);
-        let fields: Map<String, Json> = serde_json::from_str(line)
-            .map_err(|error| wrong(format!("column {}: expected a JSON object", error.column())))?;
+        let error_at = |message: String| HistoryProblem::new(number, message);
+        let fields: Map<String, Json> = serde_json::from_str(line).map_err(|error| {
+            error_at(format!("column {}: expected a JSON object", error.column()))
+        })?;
         if let (Some(Json::String(kind)), false) = (fields.get("type"), fields.contains_key("k")) {
-            return Err(wrong(other::json(kind, |name| fields.contains_key(name))));
+            return Err(error_at(unsupported::json(kind, |name| fields.contains_key(name))));
         }
         if fields.contains_key("squall") {
-            initial = header(Fields(&fields), number).map_err(wrong)?;
+            initial = header(Fields(&fields), number).map_err(error_at)?;
             continue;
         }
-        state.take(Fields(&fields)).map_err(wrong)?;
+        state.take(Fields(&fields)).map_err(error_at)?;
     }
     if state.operations.is_empty() {
         return Err(HistoryProblem::new(0, "the history contains no operations"));
@@ -127,13 +128,13 @@ impl State {
         seq: u64,
         at: u64,
     ) -> Result<(), String> {
-        let Some(place) = self.open.remove(&id) else {
+        let Some(pos) = self.open.remove(&id) else {
             return Err(format!(
                 "operation c{}.{} completes but was not invoked",
                 id.client, id.number
             ));
         };
-        let operation = &mut self.operations[place];
+        let operation = &mut self.operations[pos];
         operation.returned_at = at;
         operation.outcome = match name {
             "ok" => Outcome::Ok {

@@ -2,7 +2,7 @@
 
 use squall_system::{Op, OpKind};
 
-use super::{lock, other};
+use super::{lock, unsupported};
 use crate::operation::History;
 
 /// The data type that a history's operations act on. It determines which operations are allowed.
@@ -72,6 +72,6 @@ impl Model {
     /// doesn't support.
     #[must_use]
     pub fn of_others(name: &str) -> Option<String> {
-        other::model(name)
+        unsupported::model(name)
     }
 }

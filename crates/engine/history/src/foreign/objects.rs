@@ -106,8 +106,8 @@ pub(super) fn write(line: &mut String, call: Call<'_>, operation: &Operation, re
         [word] => edn_text(line, word.as_bytes()),
         _ => {
             line.push('[');
-            for (place, word) in words.iter().enumerate() {
-                line.push_str(if place > 0 { " " } else { "" });
+            for (pos, word) in words.iter().enumerate() {
+                line.push_str(if pos > 0 { " " } else { "" });
                 edn_text(line, word.as_bytes());
             }
             line.push(']');
@@ -117,11 +117,11 @@ pub(super) fn write(line: &mut String, call: Call<'_>, operation: &Operation, re
 
 /// Appends a transaction such as `x y=2` as `[[:r "x" nil] [:w "y" "2"]]`, filling in the values
 /// read from `response`.
-fn write_steps(line: &mut String, argument: &str, answer: Option<&str>) {
-    let mut seen = answer.unwrap_or_default().split(' ').map(|pair| pair.split_once('='));
+fn write_steps(line: &mut String, argument: &str, response: Option<&str>) {
+    let mut seen = response.unwrap_or_default().split(' ').map(|pair| pair.split_once('='));
     line.push('[');
-    for (place, step) in argument.split(' ').enumerate() {
-        line.push_str(if place > 0 { " " } else { "" });
+    for (pos, step) in argument.split(' ').enumerate() {
+        line.push_str(if pos > 0 { " " } else { "" });
         let (kind, register, held) = match step.split_once('=') {
             Some((register, value)) => ("w", register, Some(value)),
             None => ("r", step, seen.next().flatten().map(|(_, value)| value)),

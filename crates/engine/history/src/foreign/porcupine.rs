@@ -17,7 +17,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use squall_system::{Answer, Op, OpKind, Output, ReadPath, Value};
 
-use super::{Foreign, Format, FormatHints, HistoryProblem, Model, other};
+use super::{Foreign, Format, FormatHints, HistoryProblem, Model, unsupported};
 use crate::json::{Fields, bytes as json_bytes};
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
@@ -30,15 +30,15 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
         return Err(HistoryProblem::new(0, "the history contains no operations"));
     }
     let mut operations = Vec::with_capacity(array.len());
-    for (place, fields) in array.iter().enumerate() {
+    for (pos, fields) in array.iter().enumerate() {
         if let (Some(Json::String(kind)), false) =
             (fields.get("type"), fields.contains_key("Input"))
         {
-            let what = other::json(kind, |name| fields.contains_key(name));
-            return Err(HistoryProblem::new(line_of(text, place), what));
+            let what = unsupported::json(kind, |name| fields.contains_key(name));
+            return Err(HistoryProblem::new(line_of(text, pos), what));
         }
         operations.push(operation(Fields(fields)).map_err(|message| {
-            HistoryProblem::new(line_of(text, place), format!("operation {place}: {message}"))
+            HistoryProblem::new(line_of(text, pos), format!("operation {pos}: {message}"))
         })?);
     }
     let history =
@@ -48,7 +48,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
 }
 
 /// Returns the line on which element `pos` of the top-level array starts.
-fn line_of(text: &str, place: usize) -> u64 {
+fn line_of(text: &str, pos: usize) -> u64 {
     let (mut line, mut depth, mut items) = (1, 0u32, 0);
     let (mut quoted, mut escaped) = (false, false);
     for byte in text.bytes() {
@@ -59,7 +59,7 @@ fn line_of(text: &str, place: usize) -> u64 {
             b'"' => quoted = !quoted,
             b'{' | b'[' if !quoted => {
                 if depth == 1 {
-                    if items == place {
+                    if items == pos {
                         return line;
                     }
                     items += 1;
@@ -147,18 +147,18 @@ fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations.sort_by_key(|operation| operation.invoked_at);
     let mut endpoints: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);
     let mut numbers: BTreeMap<u64, u64> = BTreeMap::new();
-    for (place, operation) in operations.iter_mut().enumerate() {
+    for (pos, operation) in operations.iter_mut().enumerate() {
         let number = numbers.entry(operation.id.client).or_default();
         *number += 1;
         operation.id.number = *number;
-        endpoints.push((operation.invoked_at, false, place));
+        endpoints.push((operation.invoked_at, false, pos));
         if matches!(operation.outcome, Outcome::Ok { .. }) {
-            endpoints.push((operation.returned_at, true, place));
+            endpoints.push((operation.returned_at, true, pos));
         }
     }
     endpoints.sort_unstable();
-    for (seq, (_, returns, place)) in (0..).zip(endpoints) {
-        let operation = &mut operations[place];
+    for (seq, (_, returns, pos)) in (0..).zip(endpoints) {
+        let operation = &mut operations[pos];
         if returns {
             (operation.returned_seq, operation.returned_at) = (seq, seq | UNTIMED);
         } else {

@@ -4,12 +4,12 @@ use super::{Format, FormatHints, Model, detect, read};
 use crate::linearizability::{Decision, Limits};
 
 #[track_caller]
-fn refused(bytes: &[u8]) -> String {
+fn rejection(bytes: &[u8]) -> String {
     read(bytes, &FormatHints::default()).expect_err("the input should be rejected").to_string()
 }
 
 #[test]
-fn what_is_no_history_is_named_with_who_takes_it() {
+fn unsupported_text_is_rejected_with_advice() {
     let op = |f: &str, value: &str| {
         let read = "{:process 0 :type :invoke :f :read :value nil}\n";
         format!("{read}{{:process 1 :type :invoke :f :{f} :value {value}}}\n")
@@ -61,15 +61,15 @@ fn what_is_no_history_is_named_with_who_takes_it() {
         ("[{\"type\":\"invoke\",\"process\":0,\"f\":\"txn\"}]", "in JSON", "elle-cli"),
         ("{\"type\":\"invoke\",\"process\":0,\"f\":\"txn\"}\n", "in JSON", "elle-cli"),
     ];
-    for (text, what, who) in cases {
-        let problem = refused(text.as_bytes());
-        assert!(problem.contains(what) && problem.contains(who), "{text}: {problem}");
+    for (text, what, advice) in cases {
+        let problem = rejection(text.as_bytes());
+        assert!(problem.contains(what) && problem.contains(advice), "{text}: {problem}");
         assert!(!problem.contains('\n'), "the message should be a single line: {problem}");
     }
 }
 
 #[test]
-fn what_is_not_text_is_named_with_the_way_to_read_it() {
+fn binary_input_is_rejected_with_advice() {
     let utf_16: Vec<u8> = "{:process 0}".encode_utf16().flat_map(u16::to_le_bytes).collect();
     let cases: [(&[u8], &str); 8] = [
         (&[0x1f, 0x8b, 8, 0], "gunzip -c FILE | squall check -"),
@@ -82,7 +82,7 @@ fn what_is_not_text_is_named_with_the_way_to_read_it() {
         (b"\xc0\xe6\xca\xf7\xcdname", "test.fressian"),
     ];
     for (bytes, what) in cases {
-        let problem = refused(bytes);
+        let problem = rejection(bytes);
         assert!(problem.contains(what), "{bytes:?}: {problem}");
         // An explicit format must not make binary input acceptable.
         let hints = FormatHints { format: Some(Format::JepsenEdn), ..FormatHints::default() };
@@ -91,17 +91,17 @@ fn what_is_not_text_is_named_with_the_way_to_read_it() {
 }
 
 #[test]
-fn a_file_of_nothing_says_so() {
+fn empty_input_is_rejected() {
     for text in ["", "\n", " \r\n\t\n", "\u{feff}", "\u{feff}\n"] {
-        assert!(refused(text.as_bytes()).contains("the file is empty"), "{text:?}");
+        assert!(rejection(text.as_bytes()).contains("the file is empty"), "{text:?}");
     }
     for text in ["[]", "[ ]\n", "()", "; a comment\n", "#_ {:process 0}"] {
-        assert!(refused(text.as_bytes()).contains("no operation"), "{text:?}");
+        assert!(rejection(text.as_bytes()).contains("no operation"), "{text:?}");
     }
 }
 
 #[test]
-fn a_mark_of_utf_8_is_passed_over() {
+fn byte_order_mark_is_ignored() {
     let maps = "{:process 0 :type :invoke :f :write :value 1}\n";
     let lines = "{\"k\":\"op.invoke\",\"op\":\"c1.1\",\"f\":\"get\",\"key\":\"x\"}\n";
     let txt = "0\t:invoke\t:write\t1\n";
@@ -114,7 +114,7 @@ fn a_mark_of_utf_8_is_passed_over() {
 }
 
 #[test]
-fn operations_that_a_model_does_not_have_are_refused_in_every_format() {
+fn operations_outside_the_model_are_rejected() {
     let lines =
         "{\"k\":\"op.invoke\",\"op\":\"c1.1\",\"f\":\"append\",\"key\":\"x\",\"in\":\"a\"}\n";
     let log = "INFO  jepsen.util - 1\t:invoke\t:cas\t[1 2]\n";
@@ -129,27 +129,27 @@ fn operations_that_a_model_does_not_have_are_refused_in_every_format() {
 }
 
 #[test]
-fn a_model_and_its_operations_are_sent_to_the_same_tool() {
-    for (model, operation, who) in [
+fn unsupported_model_and_its_operations_recommend_same_tool() {
+    for (model, operation, advice) in [
         ("bank", "transfer", "elle-cli"),
         ("list-append", "txn", "elle-cli"),
         ("total-queue", "drain", "Jepsen's total-queue checker"),
         ("stack", "push", "Porcupine with a custom model"),
     ] {
         let problem = Model::of_others(model).expect("the model should be recognized");
-        assert!(problem.ends_with(&format!("; use {who}")), "{problem}");
-        let problem = refused(format!("{{:process 0 :type :invoke :f :{operation}}}").as_bytes());
-        assert!(problem.ends_with(&format!("; use {who}")), "{problem}");
+        assert!(problem.ends_with(&format!("; use {advice}")), "{problem}");
+        let problem = rejection(format!("{{:process 0 :type :invoke :f :{operation}}}").as_bytes());
+        assert!(problem.ends_with(&format!("; use {advice}")), "{problem}");
     }
     for operation in ["increment", "decrement"] {
-        let problem = refused(format!("{{:process 0 :type :invoke :f :{operation}}}").as_bytes());
+        let problem = rejection(format!("{{:process 0 :type :invoke :f :{operation}}}").as_bytes());
         assert!(problem.contains("Porcupine"), "{problem}");
     }
 }
 
 /// Builds an EDN history from `operations`. Returns the name of its model, and whether it is
 /// linearizable.
-fn judged(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'static str, bool) {
+fn check_edn(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'static str, bool) {
     let lines = operations.iter().map(|(process, kind, f, value)| {
         format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")
     });
@@ -162,7 +162,7 @@ fn judged(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'sta
 }
 
 #[test]
-fn operations_on_objects_are_calls_of_their_models() {
+fn object_operations_are_checked_against_their_model() {
     let queue = |last| {
         [
             (0, "invoke", "enqueue", "1"),
@@ -173,8 +173,8 @@ fn operations_on_objects_are_calls_of_their_models() {
             (1, "ok", "dequeue", last),
         ]
     };
-    assert_eq!(judged(&queue("1"), None), ("queue", true));
-    assert_eq!(judged(&queue("2"), None), ("queue", false));
+    assert_eq!(check_edn(&queue("1"), None), ("queue", true));
+    assert_eq!(check_edn(&queue("2"), None), ("queue", false));
     let added = |seen| {
         [
             (0, "invoke", "add", "3"),
@@ -185,10 +185,10 @@ fn operations_on_objects_are_calls_of_their_models() {
             (0, "ok", "read", seen),
         ]
     };
-    assert_eq!(judged(&added("[4 3]"), None), ("set", true));
-    assert_eq!(judged(&added("#{3}"), None), ("set", false));
-    assert_eq!(judged(&added("7"), None), ("counter", true));
-    assert_eq!(judged(&added("3"), None), ("counter", false));
+    assert_eq!(check_edn(&added("[4 3]"), None), ("set", true));
+    assert_eq!(check_edn(&added("#{3}"), None), ("set", false));
+    assert_eq!(check_edn(&added("7"), None), ("counter", true));
+    assert_eq!(check_edn(&added("3"), None), ("counter", false));
     let txn = |seen| {
         [
             (0, "invoke", "txn", "[[:w x 1] [:w y 1]]"),
@@ -198,6 +198,6 @@ fn operations_on_objects_are_calls_of_their_models() {
         ]
     };
     let registers = Some("multi-register");
-    assert!(judged(&txn("[[:r x 1] [:r y 1]]"), registers).1);
-    assert!(!judged(&txn("[[:r x 1] [:r y nil]]"), registers).1);
+    assert!(check_edn(&txn("[[:r x 1] [:r y 1]]"), registers).1);
+    assert!(!check_edn(&txn("[[:r x 1] [:r y nil]]"), registers).1);
 }

@@ -21,11 +21,11 @@ use squall_system::{Change, Output};
 use super::claim::{Claim, Kind};
 use super::describe::Vocabulary;
 use super::effects::{
-    self, Content, LastMade, appended, can_be_made, confirms, contains, expected_by, failed,
-    fewest_uses, is_before, made, observed, rules_out, seen_by, shown_too_often, since,
-    swapped_from, takes,
+    Content, WriteBound, appended, can_be_built, can_replace, confirms, contains, expected_by,
+    failed, fewest_uses, made, observed, overused_suffixes, precedes, rules_out, seen_by,
+    swapped_from, write_bound,
 };
-use super::subhistory::Part;
+use super::subhistory::Subhistory;
 use crate::foreign::lock::{is_acquire, is_release};
 use crate::{Operation, Outcome, Violation};
 
@@ -40,7 +40,7 @@ const SUSPECTS_MAX: usize = 64;
 const HOLDERS_MAX: usize = 64;
 
 /// Builds the violation that reports `claim` about the last response of `part`.
-pub(super) fn violation(part: &Part<'_>, claim: &Claim, words: Vocabulary) -> Violation {
+pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, words: Vocabulary) -> Violation {
     let last = part.last();
     let mut operations: Vec<&Operation> = claim.witnesses();
     operations.push(last);
@@ -49,19 +49,19 @@ pub(super) fn violation(part: &Part<'_>, claim: &Claim, words: Vocabulary) -> Vi
     others.drain(..others.len().saturating_sub(OPS_MAX.saturating_sub(operations.len())));
     operations.extend(others);
     operations.sort_by_key(|operation| operation.invoked_seq);
-    let sentence = claim.sentence(last, words);
-    let mut found = Violation::new(claim.kind(), sentence).with_operations(&operations);
+    let message = claim.message(last, words);
+    let mut found = Violation::new(claim.kind(), message).with_operations(&operations);
     found.core.retain(|&seq| seq <= part.horizon);
     found
 }
 
 /// Determines what contradicts the last response of `part`. `all` holds every operation on the key.
-pub(super) fn claim(part: &Part<'_>, all: &[&Operation]) -> Claim {
+pub(super) fn claim(part: &Subhistory<'_>, all: &[&Operation]) -> Claim {
     let last = part.last();
     let found = match (Vocabulary::of(part.initial, all), observed(last)) {
-        (_, None) => unchanged(last, part, all),
+        (_, None) => spurious_mismatch(last, part, all),
         (Vocabulary::Lock, _) => lock_claim(last, &part.operations, all),
-        (Vocabulary::Store, Some(seen)) => of_store(last, seen, part, all),
+        (Vocabulary::Store, Some(seen)) => store_claim(last, seen, part, all),
     };
     found.unwrap_or_else(|| {
         let others = part.operations.iter().filter(|o| o.id != last.id && !failed(o));
@@ -71,18 +71,18 @@ pub(super) fn claim(part: &Part<'_>, all: &[&Operation]) -> Claim {
 
 /// Diagnoses a compare-and-swap that returned false although the key must have held the expected
 /// value.
-fn unchanged(last: &Operation, part: &Part<'_>, all: &[&Operation]) -> Option<Claim> {
+fn spurious_mismatch(last: &Operation, part: &Subhistory<'_>, all: &[&Operation]) -> Option<Claim> {
     let expected = expected_by(&last.op)?;
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
-    let takers = all.iter().filter(in_time).filter(|o| takes(o, expected));
-    let Some(until) = takers.map(|o| o.returned_seq).max() else {
+    let replacers = all.iter().filter(in_time).filter(|o| can_replace(o, expected));
+    let Some(until) = replacers.map(|o| o.returned_seq).max() else {
         let was_there = part.initial == expected;
-        let maker = all.iter().filter(|o| is_before(o, last) && confirms(o, expected));
-        let maker = maker.max_by_key(|o| o.returned_seq).copied().cloned();
-        return (was_there || maker.is_some()).then_some(Claim::Unchanged(maker));
+        let writer = all.iter().filter(|o| precedes(o, last) && confirms(o, expected));
+        let writer = writer.max_by_key(|o| o.returned_seq).copied().cloned();
+        return (was_there || writer.is_some()).then_some(Claim::Unchanged(writer));
     };
     let confirms =
-        |o: &&&Operation| is_before(o, last) && o.invoked_seq > until && confirms(o, expected);
+        |o: &&&Operation| precedes(o, last) && o.invoked_seq > until && confirms(o, expected);
     let latest = |operations: &[&Operation]| {
         operations.iter().filter(confirms).max_by_key(|o| o.returned_seq).copied().cloned()
     };
@@ -90,16 +90,16 @@ fn unchanged(last: &Operation, part: &Part<'_>, all: &[&Operation]) -> Option<Cl
     Some(Claim::Unchanged(Some(by)))
 }
 
-fn of_store(
+fn store_claim(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
 ) -> Option<Claim> {
     let initial = part.initial;
-    never_made(last, seen, initial, all).or_else(|| repeated(last, seen, initial, all)).or_else(
+    never_written(last, seen, initial, all).or_else(|| repeated(last, seen, initial, all)).or_else(
         || {
-            let since = since(last, seen, initial, all);
+            let since = write_bound(last, seen, initial, all);
             both_swapped(last, seen, part, &since)
                 .or_else(|| replaced(last, seen, part, all, &since))
                 .or_else(|| replaced_in_part(last, seen, part, all))
@@ -112,8 +112,8 @@ fn of_store(
 fn both_swapped(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
-    since: &LastMade<'_>,
+    part: &Subhistory<'_>,
+    since: &WriteBound<'_>,
 ) -> Option<Claim> {
     let swaps = |o: &Operation| swapped_from(o) == Some(seen) && made(o) != Some(seen);
     let is_late = |o: &Operation| since.is_once || o.invoked_seq > since.until;
@@ -122,7 +122,7 @@ fn both_swapped(
     }
     let is_other = |o: &&&Operation| o.id != last.id && swaps(o) && is_late(o);
     let other = part.operations.iter().find(is_other)?;
-    let since = since.seer.filter(|_| !since.is_once).cloned();
+    let since = since.observer.filter(|_| !since.is_once).cloned();
     Some(Claim::BothSwapped { other: (*other).clone(), since })
 }
 
@@ -131,27 +131,27 @@ fn both_swapped(
 fn replaced(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
-    since: &LastMade<'_>,
+    since: &WriteBound<'_>,
 ) -> Option<Claim> {
     let contradicts =
-        |o: &&&Operation| is_before(o, last) && o.invoked_seq > since.until && rules_out(o, seen);
+        |o: &&&Operation| precedes(o, last) && o.invoked_seq > since.until && rules_out(o, seen);
     let claim = |by: &Operation, kind| {
-        Some(Claim::Replaced { by: by.clone(), since: since.seer.cloned(), kind })
+        Some(Claim::Replaced { by: by.clone(), since: since.observer.cloned(), kind })
     };
-    let looks = |o: &&&Operation| observed(o).is_some_and(|value| value != seen);
+    let observes = |o: &&&Operation| observed(o).is_some_and(|value| value != seen);
     let latest = |operations: &[&'_ Operation], wanted: &dyn Fn(&&&Operation) -> bool| {
         let found = operations.iter().filter(contradicts).filter(wanted);
         found.max_by_key(|o| o.returned_seq).copied().cloned()
     };
     if let Some(witness) =
-        came_back(last, seen, latest(&part.operations, &looks), all, &contradicts)
+        came_back(last, seen, latest(&part.operations, &observes), all, &contradicts)
     {
         return claim(&witness, Kind::ValueCameBack);
     }
-    let mine = all.iter().filter(|o| o.id.client == last.id.client && is_before(o, last));
-    let own = mine.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
+    let same_client = all.iter().filter(|o| o.id.client == last.id.client && precedes(o, last));
+    let own = same_client.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
     if let Some(own) = own.filter(|own| last.op.is_read() && contradicts(own)) {
         return claim(own, Kind::NonMonotonicReads);
     }
@@ -166,9 +166,9 @@ fn replaced(
         let is_lost = is_lost(&newer, seen, all);
         return claim(&newer, if is_lost { Kind::LostUpdate } else { Kind::StaleRead });
     }
-    match latest(&part.operations, &looks).or_else(|| latest(all, &|_| true)) {
+    match latest(&part.operations, &observes).or_else(|| latest(all, &|_| true)) {
         Some(witness) => claim(&witness, Kind::StaleRead),
-        None => beside(last, part, all, since),
+        None => conflicting_reads(last, part, all, since),
     }
 }
 
@@ -177,18 +177,18 @@ fn replaced(
 fn replaced_in_part(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
 ) -> Option<Claim> {
-    let since = since(last, seen, part.initial, &part.operations);
+    let since = write_bound(last, seen, part.initial, &part.operations);
     // A window doesn't show how often the value was written before it starts.
     let is_once = since.is_once && part.start == 0;
-    if since.seer.is_some() && !is_once {
+    if since.observer.is_some() && !is_once {
         return None;
     }
     let took = |o: &Operation| is_once && swapped_from(o) == Some(seen) && made(o) != Some(seen);
     let contradicts = |o: &&&Operation| {
-        is_before(o, last) && (took(o) || o.invoked_seq > since.until && rules_out(o, seen))
+        precedes(o, last) && (took(o) || o.invoked_seq > since.until && rules_out(o, seen))
     };
     let by = *part.operations.iter().filter(contradicts).max_by_key(|o| o.returned_seq)?;
     let is_update = !by.op.is_read() && rules_out(by, seen) && made(by).is_some();
@@ -198,28 +198,28 @@ fn replaced_in_part(
         (_, true) => Kind::NonMonotonicReads,
         _ => Kind::StaleRead,
     };
-    let seer = since.seer.filter(|_| by.invoked_seq > since.until);
-    Some(Claim::Replaced { by: by.clone(), since: seer.cloned(), kind })
+    let observer = since.observer.filter(|_| by.invoked_seq > since.until);
+    Some(Claim::Replaced { by: by.clone(), since: observer.cloned(), kind })
 }
 
 /// Diagnoses two operations that observed different values, although all writes of those values had
 /// already taken effect.
-fn beside(
+fn conflicting_reads(
     last: &Operation,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
-    since: &LastMade<'_>,
+    since: &WriteBound<'_>,
 ) -> Option<Claim> {
     let seen = observed(last)?;
-    let is_beside = |o: &&&Operation| {
+    let conflicts = |o: &&&Operation| {
         let is_over = o.invoked_seq > since.until && o.returned_seq < last.returned_seq;
         is_over && o.id != last.id && observed(o).is_some_and(|value| value != seen)
     };
-    part.operations.iter().filter(is_beside).take(SUSPECTS_MAX).find_map(|other| {
-        let of_other = effects::since(other, observed(other)?, part.initial, all);
+    part.operations.iter().filter(conflicts).take(SUSPECTS_MAX).find_map(|other| {
+        let of_other = write_bound(other, observed(other)?, part.initial, all);
         (of_other.until < last.invoked_seq).then(|| Claim::Beside {
             other: (*other).clone(),
-            since: since.seer.into_iter().chain(of_other.seer).cloned().collect(),
+            since: since.observer.into_iter().chain(of_other.observer).cloned().collect(),
         })
     })
 }
@@ -242,8 +242,8 @@ fn came_back(
     if !later.all(|value| value == seen) {
         return None;
     }
-    let seers = all.iter().filter(|o| observed(o) == Some(seen));
-    let seen_at = seers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
+    let observers = all.iter().filter(|o| observed(o) == Some(seen));
+    let seen_at = observers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
     let was_there = |witness: &Operation| seen_at < witness.invoked_seq;
     if let Some(witness) = witness.filter(|witness| was_there(witness)) {
         return Some(witness);
@@ -251,8 +251,8 @@ fn came_back(
     if !is_confirmed {
         return None;
     }
-    let makers = all.iter().filter(|o| !failed(o) && made(o) == Some(seen));
-    let made_at = makers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
+    let writers = all.iter().filter(|o| !failed(o) && made(o) == Some(seen));
+    let made_at = writers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
     let was_made = |witness: &Operation| made_at < witness.invoked_seq;
     let others = all.iter().filter(contradicts);
     let others = others.filter(|o| observed(o).is_some_and(|value| value != seen));
@@ -272,7 +272,7 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if matches!(newer.op.change(), Change::Append(_)) {
         return true;
     }
-    let later = || all.iter().filter(|o| is_before(newer, o) && observed(o).is_some());
+    let later = || all.iter().filter(|o| precedes(newer, o) && observed(o).is_some());
     if later().count() < 2 {
         return false;
     }
@@ -280,9 +280,9 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if latest.is_some_and(|o| observed(o) == Some(seen)) {
         return true;
     }
-    let mut looks: Vec<&Operation> = later().copied().collect();
-    looks.sort_by_key(|o| o.invoked_seq);
-    looks.iter().take_while(|o| observed(o) == Some(seen)).count() >= 2
+    let mut observes: Vec<&Operation> = later().copied().collect();
+    observes.sort_by_key(|o| o.invoked_seq);
+    observes.iter().take_while(|o| observed(o) == Some(seen)).count() >= 2
 }
 
 /// Returns whether the observed value `seen` is evidence that `write` took effect.
@@ -297,7 +297,7 @@ fn shows(write: &Operation, seen: Content<'_>) -> bool {
 }
 
 /// Diagnoses a value that no combination of operations can have produced before `last` returned.
-fn never_made<'a>(
+fn never_written<'a>(
     last: &Operation,
     seen: Content<'_>,
     initial: Content<'a>,
@@ -306,17 +306,17 @@ fn never_made<'a>(
     let Some(bytes) = seen else { return never_deleted(last, initial, all) };
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
-    if can_be_made(bytes, initial, happened.clone()) {
+    if can_be_built(bytes, initial, happened.clone()) {
         return None;
     }
     let with_failed = all.iter().filter(in_time).copied();
-    if can_be_made(bytes, initial, with_failed.clone()) {
+    if can_be_built(bytes, initial, with_failed.clone()) {
         let is_needed = |one: &Operation| {
             let id = one.id;
-            !can_be_made(bytes, initial, with_failed.clone().filter(move |o| o.id != id))
+            !can_be_built(bytes, initial, with_failed.clone().filter(move |o| o.id != id))
         };
         let is_enough =
-            |one: &'a Operation| can_be_made(bytes, initial, happened.clone().chain([one]));
+            |one: &'a Operation| can_be_built(bytes, initial, happened.clone().chain([one]));
         let related = |o: &&Operation| match o.op.change() {
             Change::Append(end) => !end.is_empty() && contains(bytes, end),
             _ => made(o).flatten().is_some_and(|front| bytes.starts_with(front)),
@@ -328,9 +328,9 @@ fn never_made<'a>(
         }
     }
     let others = all.iter().copied().filter(|o| o.id != last.id && !failed(o));
-    Some(match can_be_made(bytes, initial, others.clone()) {
+    Some(match can_be_built(bytes, initial, others.clone()) {
         true => Claim::NotYetWritten(first_needed(last, others, &|operations| {
-            can_be_made(bytes, initial, operations.iter().copied())
+            can_be_built(bytes, initial, operations.iter().copied())
         })),
         false => Claim::NeverWritten,
     })
@@ -386,7 +386,7 @@ fn repeated(
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
     let asked = appended(happened.clone());
-    for value in shown_too_often(bytes, &asked).into_iter().take(SUSPECTS_MAX) {
+    for value in overused_suffixes(bytes, &asked).into_iter().take(SUSPECTS_MAX) {
         let times = fewest_uses(bytes, initial, happened.clone(), Some(value))?;
         if times > asked[&value.len()][value] {
             let appends_it =
@@ -412,27 +412,27 @@ fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Opt
     // Find the latest return of an opposite operation that could have preceded `last`.
     let back = all.iter().filter(changes_back).filter(|o| o.invoked_seq < last.returned_seq);
     let until = back.map(|o| o.returned_seq).max();
-    let is_sure = |other: &&Operation| {
+    let is_certain = |other: &&Operation| {
         let first = other.invoked_seq.min(last.invoked_seq);
         until.is_none_or(|until| first > until)
     };
     let latest = |operations: &[&Operation]| {
         operations.iter().filter(is_same).max_by_key(|o| o.returned_seq).copied().cloned()
     };
-    let sure: Vec<&Operation> = all.iter().copied().filter(|o| is_sure(o)).collect();
+    let certain: Vec<&Operation> = all.iter().copied().filter(|o| is_certain(o)).collect();
     if is_release(&last.op) {
-        return Some(Claim::NotHeld(latest(&sure)));
+        return Some(Claim::NotHeld(latest(&certain)));
     }
-    if let Some(holder) = latest(&sure) {
+    if let Some(holder) = latest(&certain) {
         return Some(Claim::Held(holder));
     }
     // Fall back to the most recent holder whose own client hasn't tried to release the lock.
     let keeps = |holder: &&Operation| {
-        let mine = |o: &&&Operation| o.id.client == holder.id.client && !failed(o);
+        let same_client = |o: &&&Operation| o.id.client == holder.id.client && !failed(o);
         let later = |o: &&&Operation| {
             o.invoked_seq > holder.invoked_seq && o.invoked_seq < last.returned_seq
         };
-        !all.iter().filter(mine).filter(later).any(|o| is_release(&o.op))
+        !all.iter().filter(same_client).filter(later).any(|o| is_release(&o.op))
     };
     let mut holders: Vec<&Operation> = known.iter().filter(is_same).copied().collect();
     holders.sort_by_key(|o| o.returned_seq);

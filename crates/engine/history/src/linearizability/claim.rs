@@ -144,27 +144,27 @@ impl Claim {
     }
 
     /// Formats the message about the failing operation `last`, without a final period.
-    pub(super) fn sentence(&self, last: &Operation, words: Vocabulary) -> String {
-        format!("{}{}", words.describe(last), self.against(last, words))
+    pub(super) fn message(&self, last: &Operation, words: Vocabulary) -> String {
+        format!("{}{}", words.describe(last), self.contradiction(last, words))
     }
 
     /// Formats the second half of the message, which states the contradiction.
-    fn against(&self, last: &Operation, words: Vocabulary) -> String {
-        let whose = |one: &Operation| format!("{}'s {}", one.id, words.asked(one));
+    fn contradiction(&self, last: &Operation, words: Vocabulary) -> String {
+        let describe = |one: &Operation| format!("{}'s {}", one.id, words.asked(one));
         match self {
             Claim::NeverWritten => never_written(last),
             Claim::NotYetWritten(write) => {
-                format!(", before {} was invoked at {}", whose(write), time(write.invoked_at))
+                format!(", before {} was invoked at {}", describe(write), time(write.invoked_at))
             }
             Claim::Failed(write) if write.returned_seq < last.returned_seq => {
-                format!(", although {} had failed", whose(write))
+                format!(", although {} had failed", describe(write))
             }
-            Claim::Failed(write) => format!(", although {} failed", whose(write)),
+            Claim::Failed(write) => format!(", although {} failed", describe(write)),
             Claim::Repeated { appends, times } => repeated(last, appends, *times, words),
-            Claim::BothSwapped { other, .. } => format!(", but so did {}", whose(other)),
+            Claim::BothSwapped { other, .. } => format!(", but so did {}", describe(other)),
             Claim::Replaced { by, kind, .. } => replaced(last, by, *kind, words),
             Claim::Beside { other, .. } => {
-                format!(", but {} at {}", words.told_short(other), time(other.returned_at))
+                format!(", but {} at {}", words.describe_result(other), time(other.returned_at))
             }
             Claim::Unchanged(None) => ", but no client had changed the key".to_owned(),
             Claim::Unchanged(Some(by)) => replaced(last, by, Kind::StaleRead, words),
@@ -187,7 +187,7 @@ impl Claim {
             Claim::NoOrder(others) => match others.as_slice() {
                 [] => ", which no order of the operations explains".to_owned(),
                 others if others.len() <= NAMED_MAX => {
-                    let others: Vec<String> = others.iter().map(whose).collect();
+                    let others: Vec<String> = others.iter().map(describe).collect();
                     format!(", which is impossible in any order with {}", others.join(", "))
                 }
                 others => format!(
@@ -211,18 +211,18 @@ fn never_written(last: &Operation) -> String {
 fn repeated(last: &Operation, appends: &[Operation], times: usize, words: Vocabulary) -> String {
     let Some(first) = appends.first() else { return String::new() };
     let seen = observed(last).flatten().map_or(String::new(), text);
-    let place = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
+    let context = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
     let asked = words.asked(first);
     match appends {
-        [one] => format!(", {place} {}'s {asked} appears {times} times", one.id),
+        [one] => format!(", {context} {}'s {asked} appears {times} times", one.id),
         many if many.len() <= NAMED_MAX => {
             let who: Vec<String> = many.iter().map(|one| one.id.to_string()).collect();
             let who = who.join(", ");
-            format!(", {place} {asked} appears {times} times, although only {who} requested it")
+            format!(", {context} {asked} appears {times} times, although only {who} requested it")
         }
         many => {
             format!(
-                ", {place} {asked} appears {times} times, although it was requested only {} times",
+                ", {context} {asked} appears {times} times, although it was requested only {} times",
                 many.len()
             )
         }
@@ -230,7 +230,7 @@ fn repeated(last: &Operation, appends: &[Operation], times: usize, words: Vocabu
 }
 
 fn replaced(last: &Operation, by: &Operation, kind: Kind, words: Vocabulary) -> String {
-    let seen = words.told_short(by);
+    let seen = words.describe_result(by);
     let at = time(by.returned_at);
     let completed = matches!(by.outcome, Outcome::Ok { output: Output::Done, .. });
     match kind {

@@ -9,8 +9,8 @@ use super::anomaly;
 use super::claim::Claim;
 use super::describe::Vocabulary;
 use super::effects::failed;
-use super::objects::Longest;
-use super::subhistory::{self, Part};
+use super::objects::LongestOrder;
+use super::subhistory::{self, Subhistory};
 use crate::{OpId, Operation, Outcome, Violation};
 
 /// The largest counterexample for which an order is computed. [`OrderSearch`] uses a 64-bit set.
@@ -20,7 +20,7 @@ const ORDERED_MAX: usize = 64;
 /// result is only an illustration that the verdict doesn't depend on.
 const TRIED_MAX: usize = 1 << 16;
 /// The number of operations to report from the end of an object's longest partial linearization.
-const SHOWN: usize = 12;
+const OBJECT_ORDER_MAX: usize = 12;
 
 /// The verdict of [`explain`](super::explain).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,9 +74,9 @@ pub struct Proof {
 }
 
 /// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
-pub(super) fn of(part: &Part<'_>, all: &[&Operation]) -> Proof {
-    let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
-    let answers = all.iter().filter(is_answer);
+pub(super) fn of(part: &Subhistory<'_>, all: &[&Operation]) -> Proof {
+    let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
+    let answers = all.iter().filter(is_response);
     let last = part.last();
     let claim = anomaly::claim(part, all);
     let words = Vocabulary::of(part.initial, all);
@@ -95,23 +95,26 @@ pub(super) fn of(part: &Part<'_>, all: &[&Operation]) -> Proof {
 
 /// Finds an order of `part` that explains every response but the last. Returns an empty list if it
 /// gives up.
-fn order(part: &Part<'_>) -> Vec<Placed> {
+fn order(part: &Subhistory<'_>) -> Vec<Placed> {
     let horizon = part.last().returned_seq;
     let operations: Vec<&Operation> =
         part.operations.iter().filter(|o| !failed(o)).copied().collect();
     if operations.len() > ORDERED_MAX {
         return Vec::new();
     }
-    let beginnings = match part.start {
+    let initial_values = match part.start {
         0 => vec![part.initial.map(Value::copy_from_slice)],
-        _ => subhistory::beginnings(&subhistory::operations(part)).into_iter().flatten().collect(),
+        _ => subhistory::initial_values(&subhistory::operations(part))
+            .into_iter()
+            .flatten()
+            .collect(),
     };
     let start = part.start;
-    let orders = beginnings.into_iter().find_map(|initial| {
+    let orders = initial_values.into_iter().find_map(|initial| {
         let operations = operations.clone();
         let (tried, order) = (BTreeSet::new(), Vec::new());
         let mut search = OrderSearch { operations, start, horizon, tried, order };
-        search.look(0, &initial).then_some(search.order)
+        search.extend(0, &initial).then_some(search.order)
     });
     orders.unwrap_or_default()
 }
@@ -135,23 +138,23 @@ impl OrderSearch<'_> {
         if must { operation.returned_seq } else { u64::MAX }
     }
 
-    fn look(&mut self, done: u64, held: &Option<Value>) -> bool {
+    fn extend(&mut self, done: u64, held: &Option<Value>) -> bool {
         let left: Vec<usize> =
-            (0..self.operations.len()).filter(|place| done & 1 << place == 0).collect();
-        let first = left.iter().map(|&place| self.deadline(self.operations[place])).min();
+            (0..self.operations.len()).filter(|pos| done & 1 << pos == 0).collect();
+        let first = left.iter().map(|&pos| self.deadline(self.operations[pos])).min();
         let Some(first) = first.filter(|&first| first != u64::MAX) else { return true };
         if self.tried.len() >= TRIED_MAX || !self.tried.insert((done, held.clone())) {
             return false;
         }
-        for place in left {
-            let operation = self.operations[place];
+        for pos in left {
+            let operation = self.operations[pos];
             let is_known = self.deadline(operation) != u64::MAX;
             if operation.invoked_seq > first || operation.op.is_read() && !is_known {
                 continue;
             }
             let Some(next) = operation.apply(held.as_ref(), is_known) else { continue };
             self.order.push(Placed { id: operation.id, held: next.clone().map(Into::into) });
-            if self.look(done | 1 << place, &next) {
+            if self.extend(done | 1 << pos, &next) {
                 return true;
             }
             self.order.pop();
@@ -164,29 +167,29 @@ impl OrderSearch<'_> {
 pub(super) fn of_object(
     initial: Option<&[u8]>,
     operations: &[&Operation],
-    longest: &Longest,
+    longest: &LongestOrder,
 ) -> Proof {
-    let is_answer = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
-    let answers = operations.iter().filter(is_answer);
+    let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
+    let answers = operations.iter().filter(is_response);
     let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
     let next = *next.expect("the search was blocked by a completed operation");
     let mut held = initial.map(Value::copy_from_slice);
     let mut order = Vec::new();
-    for place in &longest.order {
-        let operation = operations[*place];
+    for pos in &longest.order {
+        let operation = operations[*pos];
         held = operation
             .apply(held.as_ref(), true)
             .expect("the search has already applied this order");
         order.push((operation, held.clone()));
     }
-    let shown = &order[order.len().saturating_sub(SHOWN)..];
+    let shown = &order[order.len().saturating_sub(OBJECT_ORDER_MAX)..];
     let mut part: Vec<&Operation> = shown.iter().map(|(operation, _)| *operation).collect();
     part.push(next);
     part.sort_by_key(|operation| operation.invoked_seq);
     let words = Vocabulary::Store;
     let claim = Claim::NotInOrder(held);
     let mut violation =
-        Violation::new(claim.kind(), claim.sentence(next, words)).with_operations(&part);
+        Violation::new(claim.kind(), claim.message(next, words)).with_operations(&part);
     violation.core.retain(|&seq| seq <= next.returned_seq);
     Proof {
         violation,

@@ -37,8 +37,8 @@
 
 mod visited;
 
-use super::limits::{Bounds, SearchResult, Watch};
-use super::model::{Action, JUNK, Model, State, Step};
+use super::limits::{Bounds, Progress, SearchResult};
+use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
 use visited::Visited;
 
 /// The fixed cost of visiting a configuration, in addition to one unit per operation examined.
@@ -69,9 +69,9 @@ struct Undo {
     /// The number of completed operations that had been linearized.
     taken: usize,
     state: State,
-    is_owed: bool,
+    must_observe: bool,
     now: u32,
-    key: u128,
+    fingerprint: u128,
     /// The group of the chosen operation, if it was optional.
     group: Option<u32>,
 }
@@ -88,49 +88,49 @@ struct Frame {
 
 /// A resumable depth-first search over the operations on one key.
 #[derive(Debug)]
-pub(super) struct Depth<'a> {
-    model: &'a Model,
-    pending: Pending,
-    optional: Optional,
+pub(super) struct DepthFirstSearch<'a> {
+    model: &'a KeyModel,
+    pending: PendingOps,
+    optional: OptionalOps,
     /// The key's value after the linearized operations.
     state: State,
     /// Whether an optional operation produced `state` and nothing has observed it yet. While this
     /// is set, unconditional writes are not tried.
-    is_owed: bool,
+    must_observe: bool,
     /// The position of the earliest return among the operations in `pending`.
     now: u32,
     /// The completed operations that have been linearized, in order.
     taken: Vec<u32>,
     /// The XOR of the hashes of the operations in `taken`, which doesn't depend on their order.
-    key: u128,
+    fingerprint: u128,
     frames: Vec<Frame>,
     choices: Vec<Choice>,
     visited: Visited,
     counts: Vec<u16>,
     /// The work done in the current turn.
     cost: u64,
-    has_begun: bool,
+    has_started: bool,
 }
 
-impl<'a> Depth<'a> {
-    pub(super) fn new(model: &'a Model) -> Depth<'a> {
-        let optional = Optional::new(model);
-        let width = if optional.is_compared { optional.groups.len() } else { 0 };
-        Depth {
+impl<'a> DepthFirstSearch<'a> {
+    pub(super) fn new(model: &'a KeyModel) -> DepthFirstSearch<'a> {
+        let optional = OptionalOps::new(model);
+        let width = if optional.has_dominance { optional.groups.len() } else { 0 };
+        DepthFirstSearch {
             model,
-            pending: Pending::new(model),
+            pending: PendingOps::new(model),
             optional,
             state: model.initial,
-            is_owed: false,
+            must_observe: false,
             now: u32::MAX,
             taken: Vec::new(),
-            key: 0,
+            fingerprint: 0,
             frames: Vec::new(),
             choices: Vec::new(),
             visited: Visited::new(width),
             counts: vec![0; width],
             cost: 0,
-            has_begun: false,
+            has_started: false,
         }
     }
 
@@ -144,13 +144,17 @@ impl<'a> Depth<'a> {
     }
 
     /// Continues the search within `bounds`. Returns `None` if the turn ended without a result.
-    pub(super) fn run(&mut self, bounds: Bounds, watch: &mut Watch<'_>) -> Option<SearchResult> {
+    pub(super) fn run(
+        &mut self,
+        bounds: Bounds,
+        progress: &mut Progress<'_>,
+    ) -> Option<SearchResult> {
         self.cost = 0;
         let mut reported = 0;
-        if !self.has_begun {
-            self.has_begun = true;
+        if !self.has_started {
+            self.has_started = true;
             let before = self.before(None);
-            if let Some(answer) = self.arrive(before) {
+            if let Some(answer) = self.enter(before) {
                 return Some(answer);
             }
         }
@@ -159,26 +163,26 @@ impl<'a> Depth<'a> {
             if frame.next == self.choices.len() {
                 let frame = self.frames.pop().expect("the stack is not empty");
                 self.choices.truncate(frame.choices);
-                self.back_to(frame.before);
+                self.backtrack(frame.before);
                 continue;
             }
             let choice = self.choices[frame.next];
             frame.next += 1;
             let before = self.choose(choice);
-            if let Some(answer) = self.arrive(before) {
+            if let Some(answer) = self.enter(before) {
                 return Some(answer);
             }
             if self.cost - reported > REPORT_EVERY {
                 reported = self.cost;
-                if !watch(u64::from(self.now.min(all as u32)), all) {
-                    return Some(SearchResult::Stopped);
+                if !progress(u64::from(self.now.min(all as u32)), all) {
+                    return Some(SearchResult::Cancelled);
                 }
             }
             if self.cost >= bounds.cost {
                 return None;
             }
             if self.bytes() > bounds.bytes {
-                return Some(SearchResult::Full);
+                return Some(SearchResult::OutOfMemory);
             }
         }
         Some(SearchResult::No)
@@ -190,8 +194,8 @@ impl<'a> Depth<'a> {
     }
 
     fn before(&self, group: Option<u32>) -> Undo {
-        let Depth { state, is_owed, now, key, .. } = *self;
-        Undo { taken: self.taken.len(), state, is_owed, now, key, group }
+        let DepthFirstSearch { state, must_observe, now, fingerprint, .. } = *self;
+        Undo { taken: self.taken.len(), state, must_observe, now, fingerprint, group }
     }
 
     /// Linearizes the chosen operation, and returns the information needed to undo that.
@@ -202,7 +206,7 @@ impl<'a> Depth<'a> {
                 let action = self.model.steps[step as usize].action;
                 self.take(step);
                 self.state = self.apply(action).expect("every choice is applicable");
-                self.is_owed = false;
+                self.must_observe = false;
                 before
             }
             Choice::Optional(group) => {
@@ -210,14 +214,14 @@ impl<'a> Depth<'a> {
                 let action = self.optional.groups[group as usize].action;
                 self.optional.take(group);
                 self.state = self.apply(action).expect("every choice is applicable");
-                self.is_owed = true;
+                self.must_observe = true;
                 before
             }
         }
     }
 
     /// Undoes a choice, along with the reads and mismatches that were linearized after it.
-    fn back_to(&mut self, before: Undo) {
+    fn backtrack(&mut self, before: Undo) {
         while self.taken.len() > before.taken {
             let step = self.taken.pop().expect("the list is not empty");
             let Step { call, deadline, .. } = self.model.steps[step as usize];
@@ -226,21 +230,26 @@ impl<'a> Depth<'a> {
         if let Some(group) = before.group {
             self.optional.put_back(group);
         }
-        Undo { state: self.state, is_owed: self.is_owed, now: self.now, key: self.key, .. } =
-            before;
+        Undo {
+            state: self.state,
+            must_observe: self.must_observe,
+            now: self.now,
+            fingerprint: self.fingerprint,
+            ..
+        } = before;
     }
 
     fn take(&mut self, step: u32) {
         let Step { call, deadline, .. } = self.model.steps[step as usize];
         self.pending.take(call, deadline);
         self.taken.push(step);
-        self.key ^= mix(u64::from(step));
+        self.fingerprint ^= mix(u64::from(step));
     }
 
     /// Enters the configuration that results from a choice. Pushes a frame if it is new, and
     /// backtracks otherwise. Returns a result only if the linearization is complete.
-    fn arrive(&mut self, before: Undo) -> Option<SearchResult> {
-        self.settle();
+    fn enter(&mut self, before: Undo) -> Option<SearchResult> {
+        self.linearize_pure();
         if self.pending.is_empty() {
             return Some(SearchResult::Yes);
         }
@@ -248,54 +257,55 @@ impl<'a> Depth<'a> {
         self.cost += CONFIGURATION_COST;
         if self.is_new() {
             let choices = self.choices.len();
-            self.offer();
+            self.push_choices();
             self.frames.push(Frame { before, choices, next: choices });
         } else {
-            self.back_to(before);
+            self.backtrack(before);
         }
         None
     }
 
     /// Linearizes every eligible read and mismatch that the current state satisfies, and updates
     /// `now`.
-    fn settle(&mut self) {
+    fn linearize_pure(&mut self) {
         let mut last = None;
-        while let Some(place) = self.pending.after(last) {
-            let endpoint = self.model.endpoints[place as usize];
+        while let Some(pos) = self.pending.after(last) {
+            let endpoint = self.model.endpoints[pos as usize];
             if endpoint.returns {
-                self.now = place;
+                self.now = pos;
                 return;
             }
             self.cost += 1;
-            let is_right = match self.model.steps[endpoint.step as usize].action {
+            let is_satisfied = match self.model.steps[endpoint.step as usize].action {
                 Action::Read(seen) => seen == self.state,
-                Action::Differ(other) => other != self.state,
+                Action::Mismatch(other) => other != self.state,
                 _ => false,
             };
-            if is_right {
+            if is_satisfied {
                 self.take(endpoint.step);
-                self.is_owed = false;
+                self.must_observe = false;
             } else {
-                last = Some(place);
+                last = Some(pos);
             }
         }
     }
 
     /// Records the current configuration. Returns `false` if a visited one dominates it.
     fn is_new(&mut self) -> bool {
-        let mut key =
-            self.key ^ mix(u64::from(self.state) << 1 | u64::from(self.is_owed) | 1 << 62);
+        let mut fingerprint = self.fingerprint
+            ^ mix(u64::from(self.state) << 1 | u64::from(self.must_observe) | 1 << 62);
         for group in 0..self.optional.groups.len() as u32 {
             let used = self.optional.used(group);
-            if self.optional.is_compared {
+            if self.optional.has_dominance {
                 let action = self.optional.groups[group as usize].action;
                 // The count of an obsolete group must not distinguish configurations.
-                self.counts[group as usize] = if self.is_dead(action) { 0 } else { used as u16 };
+                self.counts[group as usize] =
+                    if self.is_obsolete(action) { 0 } else { used as u16 };
             } else {
-                key ^= mix(u64::from(group) << 32 | u64::from(used) | 1 << 63);
+                fingerprint ^= mix(u64::from(group) << 32 | u64::from(used) | 1 << 63);
             }
         }
-        self.visited.insert(key, &self.counts)
+        self.visited.insert(fingerprint, &self.counts)
     }
 }
 
@@ -311,23 +321,24 @@ fn mix(number: u64) -> u128 {
     u128::from(round(low ^ 0x5851_f42d_4c95_7f2d)) << 64 | u128::from(low)
 }
 
-impl Depth<'_> {
+impl DepthFirstSearch<'_> {
     /// Pushes the operations that can be linearized next onto `choices`: completed operations in
     /// order of their deadlines, then optional ones. Of several operations with the same canonical
     /// action, only the one with the earliest deadline is pushed.
-    fn offer(&mut self) {
+    fn push_choices(&mut self) {
         let start = self.choices.len();
         let mut actions: Vec<(Action, u32, Choice)> = Vec::new();
         let mut last = None;
-        while let Some(place) = self.pending.after(last).filter(|&place| place != self.now) {
-            last = Some(place);
-            let Step { action, deadline, .. } = self.step_at(place);
-            let is_useless = action.is_pure() || self.is_owed && matches!(action, Action::Write(_));
+        while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
+            last = Some(pos);
+            let Step { action, deadline, .. } = self.step_at(pos);
+            let is_useless =
+                action.is_pure() || self.must_observe && matches!(action, Action::Write(_));
             if is_useless || self.apply(action).is_none() {
                 continue;
             }
             let action = self.canonical_action(action);
-            let choice = Choice::Required(self.model.endpoints[place as usize].step);
+            let choice = Choice::Required(self.model.endpoints[pos as usize].step);
             match actions.iter_mut().find(|(same, ..)| *same == action) {
                 Some(known) if known.1 <= deadline => {}
                 Some(known) => *known = (action, deadline, choice),
@@ -339,7 +350,7 @@ impl Depth<'_> {
             let group = &self.optional.groups[number as usize];
             let action = self.canonical_action(group.action);
             if group.is_available(self.now)
-                && self.is_of_use(group.action)
+                && self.is_useful(group.action)
                 && actions.iter().all(|(same, ..)| *same != action)
             {
                 actions.push((action, u32::MAX, Choice::Optional(number)));
@@ -350,31 +361,31 @@ impl Depth<'_> {
         self.choices.extend(actions.into_iter().map(|(_, _, choice)| choice));
     }
 
-    fn step_at(&self, place: u32) -> Step {
-        self.model.steps[self.model.endpoints[place as usize].step as usize]
+    fn step_at(&self, pos: u32) -> Step {
+        self.model.steps[self.model.endpoints[pos as usize].step as usize]
     }
 
     /// Returns whether it is worth linearizing an optional operation now. It must change the state,
     /// and some operation that can come next must depend on the new state.
-    fn is_of_use(&self, action: Action) -> bool {
-        if self.is_owed && matches!(action, Action::Write(_)) || self.is_dead(action) {
+    fn is_useful(&self, action: Action) -> bool {
+        if self.must_observe && matches!(action, Action::Write(_)) || self.is_obsolete(action) {
             return false;
         }
-        self.apply(action).is_some_and(|state| state != self.state && self.is_seen(state))
+        self.apply(action).is_some_and(|state| state != self.state && self.is_observable(state))
     }
 
     /// Returns whether any operation that can be linearized next could observe `state`.
-    fn is_seen(&self, state: State) -> bool {
+    fn is_observable(&self, state: State) -> bool {
         let sees = |action: Action| match action {
             Action::Read(seen) | Action::Swap(seen, _) => seen == state,
-            Action::Differ(other) => other != state,
+            Action::Mismatch(other) => other != state,
             Action::Append(_) => true,
             Action::Write(_) => false,
         };
         let mut last = None;
-        while let Some(place) = self.pending.after(last).filter(|&place| place != self.now) {
-            last = Some(place);
-            if sees(self.step_at(place).action) {
+        while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
+            last = Some(pos);
+            if sees(self.step_at(pos).action) {
                 return true;
             }
         }
@@ -383,19 +394,19 @@ impl Depth<'_> {
     }
 
     /// Returns whether an optional operation with this action can no longer affect any response.
-    fn is_dead(&self, action: Action) -> bool {
-        let is_junk = match action {
-            Action::Swap(from, _) if self.canonical(from) == JUNK => return true,
-            Action::Write(to) | Action::Swap(_, to) => self.canonical(to) == JUNK,
-            Action::Append(suffix) => self.model.suffix_needed[suffix as usize] < self.now,
-            Action::Read(_) | Action::Differ(_) => true,
+    fn is_obsolete(&self, action: Action) -> bool {
+        let is_unobserved = match action {
+            Action::Swap(from, _) if self.canonical(from) == UNOBSERVED => return true,
+            Action::Write(to) | Action::Swap(_, to) => self.canonical(to) == UNOBSERVED,
+            Action::Append(suffix) => self.model.suffix_relevant_until[suffix as usize] < self.now,
+            Action::Read(_) | Action::Mismatch(_) => true,
         };
-        is_junk && self.model.differ_until.is_none_or(|until| until < self.now)
+        is_unobserved && self.model.last_mismatch.is_none_or(|until| until < self.now)
     }
 
     /// Maps `state` to [`UNOBSERVED`] if no remaining operation depends on it.
     fn canonical(&self, state: State) -> State {
-        if self.model.needed[state as usize] < self.now { JUNK } else { state }
+        if self.model.relevant_until[state as usize] < self.now { UNOBSERVED } else { state }
     }
 
     /// Canonicalizes the state that `action` writes. Operations with equal canonical actions are
@@ -437,19 +448,21 @@ impl Group {
 
 /// The optional operations of a key, grouped by action.
 #[derive(Debug)]
-struct Optional {
+struct OptionalOps {
     groups: Vec<Group>,
     /// Whether the groups are few and small enough for [`Visited`] to compare their usage counts.
-    is_compared: bool,
+    has_dominance: bool,
 }
 
-impl Optional {
+impl OptionalOps {
     /// Groups the optional operations of `model` that can change an observable state.
-    fn new(model: &Model) -> Optional {
+    fn new(model: &KeyModel) -> OptionalOps {
         let mut calls: Vec<(Action, u32)> = model
             .steps
             .iter()
-            .filter(|step| step.deadline == u32::MAX && !step.unnoticed && !step.action.is_pure())
+            .filter(|step| {
+                step.deadline == u32::MAX && !step.unobservable && !step.action.is_pure()
+            })
             .map(|step| (step.action, step.call))
             .collect();
         calls.sort_unstable();
@@ -460,9 +473,9 @@ impl Optional {
                 None => groups.push(Group { action, calls: vec![call], used: 0 }),
             }
         }
-        let is_counted = |group: &Group| group.calls.len() <= usize::from(u16::MAX);
-        let is_compared = groups.len() <= GROUPS_MAX && groups.iter().all(is_counted);
-        Optional { groups, is_compared }
+        let fits_counter = |group: &Group| group.calls.len() <= usize::from(u16::MAX);
+        let has_dominance = groups.len() <= GROUPS_MAX && groups.iter().all(fits_counter);
+        OptionalOps { groups, has_dominance }
     }
 
     /// Marks the next member of `group` as linearized.
@@ -488,41 +501,41 @@ impl Optional {
 /// removed node keeps its links, so backtracking can reinsert it in constant time, provided that
 /// nodes are reinserted in reverse order of removal (Knuth's "dancing links").
 #[derive(Debug)]
-struct Pending {
+struct PendingOps {
     next: Vec<u32>,
     previous: Vec<u32>,
     /// The number of operations in the list.
-    left: u32,
+    len: u32,
 }
 
-impl Pending {
+impl PendingOps {
     /// Creates a list of all completed operations of `model`.
-    fn new(model: &Model) -> Pending {
+    fn new(model: &KeyModel) -> PendingOps {
         let nodes = model.endpoints.len() + 1;
         let (mut next, mut previous) = (vec![HEAD; nodes], vec![HEAD; nodes]);
-        let (mut last, mut left) = (HEAD, 0);
-        for (place, endpoint) in model.endpoints.iter().enumerate() {
+        let (mut last, mut len) = (HEAD, 0);
+        for (pos, endpoint) in model.endpoints.iter().enumerate() {
             if model.steps[endpoint.step as usize].deadline == u32::MAX {
                 continue;
             }
-            let node = place as u32 + 1;
+            let node = pos as u32 + 1;
             next[last as usize] = node;
             previous[node as usize] = last;
             last = node;
-            left += u32::from(endpoint.returns);
+            len += u32::from(endpoint.returns);
         }
         next[last as usize] = HEAD;
         previous[HEAD as usize] = last;
-        Pending { next, previous, left }
+        PendingOps { next, previous, len }
     }
 
     fn is_empty(&self) -> bool {
-        self.left == 0
+        self.len == 0
     }
 
     /// Returns the endpoint that follows `endpoint`, or the first one if `endpoint` is `None`.
     fn after(&self, endpoint: Option<u32>) -> Option<u32> {
-        self.next[endpoint.map_or(HEAD, |place| place + 1) as usize].checked_sub(1)
+        self.next[endpoint.map_or(HEAD, |pos| pos + 1) as usize].checked_sub(1)
     }
 
     /// Unlinks the operation with the given invocation and return endpoints.
@@ -532,7 +545,7 @@ impl Pending {
             self.next[before as usize] = after;
             self.previous[after as usize] = before;
         }
-        self.left -= 1;
+        self.len -= 1;
     }
 
     /// Reinserts the most recently removed operation.
@@ -542,6 +555,6 @@ impl Pending {
             self.next[before as usize] = node;
             self.previous[after as usize] = node;
         }
-        self.left += 1;
+        self.len += 1;
     }
 }

@@ -62,11 +62,11 @@ impl Vocabulary {
     /// Describes an operation's result and return time, for example
     /// `c2.5 read x and got 3 at 1.500s`.
     pub(super) fn describe(self, operation: &Operation) -> String {
-        format!("{} at {}", self.told_short(operation), time(operation.returned_at))
+        format!("{} at {}", self.describe_result(operation), time(operation.returned_at))
     }
 
     /// Describes an operation's result, for example `c2.5 read x and got 3`.
-    pub(super) fn told_short(self, operation: &Operation) -> String {
+    pub(super) fn describe_result(self, operation: &Operation) -> String {
         let who = operation.id;
         let key = text(operation.op.key());
         let op = &operation.op;

@@ -40,82 +40,84 @@ pub(super) fn failed(operation: &Operation) -> bool {
 }
 
 /// Returns whether `one` returned before `other` was invoked.
-pub(super) fn is_before(one: &Operation, other: &Operation) -> bool {
+pub(super) fn precedes(one: &Operation, other: &Operation) -> bool {
     one.returned_seq < other.invoked_seq
 }
 
 /// Returns whether the operation can change the key from another value to `value`.
-pub(super) fn brings(operation: &Operation, held: Content<'_>) -> bool {
+pub(super) fn can_produce(operation: &Operation, value: Content<'_>) -> bool {
     match operation.op.change() {
         _ if failed(operation) => false,
-        Change::Append(end) if end.is_empty() => held == Some(b""),
-        Change::Append(end) => held.is_some_and(|held| held.ends_with(end)),
-        _ => made(operation) == Some(held) && expected_by(&operation.op) != Some(held),
+        Change::Append(end) if end.is_empty() => value == Some(b""),
+        Change::Append(end) => value.is_some_and(|value| value.ends_with(end)),
+        _ => made(operation) == Some(value) && expected_by(&operation.op) != Some(value),
     }
 }
 
 /// Returns whether the operation proves that the key didn't hold `value` just after it took effect.
-pub(super) fn rules_out(operation: &Operation, held: Content<'_>) -> bool {
+pub(super) fn rules_out(operation: &Operation, value: Content<'_>) -> bool {
     let Outcome::Ok { output, .. } = &operation.outcome else { return false };
     match operation.op.change() {
-        Change::Keep => seen_by(operation).is_some_and(|seen| seen != held),
-        _ if *output == Output::Swapped(false) => expected_by(&operation.op) == Some(held),
-        Change::Append(end) => held.is_none_or(|held| !held.ends_with(end)),
-        Change::Set(_) => made(operation).is_some_and(|made| made != held),
+        Change::Keep => seen_by(operation).is_some_and(|seen| seen != value),
+        _ if *output == Output::Swapped(false) => expected_by(&operation.op) == Some(value),
+        Change::Append(end) => value.is_none_or(|value| !value.ends_with(end)),
+        Change::Set(_) => made(operation).is_some_and(|made| made != value),
     }
 }
 
 /// Returns whether the operation proves that the key held `value` just after it took effect.
-pub(super) fn confirms(operation: &Operation, held: Content<'_>) -> bool {
+pub(super) fn confirms(operation: &Operation, value: Content<'_>) -> bool {
     let Outcome::Ok { .. } = &operation.outcome else { return false };
-    seen_by(operation) == Some(held) || made(operation) == Some(held)
+    seen_by(operation) == Some(value) || made(operation) == Some(value)
 }
 
 /// Returns whether the operation can change the key from `value` to another value.
-pub(super) fn takes(operation: &Operation, held: Content<'_>) -> bool {
+pub(super) fn can_replace(operation: &Operation, value: Content<'_>) -> bool {
     match operation.op.change() {
         _ if failed(operation) => false,
-        _ if expected_by(&operation.op).is_some_and(|expected| expected != held) => false,
-        Change::Append(end) => !end.is_empty() || held.is_none(),
-        _ => made(operation).is_some_and(|made| made != held),
+        _ if expected_by(&operation.op).is_some_and(|expected| expected != value) => false,
+        Change::Append(end) => !end.is_empty() || value.is_none(),
+        _ => made(operation).is_some_and(|made| made != value),
     }
 }
 
 /// An upper bound on the time at which a value was written.
-pub(super) struct LastMade<'a> {
+pub(super) struct WriteBound<'a> {
     /// The value can't have been written after this sequence number.
     pub(super) until: u64,
     /// The operation whose response gives the bound, if it observed the value before the only
     /// writer returned.
-    pub(super) seer: Option<&'a Operation>,
+    pub(super) observer: Option<&'a Operation>,
     /// Whether the value has at most one source, counting the initial value as a source.
     pub(super) is_once: bool,
 }
 
 /// Computes how late the value `seen`, which `last` observed, can have been written.
-pub(super) fn since<'a>(
+pub(super) fn write_bound<'a>(
     last: &Operation,
     seen: Content<'_>,
     initial: Content<'_>,
     all: &[&'a Operation],
-) -> LastMade<'a> {
+) -> WriteBound<'a> {
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
-    let mut makers = all.iter().filter(in_time).filter(|o| brings(o, seen));
-    let (first, more) = (makers.next(), makers.next());
+    let mut writers = all.iter().filter(in_time).filter(|o| can_produce(o, seen));
+    let (first, more) = (writers.next(), writers.next());
     let is_once = more.is_none() && !(first.is_some() && initial == seen);
-    let returns = [first, more].into_iter().flatten().chain(makers).map(|o| o.returned_seq);
+    let returns = [first, more].into_iter().flatten().chain(writers).map(|o| o.returned_seq);
     let until = returns.max().unwrap_or(0);
-    let seers = all.iter().filter(|o| o.id != last.id && observed(o) == Some(seen));
-    let seer = seers.min_by_key(|o| o.returned_seq).copied();
-    match seer.filter(|seer| is_once && seer.returned_seq < until) {
-        Some(seer) => LastMade { until: seer.returned_seq, seer: Some(seer), is_once },
-        None => LastMade { until, seer: None, is_once },
+    let observers = all.iter().filter(|o| o.id != last.id && observed(o) == Some(seen));
+    let observer = observers.min_by_key(|o| o.returned_seq).copied();
+    match observer.filter(|observer| is_once && observer.returned_seq < until) {
+        Some(observer) => {
+            WriteBound { until: observer.returned_seq, observer: Some(observer), is_once }
+        }
+        None => WriteBound { until, observer: None, is_once },
     }
 }
 
 /// Returns whether `bytes` can be built from the initial value or a written one, followed by
 /// appended suffixes. Timing is ignored, and each suffix may be used any number of times.
-pub(super) fn can_be_made<'a>(
+pub(super) fn can_be_built<'a>(
     bytes: &[u8],
     initial: Content<'a>,
     operations: impl Iterator<Item = &'a Operation> + Clone,
@@ -133,10 +135,10 @@ pub(super) fn fewest_uses<'a>(
     counted: Option<&[u8]>,
 ) -> Option<usize> {
     let mut fewest: Vec<Option<usize>> = vec![None; bytes.len() + 1];
-    let fronts = operations.clone().filter_map(made).chain([initial]).flatten();
-    for front in fronts {
-        if bytes.starts_with(front) {
-            fewest[front.len()] = Some(0);
+    let prefixes = operations.clone().filter_map(made).chain([initial]).flatten();
+    for prefix in prefixes {
+        if bytes.starts_with(prefix) {
+            fewest[prefix.len()] = Some(0);
         }
     }
     let is_absent = initial.is_none() || operations.clone().any(|o| made(o) == Some(None));
@@ -144,13 +146,13 @@ pub(super) fn fewest_uses<'a>(
     if is_absent && !appended.is_empty() && (!bytes.is_empty() || appended.contains_key(&0)) {
         fewest[0] = Some(0);
     }
-    for place in 0..bytes.len() {
-        let Some(so_far) = fewest[place] else { continue };
-        for (&length, backs) in appended.range(1..=bytes.len() - place) {
-            let back = &bytes[place..place + length];
-            if backs.contains_key(back) {
-                let uses = so_far + usize::from(counted == Some(back));
-                let there = &mut fewest[place + length];
+    for pos in 0..bytes.len() {
+        let Some(so_far) = fewest[pos] else { continue };
+        for (&length, suffixes) in appended.range(1..=bytes.len() - pos) {
+            let suffix = &bytes[pos..pos + length];
+            if suffixes.contains_key(suffix) {
+                let uses = so_far + usize::from(counted == Some(suffix));
+                let there = &mut fewest[pos + length];
                 *there = Some(there.map_or(uses, |known| known.min(uses)));
             }
         }
@@ -172,19 +174,21 @@ pub(super) fn appended<'a>(
 }
 
 /// Returns the suffixes that occur in `bytes` more often than they were appended.
-pub(super) fn shown_too_often<'a>(
+pub(super) fn overused_suffixes<'a>(
     bytes: &'a [u8],
     appended: &BTreeMap<usize, BTreeMap<&'a [u8], usize>>,
 ) -> Vec<&'a [u8]> {
-    let mut often = Vec::new();
-    for (&length, backs) in appended.range(1..) {
-        let mut places: BTreeMap<&[u8], usize> = BTreeMap::new();
-        for back in bytes.windows(length).filter(|back| backs.contains_key(back)) {
-            *places.entry(back).or_default() += 1;
+    let mut overused = Vec::new();
+    for (&length, suffixes) in appended.range(1..) {
+        let mut positions: BTreeMap<&[u8], usize> = BTreeMap::new();
+        for suffix in bytes.windows(length).filter(|suffix| suffixes.contains_key(suffix)) {
+            *positions.entry(suffix).or_default() += 1;
         }
-        often.extend(places.into_iter().filter(|(back, count)| *count > backs[back]).map(|p| p.0));
+        overused.extend(
+            positions.into_iter().filter(|(suffix, count)| *count > suffixes[suffix]).map(|p| p.0),
+        );
     }
-    often
+    overused
 }
 
 /// Returns the value that a completed read returned, or `None` for other operations.

@@ -65,8 +65,8 @@
 
 mod configuration;
 
-use super::limits::{Bounds, SearchResult, Watch};
-use super::model::{Action, JUNK, Model, State, Step};
+use super::limits::{Bounds, Progress, SearchResult};
+use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
 use configuration::{Configuration, Frontier, SLOTS_MAX, Slots};
 
 /// The amount of work between calls to the progress callback.
@@ -82,8 +82,8 @@ const SPARE_MIN: u32 = 4;
 
 /// A resumable frontier search over the operations on one key.
 #[derive(Debug)]
-pub(super) struct Search<'a> {
-    model: &'a Model,
+pub(super) struct FrontierSearch<'a> {
+    model: &'a KeyModel,
     frontier: Frontier,
     open: Vec<OpenOperation>,
     /// The operation in each slot. Entries for slots that aren't in `taken` are stale.
@@ -93,31 +93,31 @@ pub(super) struct Search<'a> {
     /// The slots of writes and appends, whose effects a later write can erase.
     hidden: Slots,
     /// Optional operations that have been invoked but have no slot yet.
-    waiting: Vec<Waiting>,
+    deferred: Vec<Deferred>,
     /// The number of pooled writes. See [`Configuration::pool_used`].
     pool: u32,
     /// Whether an optional operation has received a slot since the last call to `simplify`.
-    is_mixed: bool,
-    future: Future,
+    has_new_optional: bool,
+    upcoming: Upcoming,
     now: u32,
     /// Whether every [`Action::Mismatch`] has returned. From then on, [`UNOBSERVED`] can't help to
     /// explain any response.
-    junk_is_worst: bool,
+    no_mismatch_left: bool,
     /// Whether potentially useful operations were dropped to free slots. If so, an empty frontier
     /// doesn't prove a violation.
-    gave_up: bool,
+    is_incomplete: bool,
     /// The position of the next endpoint to process.
     next: usize,
     /// The work done in the current turn.
     cost: u64,
 }
 
-impl<'a> Search<'a> {
-    pub(super) fn new(model: &'a Model) -> Self {
+impl<'a> FrontierSearch<'a> {
+    pub(super) fn new(model: &'a KeyModel) -> Self {
         let mut frontier = Frontier::default();
-        let start = Configuration { state: model.initial, done: 0, either: 0, spent: 0 };
+        let start = Configuration { state: model.initial, done: 0, either: 0, pool_used: 0 };
         frontier.add(start, 0, false);
-        Search {
+        FrontierSearch {
             model,
             frontier,
             open: Vec::new(),
@@ -125,13 +125,13 @@ impl<'a> Search<'a> {
             taken: 0,
             pure: 0,
             hidden: 0,
-            waiting: Vec::new(),
+            deferred: Vec::new(),
             pool: 0,
-            is_mixed: false,
-            future: Future::new(model),
+            has_new_optional: false,
+            upcoming: Upcoming::new(model),
             now: 0,
-            junk_is_worst: false,
-            gave_up: false,
+            no_mismatch_left: false,
+            is_incomplete: false,
             next: 0,
             cost: 0,
         }
@@ -154,36 +154,44 @@ impl<'a> Search<'a> {
 
     /// Continues the search within `bounds`. Returns `None` if the turn ended without a result; the
     /// next call then restarts the endpoint that was interrupted.
-    pub(super) fn run(&mut self, bounds: Bounds, watch: &mut Watch<'_>) -> Option<SearchResult> {
+    pub(super) fn run(
+        &mut self,
+        bounds: Bounds,
+        progress: &mut Progress<'_>,
+    ) -> Option<SearchResult> {
         let endpoints = self.model.endpoints.len();
         let mut reported = 0;
         self.cost = 0;
         while self.next < endpoints {
             let endpoint = self.model.endpoints[self.next];
-            if self.model.steps[endpoint.step as usize].unnoticed {
+            if self.model.steps[endpoint.step as usize].unobservable {
                 self.next += 1;
                 continue;
             }
             self.now = self.next as u32;
             let explained = if endpoint.returns {
                 let done = self.next as u64;
-                self.returned(endpoint.step, bounds, &mut || watch(done, endpoints as u64))
+                self.returned(endpoint.step, bounds, &mut || progress(done, endpoints as u64))
             } else {
-                self.invoke(endpoint.step).then_some(()).ok_or(SearchResult::TooOpen)
+                self.invoke(endpoint.step).then_some(()).ok_or(SearchResult::OutOfSlots)
             };
             match explained {
                 Ok(()) => {}
-                Err(SearchResult::Spent) => return None,
+                Err(SearchResult::OutOfBudget) => return None,
                 Err(answer) => return Some(answer),
             }
             if self.frontier.list().is_empty() {
-                return Some(if self.gave_up { SearchResult::TooOpen } else { SearchResult::No });
+                return Some(if self.is_incomplete {
+                    SearchResult::OutOfSlots
+                } else {
+                    SearchResult::No
+                });
             }
             self.next += 1;
             if self.next.is_multiple_of(1024) || self.cost - reported > REPORT_EVERY {
                 reported = self.cost;
-                if !watch(self.next as u64, endpoints as u64) {
-                    return Some(SearchResult::Stopped);
+                if !progress(self.next as u64, endpoints as u64) {
+                    return Some(SearchResult::Cancelled);
                 }
             }
             if self.cost >= bounds.cost {
@@ -195,7 +203,7 @@ impl<'a> Search<'a> {
 
     /// Maps `state` to [`UNOBSERVED`] if no remaining operation depends on it.
     fn canonical(&self, state: State) -> State {
-        if self.model.needed[state as usize] < self.now { JUNK } else { state }
+        if self.model.relevant_until[state as usize] < self.now { UNOBSERVED } else { state }
     }
 
     /// Returns the state after `action`, or `None` if `state` violates its precondition.
@@ -213,7 +221,7 @@ impl<'a> Search<'a> {
         }
         if self.apply(open.action, configuration.state) == Some(configuration.state) {
             match open.action {
-                Action::Read(_) | Action::Differ(_) => configuration.done |= open.bit(),
+                Action::Read(_) | Action::Mismatch(_) => configuration.done |= open.bit(),
                 _ => configuration.either |= open.bit(),
             }
         }
@@ -221,14 +229,14 @@ impl<'a> Search<'a> {
 
     /// Processes an invocation. Returns `false` if the operation needs a slot and none is free.
     fn invoke(&mut self, step: u32) -> bool {
-        self.waits(step) || self.open(step)
+        self.try_defer(step) || self.open(step)
     }
 
     /// Assigns a slot to an operation and adds it to every configuration. Returns `false` if no
     /// slot is free.
     fn open(&mut self, step: u32) -> bool {
         let Step { action, deadline, .. } = self.model.steps[step as usize];
-        self.future.invoked(self.model.steps[step as usize]);
+        self.upcoming.invoked(self.model.steps[step as usize]);
         let slot = (!self.taken).trailing_zeros();
         if slot >= SLOTS_MAX {
             return false;
@@ -236,11 +244,11 @@ impl<'a> Search<'a> {
         let open = OpenOperation { slot, step, action, deadline };
         self.taken |= open.bit();
         match action {
-            Action::Read(_) | Action::Differ(_) => self.pure |= open.bit(),
+            Action::Read(_) | Action::Mismatch(_) => self.pure |= open.bit(),
             Action::Write(_) | Action::Append(_) => self.hidden |= open.bit(),
             Action::Swap(..) => {}
         }
-        self.is_mixed |= open.is_optional();
+        self.has_new_optional |= open.is_optional();
         self.open.push(open);
         if self.slots.len() <= slot as usize {
             self.slots.resize(slot as usize + 1, open);
@@ -269,39 +277,39 @@ impl<'a> Search<'a> {
         &mut self,
         step: u32,
         bounds: Bounds,
-        watch: &mut dyn FnMut() -> bool,
+        progress: &mut dyn FnMut() -> bool,
     ) -> Result<(), SearchResult> {
-        self.forget();
-        if !self.call_spare() {
-            return Err(SearchResult::TooOpen);
+        self.simplify();
+        if !self.replenish_deferred() {
+            return Err(SearchResult::OutOfSlots);
         }
-        let place = self
+        let pos = self
             .open
             .iter()
             .position(|open| open.step == step)
             .expect("an operation is invoked before it returns");
-        let returning = self.open[place];
+        let returning = self.open[pos];
         let next = loop {
             let mut next = Frontier::default();
-            let mut missed = vec![false; self.waiting.len()];
-            let work = self.sort_out(returning, &mut next);
-            let led = if work.list().is_empty() {
+            let mut exhausted = vec![false; self.deferred.len()];
+            let work = self.split_frontier(returning, &mut next);
+            let expansion = if work.list().is_empty() {
                 Ok(())
             } else {
                 let left = Bounds { cost: bounds.cost.saturating_sub(self.cost), ..bounds };
-                self.lead_on(work, &mut next, returning, left, &mut missed, watch)
+                self.expand(work, &mut next, returning, left, &mut exhausted, progress)
             };
             self.cost += next.cost;
-            led?;
-            if !missed.contains(&true) {
+            expansion?;
+            if !exhausted.contains(&true) {
                 break next;
             }
             // Some configuration ran out of optional operations. Promote deferred ones and retry.
-            if !self.call_missed(&missed) {
-                return Err(SearchResult::TooOpen);
+            if !self.promote_deferred(&exhausted) {
+                return Err(SearchResult::OutOfSlots);
             }
         };
-        self.open.remove(place);
+        self.open.remove(pos);
         self.free(returning.bit());
         self.frontier = next;
         Ok(())
@@ -309,7 +317,7 @@ impl<'a> Search<'a> {
 
     /// Adds the configurations that have already linearized `returning` to `next`, and returns the
     /// ones that need expansion. A configuration in which it is "either" can end up in both.
-    fn sort_out(&self, returning: OpenOperation, next: &mut Frontier) -> Frontier {
+    fn split_frontier(&self, returning: OpenOperation, next: &mut Frontier) -> Frontier {
         let bit = returning.bit();
         let mut work = Frontier::default();
         for &configuration in self.frontier.list() {
@@ -317,14 +325,14 @@ impl<'a> Search<'a> {
                 self.keep(next, configuration, bit);
             } else if configuration.either & bit != 0 {
                 let hidden = Configuration { either: configuration.either & !bit, ..configuration };
-                if !self.is_hidden_for_good(&hidden, returning) {
+                if !self.hides_needed_state(&hidden, returning) {
                     self.keep(next, hidden, bit);
                 }
-                if self.may_be_seen(returning.action) {
-                    work.add(configuration, self.pure, self.junk_is_worst);
+                if self.may_be_observed(returning.action) {
+                    work.add(configuration, self.pure, self.no_mismatch_left);
                 }
             } else {
-                work.add(configuration, self.pure, self.junk_is_worst);
+                work.add(configuration, self.pure, self.no_mismatch_left);
             }
         }
         work
@@ -339,11 +347,11 @@ impl<'a> Search<'a> {
     fn keep(&self, next: &mut Frontier, mut configuration: Configuration, bit: Slots) {
         configuration.done &= !bit;
         configuration.either &= !bit;
-        next.add(configuration, self.pure & !bit, self.junk_is_worst);
+        next.add(configuration, self.pure & !bit, self.no_mismatch_left);
     }
 }
 
-impl Search<'_> {
+impl FrontierSearch<'_> {
     /// Expands the configurations in `work` with sequences of open operations until `returning` is
     /// linearized, and adds the results to `next`.
     ///
@@ -353,56 +361,56 @@ impl Search<'_> {
     /// # Errors
     ///
     /// Returns the limit that interrupted the expansion.
-    fn lead_on(
+    fn expand(
         &self,
         mut work: Frontier,
         next: &mut Frontier,
         returning: OpenOperation,
         bounds: Bounds,
-        missed: &mut [bool],
-        watch: &mut dyn FnMut() -> bool,
+        exhausted: &mut [bool],
+        progress: &mut dyn FnMut() -> bool,
     ) -> Result<(), SearchResult> {
         let mut reported = 0;
         let mut reached = work.clone();
         let groups = self.groups();
-        let reacting = self.reacting();
+        let dependents = self.dependents();
         let bound = self.held_until(returning);
-        let spare = self.slots_of_waiting();
+        let spare = self.slots_of_deferred_actions();
         while let Some(from) = work.pop() {
-            for (missed, slots) in missed.iter_mut().zip(&spare) {
-                *missed |= slots & !from.done == 0;
+            for (exhausted, slots) in exhausted.iter_mut().zip(&spare) {
+                *exhausted |= slots & !from.done == 0;
             }
             let in_slots = groups.iter().flat_map(|&group| {
                 let left = group & !from.done;
                 [left & from.either, left & !from.either]
             });
-            let from_pool = (from.spent < self.pool).then(Self::pooled);
+            let from_pool = (from.pool_used < self.pool).then(Self::pooled);
             for open in in_slots.filter_map(|slots| self.earliest(slots)).chain(from_pool) {
                 let Some(state) = self.apply(open.action, from.state) else { continue };
                 if open.slot != returning.slot
-                    && !self.is_worth(&from, open, returning, state, bound, &reacting)
+                    && !self.is_worth_trying(&from, open, returning, state, bound, &dependents)
                 {
                     continue;
                 }
                 let Some(to) = self.after(&from, open, state) else { continue };
                 if to.done & returning.bit() != 0 {
                     self.keep(next, to, returning.bit());
-                } else if reached.add(to, self.pure, self.junk_is_worst) {
+                } else if reached.add(to, self.pure, self.no_mismatch_left) {
                     work.list_mut().push(to);
                 }
             }
             let cost = reached.cost + next.cost;
             if cost > bounds.cost {
                 next.cost = cost;
-                return Err(SearchResult::Spent);
+                return Err(SearchResult::OutOfBudget);
             }
             if cost - reported > REPORT_EVERY {
                 reported = cost;
-                if !watch() {
-                    return Err(SearchResult::Stopped);
+                if !progress() {
+                    return Err(SearchResult::Cancelled);
                 }
                 if reached.bytes() + work.bytes() + next.bytes() > bounds.bytes {
-                    return Err(SearchResult::Full);
+                    return Err(SearchResult::OutOfMemory);
                 }
             }
         }
@@ -415,13 +423,13 @@ impl Search<'_> {
     ///
     /// The list includes one representative of each deferred action. Otherwise the expansion would
     /// never reach a configuration that needs a deferred operation, and would not promote it.
-    fn reacting(&self) -> Vec<(Slots, OpenOperation)> {
+    fn dependents(&self) -> Vec<(Slots, OpenOperation)> {
         let open = self.open.iter().map(|open| (open.bit(), *open));
-        let waiting = self.waiting().map(|action| {
+        let deferred = self.deferred().map(|action| {
             (0, OpenOperation { slot: u32::MAX - 1, step: u32::MAX, action, deadline: u32::MAX })
         });
-        let reacts = |open: &OpenOperation| !matches!(open.action, Action::Write(_));
-        open.chain(waiting).filter(|(_, open)| reacts(open)).collect()
+        let depends = |open: &OpenOperation| !matches!(open.action, Action::Write(_));
+        open.chain(deferred).filter(|(_, open)| depends(open)).collect()
     }
 
     /// Groups the open operations that change the state by canonical action. Groups are ordered by
@@ -467,14 +475,14 @@ impl Search<'_> {
     /// well follow `returning`. That is the case if neither the write nor its dependents return
     /// before the value of `returning` has become dispensable. `bound` comes from
     /// [`Self::held_until`].
-    fn is_worth(
+    fn is_worth_trying(
         &self,
         from: &Configuration,
         open: OpenOperation,
         returning: OpenOperation,
         state: State,
         bound: (u32, u32),
-        reacting: &[(Slots, OpenOperation)],
+        dependents: &[(Slots, OpenOperation)],
     ) -> bool {
         if matches!(returning.action, Action::Append(_)) {
             return true;
@@ -482,39 +490,39 @@ impl Search<'_> {
         if matches!(open.action, Action::Swap(..)) && !open.is_optional() {
             return true;
         }
-        let mut reacts = false;
+        let mut depends = false;
         let mut deadline = open.deadline;
         let mut can_wait = matches!(open.action, Action::Write(_));
-        for (bit, other) in reacting {
+        for (bit, other) in dependents {
             if other.slot == open.slot || from.done & bit != 0 {
                 continue;
             }
             match other.action {
                 Action::Read(seen) if seen == state => {
-                    reacts = true;
+                    depends = true;
                     deadline = deadline.min(other.deadline);
                 }
-                Action::Differ(value) if value != state => {
-                    reacts = true;
+                Action::Mismatch(value) if value != state => {
+                    depends = true;
                     deadline = deadline.min(other.deadline);
                 }
                 Action::Swap(value, _) if value == state => {
-                    reacts = true;
+                    depends = true;
                     can_wait = false;
                 }
                 Action::Append(suffix) => {
                     let mut results = self.model.appended[state as usize].iter();
                     if results.any(|(by, _)| *by == suffix) {
-                        reacts = true;
+                        depends = true;
                         can_wait = false;
                     }
                 }
                 _ => {}
             }
         }
-        let (held, overwritten) = bound;
-        let alone = deadline > held && self.model.absent_at[state as usize] < deadline;
-        reacts && !(can_wait && (deadline > overwritten || alone))
+        let (held, next_overwrite) = bound;
+        let alone = deadline > held && self.model.last_mismatch_call[state as usize] < deadline;
+        depends && !(can_wait && (deadline > next_overwrite || alone))
     }
 
     /// Returns two bounds on how long the state after `returning` may have to stay current: the
@@ -523,10 +531,10 @@ impl Search<'_> {
     fn held_until(&self, returning: OpenOperation) -> (u32, u32) {
         let state = match returning.action {
             Action::Read(state) | Action::Write(state) | Action::Swap(_, state) => state,
-            Action::Differ(_) | Action::Append(_) => return (u32::MAX, u32::MAX),
+            Action::Mismatch(_) | Action::Append(_) => return (u32::MAX, u32::MAX),
         };
         let held = self.model.held_until[self.canonical(state) as usize];
-        (held.max(self.now), self.model.overwritten[self.now as usize])
+        (held.max(self.now), self.model.next_overwrite[self.now as usize])
     }
 
     /// Returns the configuration after linearizing `open`, or `None` if that destroys a state that
@@ -539,7 +547,7 @@ impl Search<'_> {
     ) -> Option<Configuration> {
         let mut to = Configuration { state, ..*from };
         if open.slot == u32::MAX {
-            to.spent += 1;
+            to.pool_used += 1;
         } else {
             to.done |= open.bit();
             to.either &= !open.bit();
@@ -549,7 +557,7 @@ impl Search<'_> {
         }
         self.settle_all(&mut to);
         let leaves = state != from.state;
-        (!leaves || !self.is_missed(from.state, &to)).then_some(to)
+        (!leaves || !self.is_needed_but_unreachable(from.state, &to)).then_some(to)
     }
 
     /// Calls [`Self::settle`] for every open operation that is neither done nor "either".
@@ -560,82 +568,82 @@ impl Search<'_> {
     }
 
     /// Returns whether `action` writes an obsolete state or, for a swap, expects one.
-    fn is_unnoticed(&self, action: Action) -> bool {
+    fn is_obsolete(&self, action: Action) -> bool {
         match action {
-            Action::Write(to) => self.canonical(to) == JUNK,
-            Action::Swap(from, to) => [from, to].iter().any(|&s| self.canonical(s) == JUNK),
-            Action::Append(suffix) => self.model.suffix_needed[suffix as usize] < self.now,
-            Action::Read(_) | Action::Differ(_) => false,
+            Action::Write(to) => self.canonical(to) == UNOBSERVED,
+            Action::Swap(from, to) => [from, to].iter().any(|&s| self.canonical(s) == UNOBSERVED),
+            Action::Append(suffix) => self.model.suffix_relevant_until[suffix as usize] < self.now,
+            Action::Read(_) | Action::Mismatch(_) => false,
         }
     }
 
     /// Returns whether it can matter that `action` is linearized last, as opposed to being
     /// overwritten.
-    fn may_be_seen(&self, action: Action) -> bool {
-        !self.junk_is_worst
+    fn may_be_observed(&self, action: Action) -> bool {
+        !self.no_mismatch_left
             || match action {
-                Action::Write(to) | Action::Swap(_, to) => self.canonical(to) != JUNK,
+                Action::Write(to) | Action::Swap(_, to) => self.canonical(to) != UNOBSERVED,
                 _ => true,
             }
     }
 
     /// Returns whether treating the write `returning` as overwritten would lose a state that is
     /// still needed.
-    fn is_hidden_for_good(&self, configuration: &Configuration, returning: OpenOperation) -> bool {
+    fn hides_needed_state(&self, configuration: &Configuration, returning: OpenOperation) -> bool {
         let Action::Write(to) = returning.action else { return false };
         let mut without = *configuration;
         without.done |= returning.bit();
-        configuration.state != to && self.is_missed(to, &without)
+        configuration.state != to && self.is_needed_but_unreachable(to, &without)
     }
 
     /// Returns whether some operation still has to observe `state`, although no remaining operation
     /// can produce it.
-    fn is_missed(&self, state: State, configuration: &Configuration) -> bool {
-        if state == JUNK {
+    fn is_needed_but_unreachable(&self, state: State, configuration: &Configuration) -> bool {
+        if state == UNOBSERVED {
             return false;
         }
         let made_by = &self.model.made_by[state as usize];
-        if self.future.will_be_made(state, made_by) {
+        if self.upcoming.can_produce(state, made_by) {
             return false;
         }
-        let waiting = self.open.iter().filter(|open| configuration.done & open.bit() == 0);
-        let mut is_awaited = self.future.observers[state as usize] > 0;
-        for open in waiting {
+        let remaining = self.open.iter().filter(|open| configuration.done & open.bit() == 0);
+        let mut is_needed = self.upcoming.observers[state as usize] > 0;
+        for open in remaining {
             match open.action {
-                Action::Read(seen) => is_awaited |= seen == state,
+                Action::Read(seen) => is_needed |= seen == state,
                 Action::Swap(from, to) => {
                     if to == state {
                         return false;
                     }
-                    is_awaited |= from == state && !open.is_optional();
+                    is_needed |= from == state && !open.is_optional();
                 }
                 Action::Write(to) if to == state => return false,
                 Action::Append(suffix) if made_by.contains(&suffix) => return false,
                 _ => {}
             }
         }
-        is_awaited
+        is_needed
     }
 
     /// Frees the slots of optional operations that no longer need one, canonicalizes obsolete
     /// states, and merges the configurations that become equal as a result.
-    fn forget(&mut self) {
-        self.junk_is_worst = self.model.differ_until.is_none_or(|until| until < self.now);
+    fn simplify(&mut self) {
+        self.no_mismatch_left = self.model.last_mismatch.is_none_or(|until| until < self.now);
         let is_stale = |c: &Configuration| self.canonical(c.state) != c.state;
         let is_stale = self.frontier.list().iter().any(is_stale);
         let mut dead: Slots = 0;
-        if self.is_mixed || is_stale {
-            self.order_equals();
+        if self.has_new_optional || is_stale {
+            self.break_symmetry();
         }
-        if self.is_mixed {
+        if self.has_new_optional {
             dead = self.dead();
         }
-        let (useless, pooled) = self.useless();
-        let freed = dead | useless | pooled;
-        if freed == 0 && !is_stale && !self.is_mixed {
+        let (droppable, pooled) = self.droppable();
+        let freed = dead | droppable | pooled;
+        if freed == 0 && !is_stale && !self.has_new_optional {
             return;
         }
-        self.is_mixed = false;
+        self.has_new_optional = false;
         self.open.retain(|open| freed & open.bit() == 0);
         self.free(freed);
         self.pool += pooled.count_ones();
@@ -646,10 +654,10 @@ impl Search<'_> {
                 state: self.canonical(configuration.state),
                 done: configuration.done & !freed,
                 either: configuration.either & !freed,
-                spent: configuration.spent + (configuration.done & pooled).count_ones(),
+                pool_used: configuration.pool_used + (configuration.done & pooled).count_ones(),
             };
             self.settle_all(&mut to);
-            new.add(to, self.pure, self.junk_is_worst);
+            new.add(to, self.pure, self.no_mismatch_left);
         }
         self.cost += new.cost;
         self.frontier = new;
@@ -657,7 +665,7 @@ impl Search<'_> {
 
     /// Breaks the symmetry between optional operations with the same action. Only the number used
     /// matters, so each configuration is rewritten to have used the lowest slots.
-    fn order_equals(&mut self) {
+    fn break_symmetry(&mut self) {
         let mut groups: Vec<(Action, Slots)> = Vec::new();
         for open in self.open.iter().filter(|open| open.is_optional()) {
             let action = self.canonical_action(*open);
@@ -685,10 +693,10 @@ impl Search<'_> {
             let makes = |other: &OpenOperation| match other.action {
                 Action::Write(to) | Action::Swap(_, to) => to == from,
                 Action::Append(suffix) => made_by.contains(&suffix),
-                Action::Read(_) | Action::Differ(_) => false,
+                Action::Read(_) | Action::Mismatch(_) => false,
             };
             open.is_optional()
-                && !self.future.will_be_made(from, made_by)
+                && !self.upcoming.can_produce(from, made_by)
                 && !self.open.iter().any(makes)
                 && !self.frontier.list().iter().any(|c| c.state == from)
         };
@@ -697,28 +705,30 @@ impl Search<'_> {
 
     /// Returns two sets of optional operations that no longer need a slot: those to drop, and those
     /// to move to the pool.
-    fn useless(&mut self) -> (Slots, Slots) {
+    fn droppable(&mut self) -> (Slots, Slots) {
         let all_done = self.frontier.list().iter().fold(Slots::MAX, |all, c| all & c.done);
         let is_tight = self.taken.count_ones() > SLOTS_TIGHT;
-        let (mut useless, mut pooled) = (0, 0);
+        let (mut droppable, mut pooled) = (0, 0);
         for open in self.open.iter().filter(|open| open.is_optional()) {
             if all_done & open.bit() != 0 {
-                useless |= open.bit();
-            } else if self.is_unnoticed(open.action) {
+                droppable |= open.bit();
+            } else if self.is_obsolete(open.action) {
                 match open.action {
-                    _ if self.junk_is_worst => useless |= open.bit(),
+                    _ if self.no_mismatch_left => droppable |= open.bit(),
                     // The swap either can't apply or replaces one unobserved value with another.
-                    Action::Swap(from, _) if self.canonical(from) == JUNK => useless |= open.bit(),
+                    Action::Swap(from, _) if self.canonical(from) == UNOBSERVED => {
+                        droppable |= open.bit()
+                    }
                     Action::Swap(..) if is_tight => {
-                        useless |= open.bit();
-                        self.gave_up = true;
+                        droppable |= open.bit();
+                        self.is_incomplete = true;
                     }
                     Action::Swap(..) => {}
                     _ => pooled |= open.bit(),
                 }
             }
         }
-        (useless, pooled)
+        (droppable, pooled)
     }
 
     /// Returns a placeholder that represents any write from the pool.
@@ -726,82 +736,86 @@ impl Search<'_> {
         OpenOperation {
             slot: u32::MAX,
             step: u32::MAX,
-            action: Action::Write(JUNK),
+            action: Action::Write(UNOBSERVED),
             deadline: u32::MAX,
         }
     }
 
     /// Defers a newly invoked operation if enough equivalent ones have slots. Returns whether it
     /// did.
-    fn waits(&mut self, step: u32) -> bool {
-        let Model { steps, .. } = self.model;
+    fn try_defer(&mut self, step: u32) -> bool {
+        let KeyModel { steps, .. } = self.model;
         let action = steps[step as usize].action;
-        if steps[step as usize].deadline != u32::MAX || self.is_unnoticed(action) {
+        if steps[step as usize].deadline != u32::MAX || self.is_obsolete(action) {
             return false;
         }
         if self.spare(action) < SPARE_MIN {
             return false;
         }
-        match self.waiting.iter_mut().find(|waiting| waiting.action == action) {
-            Some(waiting) => waiting.steps.push(step),
-            None => self.waiting.push(Waiting { action, steps: vec![step] }),
+        match self.deferred.iter_mut().find(|deferred| deferred.action == action) {
+            Some(deferred) => deferred.steps.push(step),
+            None => self.deferred.push(Deferred { action, steps: vec![step] }),
         }
         true
     }
 
     /// Promotes deferred operations until every configuration has [`SPARE_MIN`] unused ones per
     /// action. Returns `false` if the slots run out.
-    fn call_spare(&mut self) -> bool {
-        for place in 0..self.waiting.len() {
-            let action = self.waiting[place].action;
-            if self.is_unnoticed(action) {
-                self.retire(place);
+    fn replenish_deferred(&mut self) -> bool {
+        for pos in 0..self.deferred.len() {
+            let action = self.deferred[pos].action;
+            if self.is_obsolete(action) {
+                self.retire(pos);
             }
-            while !self.waiting[place].steps.is_empty() && self.spare(action) < SPARE_MIN {
-                let step = self.waiting[place].steps.pop().expect("the list is not empty");
+            while !self.deferred[pos].steps.is_empty() && self.spare(action) < SPARE_MIN {
+                let step = self.deferred[pos].steps.pop().expect("the list is not empty");
                 if !self.open(step) {
                     return false;
                 }
             }
         }
-        self.waiting.retain(|waiting| !waiting.steps.is_empty());
+        self.deferred.retain(|deferred| !deferred.steps.is_empty());
         true
     }
 
     /// Promotes deferred operations for each action that an expansion exhausted, roughly doubling
     /// the number that have slots. Returns `false` if the slots run out.
-    fn call_missed(&mut self, missed: &[bool]) -> bool {
-        for (place, _) in missed.iter().enumerate().filter(|(_, missed)| **missed) {
-            let more = self.slots_of(self.waiting[place].action).count_ones().max(SPARE_MIN);
+    fn promote_deferred(&mut self, exhausted: &[bool]) -> bool {
+        for (pos, _) in exhausted.iter().enumerate().filter(|(_, exhausted)| **exhausted) {
+            let more = self.slots_of(self.deferred[pos].action).count_ones().max(SPARE_MIN);
             for _ in 0..more {
-                let Some(step) = self.waiting[place].steps.pop() else { break };
+                let Some(step) = self.deferred[pos].steps.pop() else { break };
                 if !self.open(step) {
                     return false;
                 }
             }
         }
-        self.waiting.retain(|waiting| !waiting.steps.is_empty());
+        self.deferred.retain(|deferred| !deferred.steps.is_empty());
         true
     }
 
     /// Returns the actions of the deferred operations.
-    fn waiting(&self) -> impl Iterator<Item = Action> {
-        self.waiting.iter().map(|waiting| waiting.action)
+    fn deferred(&self) -> impl Iterator<Item = Action> {
+        self.deferred.iter().map(|deferred| deferred.action)
     }
 
     /// Drops or pools deferred operations whose result has become obsolete. Swaps that could still
     /// explain a mismatch stay deferred.
-    fn retire(&mut self, place: usize) {
-        let action = self.waiting[place].action;
+    fn retire(&mut self, pos: usize) {
+        let action = self.deferred[pos].action;
         match action {
-            Action::Swap(from, _) if !self.junk_is_worst && self.canonical(from) != JUNK => return,
-            Action::Write(_) | Action::Append(_) if !self.junk_is_worst => {
-                self.pool += self.waiting[place].steps.len() as u32;
+            Action::Swap(from, _)
+                if !self.no_mismatch_left && self.canonical(from) != UNOBSERVED =>
+            {
+                return;
+            }
+            Action::Write(_) | Action::Append(_) if !self.no_mismatch_left => {
+                self.pool += self.deferred[pos].steps.len() as u32;
             }
             _ => {}
         }
-        for step in std::mem::take(&mut self.waiting[place].steps) {
-            self.future.invoked(self.model.steps[step as usize]);
+        for step in std::mem::take(&mut self.deferred[pos].steps) {
+            self.upcoming.invoked(self.model.steps[step as usize]);
         }
     }
 
@@ -819,8 +833,8 @@ impl Search<'_> {
     }
 
     /// Returns, for each deferred action, the slots of the open optional operations that share it.
-    fn slots_of_waiting(&self) -> Vec<Slots> {
-        self.waiting.iter().map(|waiting| self.slots_of(waiting.action)).collect()
+    fn slots_of_deferred_actions(&self) -> Vec<Slots> {
+        self.deferred.iter().map(|deferred| self.slots_of(deferred.action)).collect()
     }
 }
 
@@ -853,7 +867,7 @@ fn lowest(slots: Slots, count: u32) -> Slots {
 /// A deferred operation is treated as if it hadn't been invoked yet. That loses nothing as long as
 /// every configuration still has an equivalent operation available.
 #[derive(Debug)]
-struct Waiting {
+struct Deferred {
     action: Action,
     steps: Vec<u32>,
 }
@@ -883,7 +897,7 @@ impl OpenOperation {
 
 /// Counts of the operations that haven't been given a slot yet, by what they read and write.
 #[derive(Debug)]
-struct Future {
+struct Upcoming {
     /// For each state, the number of completed operations that require it.
     observers: Vec<u32>,
     /// For each state, the number of writes and swaps that produce it.
@@ -892,26 +906,26 @@ struct Future {
     appends: Vec<u32>,
 }
 
-impl Future {
+impl Upcoming {
     /// Counts all observable operations of `model`.
-    fn new(model: &Model) -> Future {
-        let states = model.needed.len();
-        let mut future = Future {
+    fn new(model: &KeyModel) -> Upcoming {
+        let states = model.relevant_until.len();
+        let mut upcoming = Upcoming {
             observers: vec![0; states],
             producers: vec![0; states],
-            appends: vec![0; model.suffix_needed.len()],
+            appends: vec![0; model.suffix_relevant_until.len()],
         };
-        for step in model.steps.iter().filter(|step| !step.unnoticed) {
-            future.count(*step, 1);
+        for step in model.steps.iter().filter(|step| !step.unobservable) {
+            upcoming.count(*step, 1);
         }
-        future
+        upcoming
     }
 
     fn count(&mut self, step: Step, change: u32) {
         let add = |count: &mut u32| *count = count.wrapping_add(change);
         match step.action {
             Action::Read(state) => add(&mut self.observers[state as usize]),
-            Action::Differ(_) => {}
+            Action::Mismatch(_) => {}
             Action::Write(state) => add(&mut self.producers[state as usize]),
             Action::Swap(from, to) => {
                 if step.deadline != u32::MAX {
@@ -930,7 +944,7 @@ impl Future {
 
     /// Returns whether an upcoming operation can produce `state`, either directly or by appending
     /// one of the suffixes in `made_by`.
-    fn will_be_made(&self, state: State, made_by: &[u32]) -> bool {
+    fn can_produce(&self, state: State, made_by: &[u32]) -> bool {
         self.producers[state as usize] > 0
             || made_by.iter().any(|&suffix| self.appends[suffix as usize] > 0)
     }

@@ -38,7 +38,7 @@ impl<'a> Interner<'a> {
         if self.list.len() * 2 >= self.slots.len() {
             self.grow();
         }
-        match self.look(space, value) {
+        match self.lookup(space, value) {
             Ok(number) => number,
             Err(free) => {
                 let number = self.list.len() as u32;
@@ -54,7 +54,7 @@ impl<'a> Interner<'a> {
         if self.slots.is_empty() {
             return None;
         }
-        self.look(space, value).ok()
+        self.lookup(space, value).ok()
     }
 
     /// Returns the id of `value`, or the free slot where it belongs.
@@ -63,7 +63,7 @@ impl<'a> Interner<'a> {
     /// preserves the locality described at [`Hash::pos`]. Other spaces mix their number into the
     /// hash.
     #[inline(always)]
-    fn look(&self, space: u32, value: Option<&[u8]>) -> Result<u32, Free> {
+    fn lookup(&self, space: u32, value: Option<&[u8]>) -> Result<u32, Free> {
         let hash = hash(value);
         let first = self.probe(hash, |entry| entry.1 == value)?;
         if self.list[first as usize].0 == space {
@@ -74,17 +74,21 @@ impl<'a> Interner<'a> {
     }
 
     #[inline(always)]
-    fn probe(&self, hash: Hash, is_it: impl Fn((u32, Option<&[u8]>)) -> bool) -> Result<u32, Free> {
+    fn probe(
+        &self,
+        hash: Hash,
+        matches: impl Fn((u32, Option<&[u8]>)) -> bool,
+    ) -> Result<u32, Free> {
         let mask = self.slots.len() - 1;
         let tag = (hash.tag >> 32) as u32 & !(mask as u32);
-        let mut slot = hash.place as usize & mask;
+        let mut slot = hash.pos as usize & mask;
         loop {
             let found = self.slots[slot];
             if found == EMPTY {
                 return Err(Free { slot, tag });
             }
             let number = (found & mask as u32) - 1;
-            if found & !(mask as u32) == tag && is_it(self.list[number as usize]) {
+            if found & !(mask as u32) == tag && matches(self.list[number as usize]) {
                 return Ok(number);
             }
             slot = slot.wrapping_add(hash.step as usize) & mask;
@@ -98,7 +102,7 @@ impl<'a> Interner<'a> {
         self.slots.resize(size, EMPTY);
         for number in 0..self.list.len() {
             let (space, value) = self.list[number];
-            if let Err(free) = self.look(space, value) {
+            if let Err(free) = self.lookup(space, value) {
                 self.slots[free.slot] = free.tag | (number as u32 + 1);
             }
         }
@@ -117,7 +121,7 @@ struct Free {
 struct Hash {
     /// The first slot to probe. Values that differ only in their last two bytes get nearby slots.
     /// Workloads often write consecutive numbers, and their lookups then share cache lines.
-    place: u64,
+    pos: u64,
     /// The distance between probes. It is odd, so that every slot is reachable, and it ignores the
     /// last two bytes, so that neighbors remain neighbors.
     step: u64,
@@ -129,7 +133,7 @@ impl Hash {
     /// Derives the hash of the same value in another space.
     fn within(self, space: u32) -> Hash {
         let tag = mix(self.tag, u64::from(space));
-        Hash { place: tag >> 16, step: tag | 1, tag }
+        Hash { pos: tag >> 16, step: tag | 1, tag }
     }
 }
 
@@ -146,7 +150,7 @@ fn mix(hash: u64, word: u64) -> u64 {
 fn hash(value: Option<&[u8]>) -> Hash {
     let Some(value) = value else {
         let tag = mix(FACTOR, 1);
-        return Hash { place: tag, step: tag | 1, tag };
+        return Hash { pos: tag, step: tag | 1, tag };
     };
     let (front, last) = match value.split_last_chunk::<2>() {
         Some((front, last)) => (front, last.map(u64::from)),
@@ -160,12 +164,8 @@ fn hash(value: Option<&[u8]>) -> Hash {
     hash = mix(hash, short_word(rest));
     // Map consecutive decimal numbers to consecutive slots.
     let near = last[0] * 10 + last[1];
-    let place = (hash.wrapping_mul(FACTOR) >> 20).wrapping_add(near);
-    Hash {
-        place,
-        step: hash >> 32 | 1,
-        tag: mix(hash, last[0] << 8 | last[1]).wrapping_mul(FACTOR),
-    }
+    let pos = (hash.wrapping_mul(FACTOR) >> 20).wrapping_add(near);
+    Hash { pos, step: hash >> 32 | 1, tag: mix(hash, last[0] << 8 | last[1]).wrapping_mul(FACTOR) }
 }
 
 /// Packs fewer than eight bytes into a word.
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_strings_of_one_space_have_one_number() {
+    fn equal_values_in_one_space_share_an_id() {
         let texts: Vec<String> = (0..1000).map(|n| n.to_string()).collect();
         let mut interner = Interner::default();
         for space in 0..2 {

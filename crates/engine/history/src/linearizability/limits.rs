@@ -66,18 +66,18 @@ pub(super) enum SearchResult {
     /// No linearization exists.
     No,
     /// The configuration budget ran out.
-    Spent,
+    OutOfBudget,
     /// The memory limit was reached.
-    Full,
+    OutOfMemory,
     /// More operations were open at once than the frontier search can track.
-    TooOpen,
+    OutOfSlots,
     /// The progress callback cancelled the search.
-    Stopped,
+    Cancelled,
 }
 
 /// Progress callback, called periodically with the number of history events processed and the
 /// total. Return `false` to cancel the search.
-pub(super) type Watch<'a> = dyn FnMut(u64, u64) -> bool + 'a;
+pub(super) type Progress<'a> = dyn FnMut(u64, u64) -> bool + 'a;
 
 /// The resources that remain for checking a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

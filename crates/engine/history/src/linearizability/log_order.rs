@@ -24,28 +24,31 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
             Outcome::Ok { index: 0, .. } => return false,
             Outcome::Ok { index, path, .. } => {
                 // A read that bypasses the log follows the entry at its read index.
-                let is_behind = operation.op.is_read() && *path != ReadPath::Log;
-                order.push((*index, is_behind, operation.invoked_seq, operation));
+                let follows_entry = operation.op.is_read() && *path != ReadPath::Log;
+                order.push((*index, follows_entry, operation.invoked_seq, operation));
             }
         }
     }
-    order.sort_unstable_by_key(|&(index, is_behind, invoked, _)| (index, is_behind, invoked));
-    let mut held = initial.map(Value::copy_from_slice);
+    order.sort_unstable_by_key(|&(index, follows_entry, invoked, _)| {
+        (index, follows_entry, invoked)
+    });
+    let mut current = initial.map(Value::copy_from_slice);
     let mut latest_call = 0;
     for (_, _, _, operation) in order {
-        let next = match operation.apply(held.as_ref(), true) {
+        let next = match operation.apply(current.as_ref(), true) {
             Some(next) => next,
             None => {
-                let place = unknown.iter().position(|between| {
+                let pos = unknown.iter().position(|between| {
                     between.invoked_seq < operation.returned_seq
-                        && between
-                            .apply(held.as_ref(), true)
-                            .is_some_and(|held| operation.apply(held.as_ref(), true).is_some())
+                        && between.apply(current.as_ref(), true).is_some_and(|current| {
+                            operation.apply(current.as_ref(), true).is_some()
+                        })
                 });
-                let Some(place) = place else { return false };
-                let between = unknown.swap_remove(place);
+                let Some(pos) = pos else { return false };
+                let between = unknown.swap_remove(pos);
                 latest_call = latest_call.max(between.invoked_seq);
-                let after = between.apply(held.as_ref(), true).expect("this step succeeded above");
+                let after =
+                    between.apply(current.as_ref(), true).expect("this step succeeded above");
                 operation.apply(after.as_ref(), true).expect("this step succeeded above")
             }
         };
@@ -53,7 +56,7 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
             return false;
         }
         latest_call = latest_call.max(operation.invoked_seq);
-        held = next;
+        current = next;
     }
     true
 }
@@ -88,28 +91,28 @@ mod tests {
         operation(Op::Get { key: "x".into() }, seqs, outcome)
     }
 
-    fn says(operations: &[Operation]) -> bool {
+    fn is_confirmed(operations: &[Operation]) -> bool {
         confirms(None, &operations.iter().collect::<Vec<_>>())
     }
 
     #[test]
-    fn the_order_of_the_log_must_explain_answers_and_times() {
-        assert!(says(&[put("1", (1, 9), 2), put("2", (2, 8), 1), get("1", (10, 11), 2)]));
+    fn log_order_must_match_responses_and_real_time() {
+        assert!(is_confirmed(&[put("1", (1, 9), 2), put("2", (2, 8), 1), get("1", (10, 11), 2)]));
         // The read contradicts the log, in which `put 1` comes last.
-        assert!(!says(&[put("1", (1, 9), 2), put("2", (2, 8), 1), get("2", (10, 11), 2)]));
+        assert!(!is_confirmed(&[put("1", (1, 9), 2), put("2", (2, 8), 1), get("2", (10, 11), 2)]));
         // The log order contradicts real-time order.
-        assert!(!says(&[put("1", (1, 2), 2), put("2", (3, 4), 1)]));
+        assert!(!is_confirmed(&[put("1", (1, 2), 2), put("2", (3, 4), 1)]));
         // The operation has no log index.
-        assert!(!says(&[put("1", (1, 2), 0)]));
+        assert!(!is_confirmed(&[put("1", (1, 2), 0)]));
     }
 
     #[test]
-    fn an_unknown_write_stands_where_it_is_needed() {
+    fn optional_write_is_inserted_where_needed() {
         let mut lost = put("2", (3, u64::MAX), 0);
         lost.outcome = Outcome::Unknown("timeout".into());
-        assert!(says(&[put("1", (1, 2), 1), lost.clone(), get("2", (4, 5), 1)]));
-        assert!(says(&[put("1", (1, 2), 1), lost.clone(), get("1", (4, 5), 1)]));
+        assert!(is_confirmed(&[put("1", (1, 2), 1), lost.clone(), get("2", (4, 5), 1)]));
+        assert!(is_confirmed(&[put("1", (1, 2), 1), lost.clone(), get("1", (4, 5), 1)]));
         lost.invoked_seq = 6;
-        assert!(!says(&[put("1", (1, 2), 1), lost, get("2", (4, 5), 1)]));
+        assert!(!is_confirmed(&[put("1", (1, 2), 1), lost, get("2", (4, 5), 1)]));
     }
 }

@@ -59,8 +59,8 @@ mod zones;
 use std::collections::BTreeMap;
 
 use crate::{History, Operation, Violation};
-use limits::{Budget, SearchResult, Watch};
-use model::Model;
+use limits::{Budget, Progress, SearchResult};
+use model::KeyModel;
 use zones::KeyDecision;
 
 pub use claim::{Claim, Kind};
@@ -116,11 +116,11 @@ pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable 
 pub fn explain(
     history: &History,
     limits: Limits,
-    watch: &mut dyn FnMut(u64, u64) -> bool,
+    progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> Explained {
-    let (broken, unknown) = judge_keys(history, limits, false, watch);
+    let (failed_keys, unknown) = check_keys(history, limits, false, progress);
     let initial = history.initial.as_deref();
-    let shown = broken.iter().map(|Broken { operations, longest }| match longest {
+    let shown = failed_keys.iter().map(|FailedKey { operations, longest }| match longest {
         Some(longest) => counterexample::of_object(initial, operations, longest),
         None => counterexample::of(&shrink::counterexample(initial, operations), operations),
     });
@@ -138,8 +138,8 @@ pub fn explain(
 /// that has one.
 #[must_use]
 pub fn decide(history: &History, limits: Limits) -> Decision {
-    let (broken, unknown) = judge_keys(history, limits, true, &mut |_, _| true);
-    match (broken.first().and_then(|broken| broken.operations.first()), unknown) {
+    let (failed_keys, unknown) = check_keys(history, limits, true, &mut |_, _| true);
+    match (failed_keys.first().and_then(|failed_keys| failed_keys.operations.first()), unknown) {
         (Some(operation), _) => Decision::No(operation.op.key().to_vec()),
         (None, Some(reason)) => Decision::Unknown(reason),
         (None, None) => Decision::Yes,
@@ -154,19 +154,19 @@ pub fn decide(history: &History, limits: Limits) -> Decision {
 pub fn is_broken(operations: &[&Operation], configurations_max: u64) -> bool {
     if objects::is_object(operations) {
         let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
-        let (answer, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
-        return answer == SearchResult::No;
+        let (result, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
+        return result == SearchResult::No;
     }
     solver::is_broken(None, operations, u64::MAX, configurations_max)
 }
 
 /// A key whose operations are not linearizable.
-struct Broken<'a> {
+struct FailedKey<'a> {
     /// The key's operations, in invocation order.
     operations: Vec<&'a Operation>,
     /// The longest partial linearization if the key is an object, or `None` if it holds a plain
     /// value.
-    longest: Option<objects::Longest>,
+    longest: Option<objects::LongestOrder>,
 }
 
 /// Checks every key. Returns the keys that have violations and, if any key remained undecided, the
@@ -174,18 +174,18 @@ struct Broken<'a> {
 ///
 /// With `first_only`, it stops at the first violation and may return just one operation of that
 /// key.
-fn judge_keys<'a>(
+fn check_keys<'a>(
     history: &'a History,
     limits: Limits,
     first_only: bool,
-    watch: &mut Watch<'_>,
-) -> (Vec<Broken<'a>>, Option<String>) {
+    progress: &mut Progress<'_>,
+) -> (Vec<FailedKey<'a>>, Option<String>) {
     let decisions = if limits.method.has_zones() { zones::by_key(history) } else { None };
     if let (true, Some(decisions)) = (first_only, &decisions)
         && let Some(number) = decisions.iter().position(|d| matches!(d, KeyDecision::No(..)))
         && let Some(operation) = zones::first_of(history, number)
     {
-        return (vec![Broken { operations: vec![operation], longest: None }], None);
+        return (vec![FailedKey { operations: vec![operation], longest: None }], None);
     }
     let is_yes = |decision: &KeyDecision| *decision == KeyDecision::Yes;
     if decisions.as_ref().is_some_and(|decisions| decisions.iter().all(is_yes)) {
@@ -193,55 +193,58 @@ fn judge_keys<'a>(
     }
     let initial = history.initial.as_deref();
     let mut budget = Budget { configurations: limits.configurations_max, bytes: limits.bytes_max };
-    let mut broken = Vec::new();
+    let mut failed_keys = Vec::new();
     let mut unknown = None;
     for (number, operations) in by_key(history, decisions.as_deref()) {
-        let decision = decisions.as_ref().map_or(KeyDecision::Hard, |decisions| decisions[number]);
+        let decision =
+            decisions.as_ref().map_or(KeyDecision::Undecided, |decisions| decisions[number]);
         let mut longest = None;
-        let answer = match decision {
+        let result = match decision {
             _ if objects::is_object(&operations) => {
-                let (answer, order) = objects::search(initial, &operations, &mut budget, watch);
+                let (result, order) = objects::search(initial, &operations, &mut budget, progress);
                 longest = Some(order);
-                answer
+                result
             }
             KeyDecision::Yes => continue,
             KeyDecision::No(..) => SearchResult::No,
-            KeyDecision::Hard if limits.witness && log_order::confirms(initial, &operations) => {
+            KeyDecision::Undecided
+                if limits.witness && log_order::confirms(initial, &operations) =>
+            {
                 continue;
             }
-            KeyDecision::Hard => {
-                let model = Model::new(initial, &operations, u64::MAX);
-                solver::decide_model(&model, &mut budget, limits.method, watch)
+            KeyDecision::Undecided => {
+                let model = KeyModel::new(initial, &operations, u64::MAX);
+                solver::decide_model(&model, &mut budget, limits.method, progress)
             }
         };
         let key = || String::from_utf8_lossy(operations[0].op.key()).into_owned();
-        match answer {
+        match result {
             SearchResult::Yes => {}
             SearchResult::No => {
-                broken.push(Broken { operations, longest });
+                failed_keys.push(FailedKey { operations, longest });
                 if first_only {
                     break;
                 }
             }
-            SearchResult::Spent => {
+            SearchResult::OutOfBudget => {
                 let spent = limits.configurations_max;
                 unknown = Some(format!(
                     "key {}: undecided after exploring {spent} configurations",
                     key()
                 ));
             }
-            SearchResult::Stopped => {
+            SearchResult::Cancelled => {
                 unknown = Some(format!("key {}: undecided at the time limit", key()));
                 break;
             }
-            SearchResult::Full | SearchResult::TooOpen => {
+            SearchResult::OutOfMemory | SearchResult::OutOfSlots => {
                 let mib = limits.bytes_max >> 20;
                 unknown =
                     Some(format!("key {}: undecided at the limit of {mib} MiB of memory", key()));
             }
         }
     }
-    (broken, unknown)
+    (failed_keys, unknown)
 }
 
 /// Groups operations by key, skipping the keys that the zone test has accepted. Groups are sorted

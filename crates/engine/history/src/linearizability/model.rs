@@ -40,7 +40,7 @@ use crate::{Operation, Outcome};
 pub(super) type State = u32;
 
 /// The state that stands for every value that no remaining operation reads or compares against.
-pub(super) const JUNK: State = 0;
+pub(super) const UNOBSERVED: State = 0;
 
 /// The precondition and effect of an operation on the key's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ pub(super) enum Action {
     Read(State),
     /// Requires any state but this one, and leaves it unchanged. Models a compare-and-swap that
     /// returned false.
-    Differ(State),
+    Mismatch(State),
     /// Sets the state unconditionally.
     Write(State),
     /// Requires the first state, and replaces it with the second.
@@ -61,7 +61,7 @@ pub(super) enum Action {
 impl Action {
     /// Returns whether the action only observes the state.
     pub(super) fn is_pure(self) -> bool {
-        matches!(self, Action::Read(_) | Action::Differ(_))
+        matches!(self, Action::Read(_) | Action::Mismatch(_))
     }
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Step {
     pub(super) deadline: u32,
     /// Whether the operation is optional and can't affect any response, so the searches may skip
     /// it.
-    pub(super) unnoticed: bool,
+    pub(super) unobservable: bool,
 }
 
 /// The invocation or the return of an operation.
@@ -90,31 +90,31 @@ pub(super) struct Endpoint {
 
 /// The reduced history of one key, with lookup tables for the searches.
 #[derive(Debug, Default)]
-pub(super) struct Model {
+pub(super) struct KeyModel {
     /// The operations, in invocation order.
     pub(super) steps: Vec<Step>,
     /// All invocations and returns, in time order.
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) initial: State,
     /// For each state, the last endpoint at which a response can depend on it.
-    pub(super) needed: Vec<u32>,
+    pub(super) relevant_until: Vec<u32>,
     /// For each state, the outgoing append edges as `(suffix, result)`.
     pub(super) appended: Vec<Vec<(u32, State)>>,
     /// For each state, the suffixes of its incoming append edges.
     pub(super) made_by: Vec<Vec<u32>>,
     /// For each suffix, the last endpoint at which a response can depend on a result of appending
     /// it.
-    pub(super) suffix_needed: Vec<u32>,
+    pub(super) suffix_relevant_until: Vec<u32>,
     /// The return of the last [`Action::Mismatch`], if there is one.
-    pub(super) differ_until: Option<u32>,
+    pub(super) last_mismatch: Option<u32>,
     /// For each state, the last invocation of an operation that may need this state, or one derived
     /// from it through swaps and appends.
     pub(super) held_until: Vec<u32>,
     /// For each state, the last invocation of an [`Action::Mismatch`] on it.
-    pub(super) absent_at: Vec<u32>,
+    pub(super) last_mismatch_call: Vec<u32>,
     /// For each endpoint, the earliest return of any write that is invoked after it. A value that
     /// is current at the endpoint has been overwritten by then.
-    pub(super) overwritten: Vec<u32>,
+    pub(super) next_overwrite: Vec<u32>,
 }
 
 /// The only interner namespace that the model needs.
@@ -133,7 +133,7 @@ impl<'a> Values<'a> {
     }
 
     fn state(&self, value: Content<'_>) -> State {
-        self.states.find(VALUES, value).map_or(JUNK, |number| number + 1)
+        self.states.find(VALUES, value).map_or(UNOBSERVED, |number| number + 1)
     }
 
     fn suffix(&self, value: &[u8]) -> u32 {
@@ -149,7 +149,7 @@ enum Status {
     /// The operation completed. For a compare-and-swap, the comparison succeeded.
     Done,
     /// The operation is a compare-and-swap that returned false.
-    Differed,
+    Mismatched,
 }
 
 fn answer(operation: &Operation, horizon: u64) -> Option<Status> {
@@ -157,17 +157,17 @@ fn answer(operation: &Operation, horizon: u64) -> Option<Status> {
         Outcome::Failed(_) => None,
         Outcome::Unknown(_) => Some(Status::Open),
         Outcome::Ok { .. } if operation.returned_seq > horizon => Some(Status::Open),
-        Outcome::Ok { output: Output::Swapped(false), .. } => Some(Status::Differed),
+        Outcome::Ok { output: Output::Swapped(false), .. } => Some(Status::Mismatched),
         Outcome::Ok { .. } => Some(Status::Done),
     }
 }
 
-impl Model {
+impl KeyModel {
     /// Builds the model of one key from its `initial` value and its operations in invocation order.
     ///
     /// The history is cut off at sequence number `horizon`: operations invoked later are ignored,
     /// and operations that returned later are optional.
-    pub(super) fn new(initial: Content<'_>, operations: &[&Operation], horizon: u64) -> Model {
+    pub(super) fn new(initial: Content<'_>, operations: &[&Operation], horizon: u64) -> KeyModel {
         let known: Vec<(&Operation, Status)> = operations
             .iter()
             .filter(|operation| operation.invoked_seq <= horizon)
@@ -184,14 +184,14 @@ impl Model {
             }
         }
         let mut edges = trace_appends(&mut values);
-        let mut model = Model { initial: values.state(initial), ..Model::default() };
+        let mut model = KeyModel { initial: values.state(initial), ..KeyModel::default() };
         model.build_steps(&known, &values);
         let (states, suffixes) = (values.states.len() + 1, values.suffixes.len());
-        settle_appends(&mut model, &mut edges, states, suffixes);
-        model.suffix_needed = vec![0; suffixes];
-        model.build_needs(states, &edges);
-        model.build_held(&edges);
-        model.mark_unnoticed();
+        rewrite_appends(&mut model, &mut edges, states, suffixes);
+        model.suffix_relevant_until = vec![0; suffixes];
+        model.compute_lifetimes(states, &edges);
+        model.compute_hold_bounds(&edges);
+        model.mark_unobservable();
         model
     }
 
@@ -199,12 +199,12 @@ impl Model {
     pub(super) fn apply(&self, action: Action, state: State) -> Option<State> {
         match action {
             Action::Read(seen) => (seen == state).then_some(state),
-            Action::Differ(other) => (other != state).then_some(state),
+            Action::Mismatch(other) => (other != state).then_some(state),
             Action::Write(to) => Some(to),
             Action::Swap(from, to) => (from == state).then_some(to),
             Action::Append(suffix) => {
                 let results = &self.appended[state as usize];
-                Some(results.iter().find(|(by, _)| *by == suffix).map_or(JUNK, |(_, to)| *to))
+                Some(results.iter().find(|(by, _)| *by == suffix).map_or(UNOBSERVED, |(_, to)| *to))
             }
         }
     }
@@ -218,18 +218,18 @@ impl Model {
             if answer != Status::Open {
                 order.push((operation.returned_seq, Endpoint { step, returns: true }));
             }
-            self.steps.push(Step { action, call: 0, deadline: u32::MAX, unnoticed: false });
+            self.steps.push(Step { action, call: 0, deadline: u32::MAX, unobservable: false });
         }
         order.sort_by_key(|(seq, endpoint)| (*seq, endpoint.returns));
         self.endpoints = order.into_iter().map(|(_, endpoint)| endpoint).collect();
-        for (place, endpoint) in self.endpoints.iter().enumerate() {
+        for (pos, endpoint) in self.endpoints.iter().enumerate() {
             let step = &mut self.steps[endpoint.step as usize];
-            *if endpoint.returns { &mut step.deadline } else { &mut step.call } = place as u32;
+            *if endpoint.returns { &mut step.deadline } else { &mut step.call } = pos as u32;
         }
     }
 
-    fn build_needs(&mut self, states: usize, edges: &[Edge]) {
-        self.needed = vec![0; states];
+    fn compute_lifetimes(&mut self, states: usize, edges: &[Edge]) {
+        self.relevant_until = vec![0; states];
         self.appended = vec![Vec::new(); states];
         self.made_by = vec![Vec::new(); states];
         for &(from, suffix, to) in edges {
@@ -239,21 +239,21 @@ impl Model {
         for step in &self.steps {
             let (state, until) = match step.action {
                 Action::Read(state) => (state, step.deadline),
-                Action::Differ(state) => {
-                    self.differ_until = self.differ_until.max(Some(step.deadline));
+                Action::Mismatch(state) => {
+                    self.last_mismatch = self.last_mismatch.max(Some(step.deadline));
                     (state, step.deadline)
                 }
                 Action::Swap(state, _) if step.deadline != u32::MAX => (state, step.deadline),
                 _ => continue,
             };
-            self.needed[state as usize] = self.needed[state as usize].max(until);
+            self.relevant_until[state as usize] = self.relevant_until[state as usize].max(until);
         }
-        self.spread_needs(edges);
+        self.propagate_lifetimes(edges);
     }
 
     /// Propagates lifetimes backward: a state matters as long as any state that an append or an
     /// optional swap can derive from it.
-    fn spread_needs(&mut self, edges: &[Edge]) {
+    fn propagate_lifetimes(&mut self, edges: &[Edge]) {
         let open_swaps: Vec<(State, State)> = self
             .steps
             .iter()
@@ -268,27 +268,27 @@ impl Model {
             spread = false;
             let appends = edges.iter().map(|&(from, _, to)| (from, to));
             for (from, to) in appends.chain(open_swaps.iter().copied()) {
-                let until = self.needed[to as usize];
-                if to != JUNK && self.needed[from as usize] < until {
-                    self.needed[from as usize] = until;
+                let until = self.relevant_until[to as usize];
+                if to != UNOBSERVED && self.relevant_until[from as usize] < until {
+                    self.relevant_until[from as usize] = until;
                     spread = true;
                 }
             }
         }
         for &(_, suffix, to) in edges {
-            let until = &mut self.suffix_needed[suffix as usize];
-            *until = (*until).max(self.needed[to as usize]);
+            let until = &mut self.suffix_relevant_until[suffix as usize];
+            *until = (*until).max(self.relevant_until[to as usize]);
         }
     }
 
     /// Computes `held_until`, `last_mismatch_call` and `next_overwrite`.
-    fn build_held(&mut self, edges: &[Edge]) {
-        let states = self.needed.len();
+    fn compute_hold_bounds(&mut self, edges: &[Edge]) {
+        let states = self.relevant_until.len();
         self.held_until = vec![0; states];
-        self.absent_at = vec![0; states];
-        self.overwritten = vec![u32::MAX; self.endpoints.len()];
+        self.last_mismatch_call = vec![0; states];
+        self.next_overwrite = vec![u32::MAX; self.endpoints.len()];
         let mut made_of: Vec<Vec<State>> = vec![Vec::new(); states];
-        let mut appended_at = vec![0; self.suffix_needed.len()];
+        let mut appended_at = vec![0; self.suffix_relevant_until.len()];
         for step in &self.steps {
             let held = &mut self.held_until;
             let mut hold = |state: State| {
@@ -301,8 +301,8 @@ impl Model {
                     made_of[to as usize].push(from);
                 }
                 Action::Append(suffix) => appended_at[suffix as usize] = step.call,
-                Action::Differ(state) => {
-                    let at = &mut self.absent_at[state as usize];
+                Action::Mismatch(state) => {
+                    let at = &mut self.last_mismatch_call[state as usize];
                     *at = (*at).max(step.call);
                 }
                 Action::Write(_) => {}
@@ -313,11 +313,11 @@ impl Model {
             *held = (*held).max(appended_at[suffix as usize]);
             made_of[to as usize].push(from);
         }
-        self.spread_held(&made_of);
+        self.propagate_held_until(&made_of);
         let mut first = u32::MAX;
-        for place in (0..self.endpoints.len()).rev() {
-            self.overwritten[place] = first;
-            let endpoint = self.endpoints[place];
+        for pos in (0..self.endpoints.len()).rev() {
+            self.next_overwrite[pos] = first;
+            let endpoint = self.endpoints[pos];
             let step = self.steps[endpoint.step as usize];
             if !endpoint.returns && matches!(step.action, Action::Write(_)) {
                 first = first.min(step.deadline);
@@ -326,7 +326,7 @@ impl Model {
     }
 
     /// Propagates `held_until` from each state to the states that it can be derived from.
-    fn spread_held(&mut self, made_of: &[Vec<State>]) {
+    fn propagate_held_until(&mut self, made_of: &[Vec<State>]) {
         let mut order: Vec<State> = (0..self.held_until.len() as State).collect();
         order.sort_by_key(|&state| std::cmp::Reverse(self.held_until[state as usize]));
         let mut visited = vec![false; order.len()];
@@ -335,7 +335,7 @@ impl Model {
             let until = self.held_until[state as usize];
             work.push(state);
             while let Some(state) = work.pop() {
-                if state == JUNK || std::mem::replace(&mut visited[state as usize], true) {
+                if state == UNOBSERVED || std::mem::replace(&mut visited[state as usize], true) {
                     continue;
                 }
                 self.held_until[state as usize] = until;
@@ -346,16 +346,16 @@ impl Model {
 
     /// Marks the optional operations that can't affect any response. If the history contains a
     /// mismatch, none qualify, because any write might be what caused it.
-    fn mark_unnoticed(&mut self) {
-        if self.differ_until.is_some() {
+    fn mark_unobservable(&mut self) {
+        if self.last_mismatch.is_some() {
             return;
         }
         for step in &mut self.steps {
-            step.unnoticed = step.deadline == u32::MAX
+            step.unobservable = step.deadline == u32::MAX
                 && match step.action {
-                    Action::Read(_) | Action::Differ(_) => true,
-                    Action::Write(to) | Action::Swap(_, to) => to == JUNK,
-                    Action::Append(suffix) => self.suffix_needed[suffix as usize] == 0,
+                    Action::Read(_) | Action::Mismatch(_) => true,
+                    Action::Write(to) | Action::Swap(_, to) => to == UNOBSERVED,
+                    Action::Append(suffix) => self.suffix_relevant_until[suffix as usize] == 0,
                 };
         }
     }
@@ -373,7 +373,7 @@ fn action(operation: &Operation, answer: Status, values: &Values<'_>) -> Option<
     };
     let Some(from) = expected else { return Some(Action::Write(values.state(to))) };
     match answer {
-        Status::Differed => Some(Action::Differ(values.state(from))),
+        Status::Mismatched => Some(Action::Mismatch(values.state(from))),
         Status::Done if from == to => Some(Action::Read(values.state(from))),
         Status::Open if from == to => None,
         _ => Some(Action::Swap(values.state(from), values.state(to))),
@@ -392,11 +392,11 @@ fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
     lengths.sort_unstable();
     lengths.dedup();
     let mut edges = Vec::new();
-    let mut place = 0;
-    while !lengths.is_empty() && place < values.states.len() {
-        let result = place as State + 1;
-        let seen = values.states.get(place as u32);
-        place += 1;
+    let mut pos = 0;
+    while !lengths.is_empty() && pos < values.states.len() {
+        let result = pos as State + 1;
+        let seen = values.states.get(pos as u32);
+        pos += 1;
         let Some(bytes) = seen else { continue };
         for &length in lengths.iter().take_while(|&&length| length <= bytes.len()) {
             let (front, back) = bytes.split_at(bytes.len() - length);
@@ -428,11 +428,11 @@ struct Origin {
 /// * An append without any edge becomes a write of [`UNOBSERVED`].
 /// * An append becomes a swap if its suffix is unique and has a single edge, and that edge is the
 ///   only way to reach a state that the key must have held.
-fn settle_appends(model: &mut Model, edges: &mut Vec<Edge>, states: usize, suffixes: usize) {
+fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, suffixes: usize) {
     if suffixes == 0 {
         return;
     }
-    let origins = drop_dead(model, edges, states);
+    let origins = drop_unreachable(model, edges, states);
     let mut asked = vec![0u32; suffixes];
     let mut edge_count = vec![0u32; suffixes];
     let mut edge_of = vec![0u32; suffixes];
@@ -441,13 +441,13 @@ fn settle_appends(model: &mut Model, edges: &mut Vec<Edge>, states: usize, suffi
             asked[suffix as usize] += 1;
         }
     }
-    for (place, &(_, suffix, _)) in edges.iter().enumerate() {
+    for (pos, &(_, suffix, _)) in edges.iter().enumerate() {
         edge_count[suffix as usize] += 1;
-        edge_of[suffix as usize] = place as u32;
+        edge_of[suffix as usize] = pos as u32;
     }
-    let seen = must_be_seen(model, edges, &origins);
-    let is_settled = |suffix: u32| {
-        let to = edges.get(edge_of[suffix as usize] as usize).map_or(JUNK, |edge| edge.2);
+    let seen = required_states(model, edges, &origins);
+    let is_rewritable = |suffix: u32| {
+        let to = edges.get(edge_of[suffix as usize] as usize).map_or(UNOBSERVED, |edge| edge.2);
         let origin = &origins[to as usize];
         asked[suffix as usize] == 1
             && edge_count[suffix as usize] == 1
@@ -458,18 +458,18 @@ fn settle_appends(model: &mut Model, edges: &mut Vec<Edge>, states: usize, suffi
     for step in &mut model.steps {
         let Action::Append(suffix) = step.action else { continue };
         if edge_count[suffix as usize] == 0 {
-            step.action = Action::Write(JUNK);
-        } else if is_settled(suffix) {
+            step.action = Action::Write(UNOBSERVED);
+        } else if is_rewritable(suffix) {
             let (from, _, to) = edges[edge_of[suffix as usize] as usize];
             step.action = if from == to { Action::Read(from) } else { Action::Swap(from, to) };
         }
     }
-    let settled: Vec<bool> = (0..suffixes as u32).map(is_settled).collect();
+    let settled: Vec<bool> = (0..suffixes as u32).map(is_rewritable).collect();
     edges.retain(|&(_, suffix, _)| !settled[suffix as usize]);
 }
 
 /// Removes the edges whose source state is unreachable, and returns the origins of every state.
-fn drop_dead(model: &Model, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin> {
+fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin> {
     let mut origins = vec![Origin::default(); states];
     origins[model.initial as usize].direct += 1;
     for step in &model.steps {
@@ -491,15 +491,15 @@ fn drop_dead(model: &Model, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin>
         }
     }
     edges.retain(|&(from, _, _)| alive[from as usize]);
-    for (place, &(_, _, to)) in edges.iter().enumerate() {
-        origins[to as usize].edges.push(place as u32);
+    for (pos, &(_, _, to)) in edges.iter().enumerate() {
+        origins[to as usize].edges.push(pos as u32);
     }
     origins
 }
 
 /// Marks the states that the key must have held: those that completed operations observed or
 /// swapped, and those on the only path to such a state.
-fn must_be_seen(model: &Model, edges: &[Edge], origins: &[Origin]) -> Vec<bool> {
+fn required_states(model: &KeyModel, edges: &[Edge], origins: &[Origin]) -> Vec<bool> {
     let mut seen = vec![false; origins.len()];
     let mut work: Vec<State> = Vec::new();
     for step in &model.steps {

@@ -16,11 +16,11 @@ use std::collections::BTreeSet;
 
 use squall_system::{OpKind, Value};
 
-use super::limits::{Budget, SearchResult, Watch};
+use super::limits::{Budget, Progress, SearchResult};
 use crate::{Operation, Outcome};
 
 /// The number of configurations between calls to the progress callback.
-const WATCH_EVERY: u64 = 1 << 12;
+const REPORT_EVERY: u64 = 1 << 12;
 
 /// The estimated fixed size of a memo entry, in bytes.
 const TRIED_BYTES: u64 = 96;
@@ -32,7 +32,7 @@ pub(super) fn is_object(operations: &[&Operation]) -> bool {
 
 /// The partial linearization that got furthest through the history.
 #[derive(Debug, Default)]
-pub(super) struct Longest {
+pub(super) struct LongestOrder {
     /// Indexes of the linearized operations, in order.
     pub(super) order: Vec<usize>,
     /// The sequence number of the earliest return among the operations that `order` lacks.
@@ -44,25 +44,25 @@ pub(super) fn search(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     budget: &mut Budget,
-    watch: &mut Watch<'_>,
-) -> (SearchResult, Longest) {
-    let says_something = |place: &usize| !is_idle(operations[*place]);
+    progress: &mut Progress<'_>,
+) -> (SearchResult, LongestOrder) {
+    let is_relevant = |pos: &usize| !is_irrelevant(operations[*pos]);
     let mut search = Search {
         operations,
-        left: (0..operations.len()).filter(says_something).collect(),
-        held: initial.map(Value::copy_from_slice),
+        remaining: (0..operations.len()).filter(is_relevant).collect(),
+        state: initial.map(Value::copy_from_slice),
         order: Vec::new(),
         tried: BTreeSet::new(),
         bytes: 0,
-        longest: Longest::default(),
+        longest: LongestOrder::default(),
     };
-    let answer = search.run(budget, watch);
-    (answer, search.longest)
+    let result = search.run(budget, progress);
+    (result, search.longest)
 }
 
 /// Returns whether the search can ignore an operation because it failed or is a read without a
 /// response.
-fn is_idle(operation: &Operation) -> bool {
+fn is_irrelevant(operation: &Operation) -> bool {
     match operation.outcome {
         Outcome::Ok { .. } => false,
         Outcome::Failed(_) => true,
@@ -77,63 +77,63 @@ type Tried = (usize, Vec<usize>, Option<Value>);
 struct Search<'a> {
     operations: &'a [&'a Operation],
     /// Indexes of the operations that haven't been linearized.
-    left: BTreeSet<usize>,
-    held: Option<Value>,
+    remaining: BTreeSet<usize>,
+    state: Option<Value>,
     order: Vec<usize>,
     tried: BTreeSet<Tried>,
     bytes: u64,
-    longest: Longest,
+    longest: LongestOrder,
 }
 
 /// A level of the backtracking stack: the untried candidates, and the values to restore when
 /// leaving it.
 #[derive(Default)]
-struct Step {
+struct Frame {
     choices: Vec<usize>,
     /// The object's state before the operation that led here.
-    held: Option<Value>,
+    state: Option<Value>,
     /// The highest linearized index before the operation that led here.
     last: usize,
 }
 
 impl Search<'_> {
-    fn run(&mut self, budget: &mut Budget, watch: &mut Watch<'_>) -> SearchResult {
+    fn run(&mut self, budget: &mut Budget, progress: &mut Progress<'_>) -> SearchResult {
         let Some(choices) = self.choices() else { return SearchResult::Yes };
-        let mut steps = vec![Step { choices, ..Step::default() }];
+        let mut frames = vec![Frame { choices, ..Frame::default() }];
         let mut last = 0;
-        while let Some(step) = steps.last_mut() {
-            let Some(next) = step.choices.pop() else {
-                let step = steps.pop().expect("the stack is not empty");
-                if let Some(place) = self.order.pop() {
-                    self.left.insert(place);
-                    (self.held, last) = (step.held, step.last);
+        while let Some(frame) = frames.last_mut() {
+            let Some(next) = frame.choices.pop() else {
+                let frame = frames.pop().expect("the stack is not empty");
+                if let Some(pos) = self.order.pop() {
+                    self.remaining.insert(pos);
+                    (self.state, last) = (frame.state, frame.last);
                 }
                 continue;
             };
             if budget.configurations == 0 {
-                return SearchResult::Spent;
+                return SearchResult::OutOfBudget;
             }
             budget.configurations -= 1;
-            if budget.configurations.is_multiple_of(WATCH_EVERY)
-                && !watch(self.order.len() as u64, self.operations.len() as u64)
+            if budget.configurations.is_multiple_of(REPORT_EVERY)
+                && !progress(self.order.len() as u64, self.operations.len() as u64)
             {
-                return SearchResult::Stopped;
+                return SearchResult::Cancelled;
             }
             if self.bytes > budget.bytes {
-                return SearchResult::Full;
+                return SearchResult::OutOfMemory;
             }
-            let Some(after) = self.operations[next].apply(self.held.as_ref(), true) else {
+            let Some(after) = self.operations[next].apply(self.state.as_ref(), true) else {
                 continue;
             };
-            self.left.remove(&next);
+            self.remaining.remove(&next);
             if !self.is_new(last.max(next), &after) {
-                self.left.insert(next);
+                self.remaining.insert(next);
                 continue;
             }
             self.order.push(next);
-            let held = std::mem::replace(&mut self.held, after);
+            let state = std::mem::replace(&mut self.state, after);
             let Some(choices) = self.choices() else { return SearchResult::Yes };
-            steps.push(Step { choices, held, last });
+            frames.push(Frame { choices, state, last });
             last = last.max(next);
         }
         SearchResult::No
@@ -145,36 +145,36 @@ impl Search<'_> {
     fn choices(&mut self) -> Option<Vec<usize>> {
         let mut returns = u64::MAX;
         let mut choices = Vec::new();
-        for &place in &self.left {
-            let operation = self.operations[place];
+        for &pos in &self.remaining {
+            let operation = self.operations[pos];
             if operation.invoked_seq > returns {
                 break;
             }
             returns = returns.min(operation.returned_seq);
-            choices.push(place);
+            choices.push(pos);
         }
         if returns == u64::MAX {
             return None;
         }
         if returns > self.longest.blocked_at {
-            self.longest = Longest { order: self.order.clone(), blocked_at: returns };
+            self.longest = LongestOrder { order: self.order.clone(), blocked_at: returns };
         }
-        choices.sort_by_key(|place| std::cmp::Reverse(likelihood(self.operations[*place])));
+        choices.sort_by_key(|pos| std::cmp::Reverse(priority(self.operations[*pos])));
         Some(choices)
     }
 
     /// Records the current configuration, and returns whether it is new.
-    fn is_new(&mut self, last: usize, held: &Option<Value>) -> bool {
-        let before: Vec<usize> = self.left.range(..last).copied().collect();
+    fn is_new(&mut self, last: usize, state: &Option<Value>) -> bool {
+        let before: Vec<usize> = self.remaining.range(..last).copied().collect();
         self.bytes += TRIED_BYTES + 8 * before.len() as u64;
-        self.bytes += held.as_ref().map_or(0, |held| held.len() as u64);
-        self.tried.insert((last, before, held.clone()))
+        self.bytes += state.as_ref().map_or(0, |state| state.len() as u64);
+        self.tried.insert((last, before, state.clone()))
     }
 }
 
 /// Returns the sort key for trying candidates: completed operations first, by log index and then by
 /// return, followed by optional ones.
-fn likelihood(operation: &Operation) -> (bool, u64, bool, u64) {
+fn priority(operation: &Operation) -> (bool, u64, bool, u64) {
     match operation.outcome {
         Outcome::Ok { index, .. } => (false, index, operation.op.is_read(), operation.returned_seq),
         _ => (true, 0, false, operation.invoked_seq),

@@ -31,12 +31,12 @@ use squall_system::{Change, Output};
 
 use super::claim::Claim;
 use super::effects::{contains, expected_by, made};
-use super::subhistory::{self, Part};
+use super::subhistory::{self, Subhistory};
 use super::{anomaly, zones};
 use crate::{Operation, Outcome};
 
 /// Limits the total size of all candidates that shrinking checks, in operations.
-const LOOKED_AT_MAX: usize = 2_000_000;
+const SHRINK_BUDGET: usize = 2_000_000;
 
 /// The maximum number of operations in a guessed counterexample.
 const GUESS_MAX: usize = 12;
@@ -46,82 +46,87 @@ const SMALL: usize = 4;
 
 /// With more distinct observed values than this, appends are kept without searching the values for
 /// their suffixes.
-const ANSWERS_MAX: usize = 200;
+const DISTINCT_VALUES_MAX: usize = 200;
 
 /// Returns a small non-linearizable subhistory of `operations`, which must be non-linearizable and
 /// in invocation order.
 pub(super) fn counterexample<'a>(
     initial: Option<&'a [u8]>,
     operations: &[&'a Operation],
-) -> Part<'a> {
-    let mut part = Part { operations: operations.to_vec(), horizon: u64::MAX, initial, start: 0 };
-    cut_the_end(&mut part);
+) -> Subhistory<'a> {
+    let mut part =
+        Subhistory { operations: operations.to_vec(), horizon: u64::MAX, initial, start: 0 };
+    truncate_to_first_failure(&mut part);
     let whole = part.clone();
     if let Some(guess) = guess(&part) {
         part = guess;
     } else if let Some(operations) = zones::conflict(initial, &part.operations, part.horizon) {
-        let smaller = Part { operations, ..part.clone() };
+        let smaller = Subhistory { operations, ..part.clone() };
         if smaller.is_broken() {
             part = smaller;
         }
     }
-    leave_out(&mut part);
+    minimize(&mut part);
     if part.operations.len() > SMALL
-        && let Some(mut window) = subhistory::narrow(&whole)
+        && let Some(mut window) = subhistory::shortest_window(&whole)
     {
-        leave_out(&mut window);
-        let kind = |part: &Part<'a>| anomaly::claim(part, operations).kind();
+        minimize(&mut window);
+        let kind = |part: &Subhistory<'a>| anomaly::claim(part, operations).kind();
         let is_smaller = window.operations.len() < part.operations.len();
         if is_smaller && (part.operations.len() > GUESS_MAX || kind(&window) == kind(&part)) {
             part = window;
         }
     }
-    around(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
+    with_witnesses(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
 }
 
 /// Looks for an equivalent counterexample that contains all witnesses of `claim`. Returns `None` if
 /// `part` already contains them or none is found.
-fn around<'a>(part: &Part<'a>, claim: &Claim, operations: &[&'a Operation]) -> Option<Part<'a>> {
-    let holds_all = |part: &Part<'_>| {
+fn with_witnesses<'a>(
+    part: &Subhistory<'a>,
+    claim: &Claim,
+    operations: &[&'a Operation],
+) -> Option<Subhistory<'a>> {
+    let holds_all = |part: &Subhistory<'_>| {
         let mut witnesses = claim.witnesses().into_iter();
         witnesses.all(|o| matches!(o.outcome, Outcome::Failed(_)) || part.contains(o))
     };
     if holds_all(part) {
         return None;
     }
-    let mut whole = Part { operations: operations.to_vec(), start: 0, ..*part };
+    let mut whole = Subhistory { operations: operations.to_vec(), start: 0, ..*part };
     whole.operations.retain(|operation| operation.invoked_seq <= part.horizon);
     let witnesses = claim.witnesses();
     let named = |o: &&&Operation| witnesses.iter().any(|witness| witness.id == o.id);
     let seed = whole.operations.iter().filter(named).copied().chain([part.last()]).collect();
-    let around = noticed_together(&whole, seed)?;
-    let mut other = Part { operations: around, ..whole };
+    let with_witnesses = with_dependencies(&whole, seed)?;
+    let mut other = Subhistory { operations: with_witnesses, ..whole };
     if !other.is_broken() {
         return None;
     }
-    leave_out(&mut other);
+    minimize(&mut other);
     let is_same = anomaly::claim(&other, operations).kind() == claim.kind();
     (is_same && holds_all(&other)).then_some(other)
 }
 
 /// Removes operations by delta debugging, until no single one can be removed or the budget runs
 /// out.
-fn leave_out(part: &mut Part<'_>) {
-    let mut looked_at = 0;
+fn minimize(part: &mut Subhistory<'_>) {
+    let mut work_done = 0;
     let mut chunk = part.operations.len().div_ceil(2);
-    while chunk > 0 && looked_at < LOOKED_AT_MAX {
+    while chunk > 0 && work_done < SHRINK_BUDGET {
         let mut shrunk = false;
         let mut end = part.operations.len();
-        while end > 0 && looked_at < LOOKED_AT_MAX {
+        while end > 0 && work_done < SHRINK_BUDGET {
             let start = end.saturating_sub(chunk);
-            looked_at += part.operations.len();
-            let places: Vec<usize> = (start..end).collect();
-            if try_remove(part, &places) {
+            work_done += part.operations.len();
+            let positions: Vec<usize> = (start..end).collect();
+            if try_remove(part, &positions) {
                 shrunk = true;
             } else if chunk == 1 {
-                looked_at += part.operations.len();
-                let places = with_what_rests_on(part, start);
-                shrunk |= places.len() > 1 && try_remove(part, &places);
+                work_done += part.operations.len();
+                let positions = with_dependents(part, start);
+                shrunk |= positions.len() > 1 && try_remove(part, &positions);
             }
             end = start.min(part.operations.len());
         }
@@ -134,14 +139,14 @@ fn leave_out(part: &mut Part<'_>) {
 
 /// Tries small candidates that consist of the last response, one other operation, and the writes
 /// that these depend on.
-fn guess<'a>(part: &Part<'a>) -> Option<Part<'a>> {
+fn guess<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
     let last = part.operations.iter().find(|o| o.returned_seq == part.horizon)?;
     let suspects = part.operations.iter().rev().filter(|o| o.id != last.id);
-    let suspects_max = LOOKED_AT_MAX * 4 / part.operations.len();
+    let suspects_max = SHRINK_BUDGET * 4 / part.operations.len();
     for suspect in suspects.take(suspects_max) {
         let seed = vec![*last, *suspect];
-        let Some(operations) = noticed_together(part, seed) else { continue };
-        let guess = Part { operations, ..*part };
+        let Some(operations) = with_dependencies(part, seed) else { continue };
+        let guess = Subhistory { operations, ..*part };
         if guess.is_broken() {
             return Some(guess);
         }
@@ -151,16 +156,16 @@ fn guess<'a>(part: &Part<'a>) -> Option<Part<'a>> {
 
 /// Extends `chosen` with every write that its operations may have observed, transitively. Returns
 /// `None` if the result exceeds [`GUESS_MAX`].
-fn noticed_together<'a>(
-    part: &Part<'a>,
+fn with_dependencies<'a>(
+    part: &Subhistory<'a>,
     mut chosen: Vec<&'a Operation>,
 ) -> Option<Vec<&'a Operation>> {
     loop {
-        let answers = Answers::of(&chosen, part.horizon);
+        let observations = Observations::of(&chosen, part.horizon);
         let size = chosen.len();
         for &operation in &part.operations {
             let is_new = || chosen.iter().all(|other| other.id != operation.id);
-            if answers.may_depend_on(operation) && is_new() {
+            if observations.may_depend_on(operation) && is_new() {
                 chosen.push(operation);
                 if chosen.len() > GUESS_MAX {
                     return None;
@@ -175,7 +180,7 @@ fn noticed_together<'a>(
 }
 
 /// Truncates `part` to its shortest prefix that is provably not linearizable.
-fn cut_the_end(part: &mut Part<'_>) {
+fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX).collect();
     returns.sort_unstable();
@@ -183,7 +188,7 @@ fn cut_the_end(part: &mut Part<'_>) {
     while low < high {
         let middle = usize::midpoint(low, high);
         let earlier =
-            Part { operations: part.operations.clone(), horizon: returns[middle], ..*part };
+            Subhistory { operations: part.operations.clone(), horizon: returns[middle], ..*part };
         if earlier.is_broken() {
             high = middle;
         } else {
@@ -198,18 +203,18 @@ fn cut_the_end(part: &mut Part<'_>) {
 
 /// Returns `pos` together with the positions of all operations that observed its value,
 /// transitively.
-fn with_what_rests_on(part: &Part<'_>, place: usize) -> Vec<usize> {
-    let mut chosen: BTreeSet<usize> = [place].into();
-    let mut left = vec![place];
-    while let Some(place) = left.pop() {
-        let Change::Set(made) = part.operations[place].op.change() else { continue };
+fn with_dependents(part: &Subhistory<'_>, pos: usize) -> Vec<usize> {
+    let mut chosen: BTreeSet<usize> = [pos].into();
+    let mut left = vec![pos];
+    while let Some(pos) = left.pop() {
+        let Change::Set(made) = part.operations[pos].op.change() else { continue };
         let made = made.map(|value| &value[..]);
         for (other, operation) in part.operations.iter().enumerate() {
-            let is_noticed = matches!(
-                noticed_by(operation, part.horizon),
+            let observes = matches!(
+                observation(operation, part.horizon),
                 Observation::Value(value) if value == made
             );
-            if is_noticed && chosen.insert(other) {
+            if observes && chosen.insert(other) {
                 left.push(other);
             }
         }
@@ -219,39 +224,39 @@ fn with_what_rests_on(part: &Part<'_>, place: usize) -> Vec<usize> {
 
 /// Returns `part` without the operations at `positions`, except for those that a remaining response
 /// may depend on.
-fn without<'a>(part: &Part<'a>, places: &[usize]) -> Part<'a> {
-    let is_chosen = |place: &usize| places.binary_search(place).is_ok();
-    let (left_out, stay): (Vec<usize>, Vec<usize>) =
-        (0..part.operations.len()).partition(is_chosen);
-    let at = |places: Vec<usize>| places.into_iter().map(|place| part.operations[place]).collect();
-    let mut left_out: Vec<&Operation> = at(left_out);
+fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
+    let is_chosen = |pos: &usize| positions.binary_search(pos).is_ok();
+    let (removed, stay): (Vec<usize>, Vec<usize>) = (0..part.operations.len()).partition(is_chosen);
+    let at =
+        |positions: Vec<usize>| positions.into_iter().map(|pos| part.operations[pos]).collect();
+    let mut removed: Vec<&Operation> = at(removed);
     let mut operations: Vec<&Operation> = at(stay);
     loop {
-        let answers = Answers::of(&operations, part.horizon);
-        let before = left_out.len();
-        left_out.retain(|operation| {
-            let stays = answers.may_depend_on(operation);
+        let observations = Observations::of(&operations, part.horizon);
+        let before = removed.len();
+        removed.retain(|operation| {
+            let stays = observations.may_depend_on(operation);
             if stays {
                 operations.push(operation);
             }
             !stays
         });
-        if left_out.len() == before {
+        if removed.len() == before {
             break;
         }
     }
     operations.sort_by_key(|operation| operation.invoked_seq);
-    Part { operations, ..*part }
+    Subhistory { operations, ..*part }
 }
 
 /// A summary of what a set of operations observed, used to decide which other operations can be
 /// removed safely.
-struct Answers<'a> {
+struct Observations<'a> {
     /// Each value that was read or expected, with the earliest invocation of an operation that did
     /// so.
     values: BTreeMap<Option<&'a [u8]>, u64>,
     /// Whether a compare-and-swap returned false. Any write may have caused that.
-    absence: bool,
+    has_mismatch: bool,
     /// Whether the set contains an append, so that a write may be observed as the prefix of a
     /// value.
     appends: bool,
@@ -260,11 +265,11 @@ struct Answers<'a> {
     overwrites: Overwrites<'a>,
 }
 
-impl<'a> Answers<'a> {
+impl<'a> Observations<'a> {
     fn of(operations: &[&'a Operation], horizon: u64) -> Self {
-        let mut answers = Answers {
+        let mut observations = Observations {
             values: BTreeMap::new(),
-            absence: false,
+            has_mismatch: false,
             appends: false,
             written: BTreeSet::new(),
             overwrites: Overwrites::of(operations, horizon),
@@ -272,21 +277,21 @@ impl<'a> Answers<'a> {
         for operation in operations {
             match operation.op.change() {
                 Change::Keep => {}
-                Change::Append(_) => answers.appends = true,
+                Change::Append(_) => observations.appends = true,
                 Change::Set(value) => {
-                    answers.written.insert(value.map(|value| &value[..]));
+                    observations.written.insert(value.map(|value| &value[..]));
                 }
             }
-            match noticed_by(operation, horizon) {
+            match observation(operation, horizon) {
                 Observation::Nothing => {}
-                Observation::Absence => answers.absence = true,
+                Observation::Mismatch => observations.has_mismatch = true,
                 Observation::Value(value) => {
-                    let first = answers.values.entry(value).or_insert(u64::MAX);
+                    let first = observations.values.entry(value).or_insert(u64::MAX);
                     *first = (*first).min(operation.invoked_seq);
                 }
             }
         }
-        answers
+        observations
     }
 
     /// Returns whether an observer of `value` may have got it from `write`. That is ruled out only
@@ -302,14 +307,14 @@ impl<'a> Answers<'a> {
         if is_without_effect(operation) {
             return false;
         }
-        if self.absence {
+        if self.has_mismatch {
             return true;
         }
         match operation.op.change() {
             Change::Keep => false,
             Change::Append(end) => {
                 let shows = |seen: &Option<&[u8]>| seen.is_some_and(|seen| contains(seen, end));
-                self.values.len() > ANSWERS_MAX || self.values.keys().any(shows)
+                self.values.len() > DISTINCT_VALUES_MAX || self.values.keys().any(shows)
             }
             Change::Set(None) if self.appends => !self.values.is_empty(),
             Change::Set(Some(value)) if self.appends => {
@@ -361,8 +366,8 @@ impl<'a> Overwrites<'a> {
     /// Returns whether a write of something other than `value` was invoked after `returned` and
     /// completed before `before`.
     fn hides(&self, returned: u64, value: Option<&[u8]>, before: u64) -> bool {
-        let place = self.returns.partition_point(|&other| other < before);
-        let Some(latest) = place.checked_sub(1).map(|place| self.latest[place]) else {
+        let pos = self.returns.partition_point(|&other| other < before);
+        let Some(latest) = pos.checked_sub(1).map(|pos| self.latest[pos]) else {
             return false;
         };
         latest.iter().any(|&(call, other)| call > 0 && other != value && call - 1 > returned)
@@ -382,31 +387,31 @@ fn is_without_effect(operation: &Operation) -> bool {
 enum Observation<'a> {
     Nothing,
     /// The key differed from an expected value.
-    Absence,
+    Mismatch,
     Value(Option<&'a [u8]>),
 }
 
 /// Returns what `operation` observed, or may have observed, up to `horizon`.
-fn noticed_by(operation: &Operation, horizon: u64) -> Observation<'_> {
-    let is_over = operation.returned_seq <= horizon;
+fn observation(operation: &Operation, horizon: u64) -> Observation<'_> {
+    let has_returned = operation.returned_seq <= horizon;
     match &operation.outcome {
         Outcome::Failed(_) => Observation::Nothing,
-        Outcome::Ok { output: Output::Value(seen), .. } if is_over => {
+        Outcome::Ok { output: Output::Value(seen), .. } if has_returned => {
             Observation::Value(seen.as_deref())
         }
-        Outcome::Ok { output: Output::Swapped(false), .. } if is_over => Observation::Absence,
+        Outcome::Ok { output: Output::Swapped(false), .. } if has_returned => Observation::Mismatch,
         _ => expected_by(&operation.op).map_or(Observation::Nothing, Observation::Value),
     }
 }
 
 /// Removes those of the operations at `positions` that can be removed safely, provided that the
 /// rest is still not linearizable. Returns whether anything was removed.
-fn try_remove(part: &mut Part<'_>, places: &[usize]) -> bool {
-    let smaller = without(part, places);
+fn try_remove(part: &mut Subhistory<'_>, positions: &[usize]) -> bool {
+    let smaller = without(part, positions);
     let is_shorter = smaller.operations.len() < part.operations.len();
-    let leaves_out = is_shorter && smaller.is_broken();
-    if leaves_out {
+    let is_removable = is_shorter && smaller.is_broken();
+    if is_removable {
         *part = smaller;
     }
-    leaves_out
+    is_removable
 }

@@ -10,10 +10,10 @@
 //! alternate, the total work stays within a small factor (about four) of what the faster one needs
 //! alone. A search that runs out of memory or slots drops out, and the other continues.
 
-use super::depth::Depth;
-use super::frontier::Search;
-use super::limits::{BYTES_MAX, Bounds, Budget, Method, SearchResult, Watch};
-use super::model::Model;
+use super::depth::DepthFirstSearch;
+use super::frontier::FrontierSearch;
+use super::limits::{BYTES_MAX, Bounds, Budget, Method, Progress, SearchResult};
+use super::model::KeyModel;
 use super::zones::{self, KeyDecision};
 use crate::Operation;
 
@@ -24,46 +24,46 @@ const FIRST_TURN_PER_ENDPOINT: u64 = 128;
 /// Runs the searches that `method` enables in alternating turns, and charges their work to
 /// `budget`.
 fn search(
-    model: &Model,
+    model: &KeyModel,
     budget: &mut Budget,
     method: Method,
-    watch: &mut Watch<'_>,
+    progress: &mut Progress<'_>,
 ) -> SearchResult {
-    if !watch(0, model.endpoints.len() as u64) {
-        return SearchResult::Stopped;
+    if !progress(0, model.endpoints.len() as u64) {
+        return SearchResult::Cancelled;
     }
-    let mut frontier = method.has_frontier().then(|| Search::new(model));
-    let mut depth: Option<Depth<'_>> = None;
-    let mut can_go_deep = method.has_depth();
+    let mut frontier = method.has_frontier().then(|| FrontierSearch::new(model));
+    let mut depth: Option<DepthFirstSearch<'_>> = None;
+    let mut depth_enabled = method.has_depth();
     let mut turn = FIRST_TURN + FIRST_TURN_PER_ENDPOINT * model.endpoints.len() as u64;
     while budget.configurations > 0 {
         let mut is_steady = false;
         if let Some(search) = &mut frontier {
-            match take_turn(search, turn, budget, watch) {
+            match take_turn(search, turn, budget, progress) {
                 Ok(steady) => is_steady = steady,
-                Err(SearchResult::TooOpen | SearchResult::Full) => frontier = None,
-                Err(answer) => return answer,
+                Err(SearchResult::OutOfSlots | SearchResult::OutOfMemory) => frontier = None,
+                Err(result) => return result,
             }
         }
-        if can_go_deep && !is_steady {
-            let held = frontier.as_ref().map_or(0, Search::bytes);
-            let search = depth.get_or_insert_with(|| Depth::new(model));
-            let bytes = budget.bytes.saturating_sub(held);
+        if depth_enabled && !is_steady {
+            let frontier_bytes = frontier.as_ref().map_or(0, FrontierSearch::bytes);
+            let search = depth.get_or_insert_with(|| DepthFirstSearch::new(model));
+            let bytes = budget.bytes.saturating_sub(frontier_bytes);
             let bounds = Bounds { cost: turn.min(budget.configurations), bytes };
-            let answer = search.run(bounds, watch);
+            let result = search.run(bounds, progress);
             budget.spend(search.cost());
-            match answer {
-                Some(SearchResult::Full) => (depth, can_go_deep) = (None, false),
-                Some(answer) => return answer,
+            match result {
+                Some(SearchResult::OutOfMemory) => (depth, depth_enabled) = (None, false),
+                Some(result) => return result,
                 None => {}
             }
         }
-        if frontier.is_none() && !can_go_deep {
-            return SearchResult::Full;
+        if frontier.is_none() && !depth_enabled {
+            return SearchResult::OutOfMemory;
         }
         turn = turn.saturating_mul(2);
     }
-    SearchResult::Spent
+    SearchResult::OutOfBudget
 }
 
 /// Runs the frontier search for one turn. Returns whether its progress was steady, meaning that the
@@ -73,37 +73,37 @@ fn search(
 ///
 /// Returns the search's result if it finished or gave up during the turn.
 fn take_turn(
-    search: &mut Search<'_>,
+    search: &mut FrontierSearch<'_>,
     turn: u64,
     budget: &mut Budget,
-    watch: &mut Watch<'_>,
+    progress: &mut Progress<'_>,
 ) -> Result<bool, SearchResult> {
-    let mut explained = [0; 2];
-    for explained in &mut explained {
+    let mut processed = [0; 2];
+    for processed in &mut processed {
         let before = search.done();
         let bounds = Bounds { cost: (turn / 2).min(budget.configurations), bytes: budget.bytes };
-        let answer = search.run(bounds, watch);
+        let result = search.run(bounds, progress);
         budget.spend(search.cost());
-        if let Some(answer) = answer {
-            return Err(answer);
+        if let Some(result) = result {
+            return Err(result);
         }
-        *explained = search.done() - before;
+        *processed = search.done() - before;
     }
-    Ok(explained[1] * 2 >= explained[0])
+    Ok(processed[1] * 2 >= processed[0])
 }
 
 /// Decides a key with the zone test if possible, and with the searches otherwise.
 pub(super) fn decide_model(
-    model: &Model,
+    model: &KeyModel,
     budget: &mut Budget,
     method: Method,
-    watch: &mut Watch<'_>,
+    progress: &mut Progress<'_>,
 ) -> SearchResult {
-    let by_zones = if method.has_zones() { zones::of_model(model) } else { KeyDecision::Hard };
+    let by_zones = if method.has_zones() { zones::of_model(model) } else { KeyDecision::Undecided };
     match by_zones {
         KeyDecision::Yes => SearchResult::Yes,
         KeyDecision::No(..) => SearchResult::No,
-        KeyDecision::Hard => search(model, budget, method, watch),
+        KeyDecision::Undecided => search(model, budget, method, progress),
     }
 }
 
@@ -118,8 +118,8 @@ pub(super) fn is_broken(
     match zones::of_key(initial, operations, horizon) {
         KeyDecision::Yes => false,
         KeyDecision::No(..) => true,
-        KeyDecision::Hard => {
-            let model = Model::new(initial, operations, horizon);
+        KeyDecision::Undecided => {
+            let model = KeyModel::new(initial, operations, horizon);
             let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
             decide_model(&model, &mut budget, Method::Both, &mut |_, _| true) == SearchResult::No
         }

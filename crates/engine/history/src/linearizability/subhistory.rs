@@ -27,15 +27,15 @@ use crate::{Operation, Outcome};
 /// The maximum number of returns in a window.
 const RETURNS_MAX: usize = 400;
 /// The maximum number of initial values to try for a window.
-const BEGINNINGS_MAX: usize = 40;
+const INITIAL_VALUES_MAX: usize = 40;
 
 /// The budget for checking one subhistory, in configurations. An undecided subhistory counts as
 /// linearizable, so shrinking keeps the operations that it tried to remove.
-const LOOK_MAX: u64 = 4_000_000;
+const CHECK_BUDGET: u64 = 4_000_000;
 
 /// A subset of the operations on one key, limited to an interval of the history.
 #[derive(Clone, Debug)]
-pub(super) struct Part<'a> {
+pub(super) struct Subhistory<'a> {
     /// The operations, in invocation order.
     pub(super) operations: Vec<&'a Operation>,
     /// The sequence number at which the subhistory ends. Operations that returned later are
@@ -48,7 +48,7 @@ pub(super) struct Part<'a> {
     pub(super) start: u64,
 }
 
-impl<'a> Part<'a> {
+impl<'a> Subhistory<'a> {
     /// Returns the operation with the last response before the horizon.
     pub(super) fn last(&self) -> &'a Operation {
         let returned = self.operations.iter().filter(|o| o.returned_seq <= self.horizon);
@@ -66,21 +66,21 @@ impl<'a> Part<'a> {
     /// possible initial value.
     pub(super) fn is_broken(&self) -> bool {
         if self.start == 0 {
-            return is_broken(self.initial, &self.operations, self.horizon, LOOK_MAX);
+            return is_broken(self.initial, &self.operations, self.horizon, CHECK_BUDGET);
         }
         let operations = operations(self);
-        let Some(beginnings) = beginnings(&operations) else { return false };
+        let Some(initial_values) = initial_values(&operations) else { return false };
         let operations: Vec<&Operation> = operations.iter().collect();
         let is_broken_from = |initial: &Option<Value>| {
-            is_broken(initial.as_deref(), &operations, self.horizon, LOOK_MAX)
+            is_broken(initial.as_deref(), &operations, self.horizon, CHECK_BUDGET)
         };
-        beginnings.iter().all(is_broken_from)
+        initial_values.iter().all(is_broken_from)
     }
 }
 
 /// Returns the shortest non-linearizable window at the end of `part`, found by doubling the size
 /// and then bisecting.
-pub(super) fn narrow<'a>(part: &Part<'a>) -> Option<Part<'a>> {
+pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq <= part.horizon).collect();
     returns.sort_unstable();
@@ -88,7 +88,7 @@ pub(super) fn narrow<'a>(part: &Part<'a>) -> Option<Part<'a>> {
     let window = |size: usize| {
         let start = returns[returns.len() - 1 - size];
         let operations = part.operations.iter().filter(|o| o.returned_seq > start);
-        Part { operations: operations.copied().collect(), start, ..*part }
+        Subhistory { operations: operations.copied().collect(), start, ..*part }
     };
     let size_max = RETURNS_MAX.min(returns.len().saturating_sub(1));
     let mut size = 2;
@@ -112,7 +112,7 @@ pub(super) fn narrow<'a>(part: &Part<'a>) -> Option<Part<'a>> {
 
 /// Returns the operations of a window. Of those in flight at its start, the ones that can change
 /// the key become optional, and the rest are dropped.
-pub(super) fn operations(part: &Part<'_>) -> Vec<Operation> {
+pub(super) fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
     let (before, inside): (Vec<&Operation>, Vec<&Operation>) =
         part.operations.iter().partition(|operation| operation.invoked_seq <= part.start);
     let writes = before.into_iter().filter(|operation| {
@@ -135,7 +135,7 @@ pub(super) fn operations(part: &Part<'_>) -> Vec<Operation> {
 /// Returns the initial values to try for a window: absence, every value that its operations
 /// mention, and one fresh value that represents all others. Returns `None` if there are too many,
 /// or if the window contains an append.
-pub(super) fn beginnings(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
+pub(super) fn initial_values(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
     let mut values: BTreeSet<Option<Value>> = [None].into();
     let mut longest = 0;
     for operation in operations {
@@ -152,7 +152,7 @@ pub(super) fn beginnings(operations: &[Operation]) -> Option<Vec<Option<Value>>>
             longest = longest.max(value.map_or(0, Value::len));
             values.insert(value.cloned());
         }
-        if values.len() >= BEGINNINGS_MAX {
+        if values.len() >= INITIAL_VALUES_MAX {
             return None;
         }
     }

@@ -45,7 +45,7 @@ use squall_system::{Change, Op, Output};
 
 use super::effects::{expected_by, seen_by};
 use super::intern::Interner;
-use super::model::{Action, JUNK, Model};
+use super::model::{Action, KeyModel, UNOBSERVED};
 use crate::{History, Operation, Outcome};
 
 /// Marks the absence of a cluster or block.
@@ -67,7 +67,7 @@ pub(super) enum KeyDecision {
     /// cluster.
     No(u32, u32),
     /// The zone test doesn't apply.
-    Hard,
+    Undecided,
 }
 
 /// A write and the operations that observed its value.
@@ -93,7 +93,7 @@ struct Cluster {
 
 /// A compare-and-swap that returned false. `cluster` identifies the value that it expected.
 #[derive(Clone, Copy, Debug)]
-struct Differing {
+struct Mismatch {
     cluster: u32,
     call: u64,
     returned: u64,
@@ -101,7 +101,7 @@ struct Differing {
 
 /// A write of a value that already has a writer.
 #[derive(Clone, Copy, Debug)]
-struct Other {
+struct ExtraWrite {
     cluster: u32,
     call: u64,
     returned: u64,
@@ -111,9 +111,9 @@ struct Other {
 #[derive(Debug, Default)]
 pub(super) struct Clusters {
     list: Vec<Cluster>,
-    others: Vec<Other>,
-    differing: Vec<Differing>,
-    hard: Vec<bool>,
+    extra_writes: Vec<ExtraWrite>,
+    mismatches: Vec<Mismatch>,
+    undecided: Vec<bool>,
 }
 
 impl Clusters {
@@ -123,8 +123,8 @@ impl Clusters {
 
     /// Allocates the per-key state for `key`, if necessary.
     fn key(&mut self, key: u32) {
-        if self.hard.len() <= key as usize {
-            self.hard.resize(key as usize + 1, false);
+        if self.undecided.len() <= key as usize {
+            self.undecided.resize(key as usize + 1, false);
         }
     }
 
@@ -160,7 +160,7 @@ impl Clusters {
         if from != NONE && returned != NEVER {
             self.list[from as usize].seen = true;
         }
-        let place = cluster;
+        let pos = cluster;
         let cluster = &mut self.list[cluster as usize];
         if cluster.call == NEVER {
             (cluster.call, cluster.returned, cluster.from) = (call, returned, from);
@@ -168,35 +168,35 @@ impl Clusters {
         }
         cluster.shared = true;
         if from != NONE || cluster.from != NONE {
-            self.hard[cluster.key as usize] = true;
+            self.undecided[cluster.key as usize] = true;
         }
-        self.others.push(Other { cluster: place, call, returned });
+        self.extra_writes.push(ExtraWrite { cluster: pos, call, returned });
     }
 
     /// Records a compare-and-swap that didn't find the cluster's value.
-    fn differ(&mut self, cluster: u32, call: u64, returned: u64) {
-        self.differing.push(Differing { cluster, call, returned });
+    fn mismatch(&mut self, cluster: u32, call: u64, returned: u64) {
+        self.mismatches.push(Mismatch { cluster, call, returned });
     }
 
     /// Runs the zone test and returns one decision per key. Also assigns clusters to blocks.
     fn decide(&mut self) -> Vec<KeyDecision> {
-        let mut decisions = vec![KeyDecision::Yes; self.hard.len()];
+        let mut decisions = vec![KeyDecision::Yes; self.undecided.len()];
         self.drop_unseen();
         let (blocks, mut zones) = self.build_blocks(&mut decisions);
-        for other in &self.others {
+        for other in &self.extra_writes {
             if self.list[other.cluster as usize].seen {
                 let key = self.list[other.cluster as usize].key;
-                self.hard[key as usize] = true;
+                self.undecided[key as usize] = true;
             } else if other.returned != NEVER {
                 zones.add(other.returned, other.call, other.cluster, self);
             }
         }
         zones.sort();
-        zones.judge(&mut decisions);
-        self.judge_differing(&blocks, &zones.forward, &mut decisions);
+        zones.check_overlaps(&mut decisions);
+        self.check_mismatches(&blocks, &zones.forward, &mut decisions);
         for (key, decision) in decisions.iter_mut().enumerate() {
-            if self.hard[key] {
-                *decision = KeyDecision::Hard;
+            if self.undecided[key] {
+                *decision = KeyDecision::Undecided;
             }
         }
         decisions
@@ -227,46 +227,46 @@ impl Clusters {
     fn build_blocks(&mut self, decisions: &mut [KeyDecision]) -> (Vec<Block>, Zones) {
         let mut next: Vec<u32> = Vec::new();
         let mut zones = Zones::default();
-        let mut tied = 0;
-        for place in 0..self.list.len() {
-            let cluster = &mut self.list[place];
+        let mut chained = 0;
+        for pos in 0..self.list.len() {
+            let cluster = &mut self.list[pos];
             if cluster.call == NEVER {
                 if cluster.seen {
-                    refuse(decisions, cluster.key, place as u32, place as u32);
+                    reject(decisions, cluster.key, pos as u32, pos as u32);
                 }
                 continue;
             }
             if cluster.first_return < cluster.call {
-                refuse(decisions, cluster.key, place as u32, place as u32);
+                reject(decisions, cluster.key, pos as u32, pos as u32);
             }
             cluster.first_return = cluster.first_return.min(cluster.returned);
             cluster.last_call = cluster.last_call.max(cluster.call);
             let from = cluster.from;
             if from != NONE {
                 next.resize(self.list.len(), NONE);
-                let other = std::mem::replace(&mut next[from as usize], place as u32);
+                let other = std::mem::replace(&mut next[from as usize], pos as u32);
                 if other != NONE {
-                    refuse(decisions, self.list[place].key, other, place as u32);
+                    reject(decisions, self.list[pos].key, other, pos as u32);
                 }
-                tied += 1;
+                chained += 1;
             }
         }
         let mut blocks = Vec::new();
-        for place in 0..self.list.len() {
-            let cluster = &self.list[place];
+        for pos in 0..self.list.len() {
+            let cluster = &self.list[pos];
             if cluster.call == NEVER || cluster.from != NONE {
                 continue;
             }
-            if next.is_empty() || next[place] == NONE {
-                zones.add(cluster.first_return, cluster.last_call, place as u32, self);
+            if next.is_empty() || next[pos] == NONE {
+                zones.add(cluster.first_return, cluster.last_call, pos as u32, self);
             } else {
-                tied -= self.tie(place, &next, &mut blocks, decisions);
+                chained -= self.chain_block(pos, &next, &mut blocks, decisions);
                 let block = blocks.last().expect("chain_block added a block");
-                zones.add(block.first_return, block.last_call, place as u32, self);
+                zones.add(block.first_return, block.last_call, pos as u32, self);
             }
         }
-        if tied > 0 {
-            self.find_rings(decisions);
+        if chained > 0 {
+            self.reject_unchained(decisions);
         }
         (blocks, zones)
     }
@@ -277,7 +277,7 @@ impl Clusters {
     /// Afterward, each cluster's `last_call` includes its predecessors and its `first_return`
     /// includes its successors. The two then bound the interval in which the key must hold that
     /// cluster's value.
-    fn tie(
+    fn chain_block(
         &mut self,
         head: usize,
         next: &[u32],
@@ -291,7 +291,7 @@ impl Clusters {
         loop {
             let cluster = &mut self.list[at];
             if at != head && cluster.first_return < latest.0 {
-                refuse(decisions, cluster.key, latest.1 as u32, at as u32);
+                reject(decisions, cluster.key, latest.1 as u32, at as u32);
             }
             latest = latest.max((cluster.last_call, at));
             cluster.last_call = latest.0;
@@ -313,58 +313,58 @@ impl Clusters {
 
     /// Rejects swaps that no chain reached. They either form a cycle or depend on a value that was
     /// never written.
-    fn find_rings(&self, decisions: &mut [KeyDecision]) {
-        for (place, cluster) in self.list.iter().enumerate() {
+    fn reject_unchained(&self, decisions: &mut [KeyDecision]) {
+        for (pos, cluster) in self.list.iter().enumerate() {
             if cluster.call != NEVER && cluster.from != NONE && cluster.block == NONE {
-                refuse(decisions, cluster.key, cluster.from, place as u32);
+                reject(decisions, cluster.key, cluster.from, pos as u32);
             }
         }
     }
 
     /// Checks each compare-and-swap that returned false, and marks its key as undecided if no
     /// simple rule applies.
-    fn judge_differing(
+    fn check_mismatches(
         &mut self,
         blocks: &[Block],
         forward: &[Zone],
         decisions: &mut [KeyDecision],
     ) {
-        for differing in &self.differing {
-            let cluster = self.list[differing.cluster as usize];
+        for mismatch in &self.mismatches {
+            let cluster = self.list[mismatch.cluster as usize];
             // With several writers, `cluster.call` describes just one, which may have been dropped.
             if cluster.shared {
-                self.hard[cluster.key as usize] = true;
+                self.undecided[cluster.key as usize] = true;
                 continue;
             }
-            if cluster.call == NEVER || differing.call < cluster.call {
+            if cluster.call == NEVER || mismatch.call < cluster.call {
                 continue;
             }
             let (from, to) = (cluster.first_return, cluster.last_call);
-            if from < differing.call && differing.returned < to {
-                refuse(decisions, cluster.key, differing.cluster, differing.cluster);
+            if from < mismatch.call && mismatch.returned < to {
+                reject(decisions, cluster.key, mismatch.cluster, mismatch.cluster);
                 continue;
             }
             let (first_return, head) = match blocks.get(cluster.block as usize) {
                 Some(block) => (block.first_return, block.cluster),
-                None => (cluster.first_return, differing.cluster),
+                None => (cluster.first_return, mismatch.cluster),
             };
             let key = cluster.key;
-            let mut place =
+            let mut pos =
                 forward.partition_point(|zone| (zone.key, zone.right) < (key, first_return));
-            if forward.get(place).is_some_and(|zone| zone.cluster == head) {
-                place += 1;
+            if forward.get(pos).is_some_and(|zone| zone.cluster == head) {
+                pos += 1;
             }
-            let follows = forward.get(place).filter(|zone| zone.key == key);
-            if follows.is_none_or(|zone| differing.returned < zone.left) {
-                self.hard[key as usize] = true;
+            let follows = forward.get(pos).filter(|zone| zone.key == key);
+            if follows.is_none_or(|zone| mismatch.returned < zone.left) {
+                self.undecided[key as usize] = true;
             }
         }
     }
 
     /// Records the cluster's value as the initial one, by giving it a write at time 0.
-    fn begin(&mut self, cluster: u32) {
-        let place = cluster;
-        let cluster = &mut self.list[place as usize];
+    fn set_initial(&mut self, cluster: u32) {
+        let pos = cluster;
+        let cluster = &mut self.list[pos as usize];
         let first = (cluster.call, cluster.returned, cluster.from);
         (cluster.call, cluster.returned, cluster.from) = (0, 0, NONE);
         if first.0 == NEVER {
@@ -373,33 +373,35 @@ impl Clusters {
         // The value already had a writer, which now becomes an extra write.
         cluster.shared = true;
         if first.2 != NONE {
-            self.hard[cluster.key as usize] = true;
+            self.undecided[cluster.key as usize] = true;
         }
-        self.others.push(Other { cluster: place, call: first.0, returned: first.1 });
+        self.extra_writes.push(ExtraWrite { cluster: pos, call: first.0, returned: first.1 });
     }
 }
 
 /// Runs the zone test on a model, in which appends may have been rewritten as swaps. Cluster
 /// indexes in the result are model states.
-pub(super) fn of_model(model: &Model) -> KeyDecision {
-    let moment = |place: u32| match place {
+pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
+    let moment = |pos: u32| match pos {
         u32::MAX => NEVER,
-        place => u64::from(place) + 1,
+        pos => u64::from(pos) + 1,
     };
     let mut clusters = Clusters::default();
     clusters.key(0);
-    clusters.cluster(model.needed.len().max(1) as u32 - 1, 0);
-    if model.initial != JUNK {
+    clusters.cluster(model.relevant_until.len().max(1) as u32 - 1, 0);
+    if model.initial != UNOBSERVED {
         clusters.write(model.initial, NONE, 0, 0);
     }
     for step in &model.steps {
         let (call, returned) = (moment(step.call), moment(step.deadline));
         match step.action {
             Action::Read(state) => clusters.read(state, call, returned),
-            Action::Differ(state) => clusters.differ(state, call, returned),
+            Action::Mismatch(state) => clusters.mismatch(state, call, returned),
             Action::Write(state) => clusters.write(state, NONE, call, returned),
-            Action::Swap(from, to) if from != JUNK => clusters.write(to, from, call, returned),
-            Action::Swap(..) | Action::Append(_) => return KeyDecision::Hard,
+            Action::Swap(from, to) if from != UNOBSERVED => {
+                clusters.write(to, from, call, returned)
+            }
+            Action::Swap(..) | Action::Append(_) => return KeyDecision::Undecided,
         }
     }
     clusters.decide().pop().expect("a model has exactly one key")
@@ -432,7 +434,7 @@ struct Zones {
     backward: Vec<Zone>,
 }
 
-fn refuse(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
+fn reject(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
     let decision = &mut decisions[key as usize];
     if *decision == KeyDecision::Yes {
         *decision = KeyDecision::No(one, other);
@@ -454,24 +456,24 @@ impl Zones {
         sort_nearly_sorted(&mut self.backward);
     }
 
-    fn judge(&self, decisions: &mut [KeyDecision]) {
+    fn check_overlaps(&self, decisions: &mut [KeyDecision]) {
         for pair in self.forward.windows(2) {
             let [one, other] = pair else { continue };
             if one.key == other.key && other.left < one.right {
-                refuse(decisions, one.key, one.cluster, other.cluster);
+                reject(decisions, one.key, one.cluster, other.cluster);
             }
         }
-        let mut place = 0;
+        let mut pos = 0;
         for inner in &self.backward {
             let begins_before = |zone: &Zone| (zone.key, zone.left) < (inner.key, inner.left);
-            while self.forward.get(place).is_some_and(begins_before) {
-                place += 1;
+            while self.forward.get(pos).is_some_and(begins_before) {
+                pos += 1;
             }
-            let Some(outer) = place.checked_sub(1).map(|place| &self.forward[place]) else {
+            let Some(outer) = pos.checked_sub(1).map(|pos| &self.forward[pos]) else {
                 continue;
             };
             if outer.key == inner.key && inner.right < outer.right {
-                refuse(decisions, inner.key, outer.cluster, inner.cluster);
+                reject(decisions, inner.key, outer.cluster, inner.cluster);
             }
         }
     }
@@ -482,18 +484,18 @@ impl Zones {
 fn sort_nearly_sorted(zones: &mut Vec<Zone>) {
     let order = |zone: &Zone| (zone.key, zone.left);
     if zones.iter().any(|zone| zone.key != 0) {
-        *zones = spread_by_key(zones);
+        *zones = group_by_key(zones);
     }
     let mut moves_left = zones.len() * 16;
-    for place in 1..zones.len() {
-        let zone = zones[place];
-        let mut at = place;
+    for pos in 1..zones.len() {
+        let zone = zones[pos];
+        let mut at = pos;
         while at > 0 && order(&zones[at - 1]) > order(&zone) {
             zones[at] = zones[at - 1];
             at -= 1;
         }
         zones[at] = zone;
-        moves_left = moves_left.saturating_sub(place - at);
+        moves_left = moves_left.saturating_sub(pos - at);
         if moves_left == 0 {
             zones.sort_unstable_by_key(order);
             return;
@@ -502,7 +504,7 @@ fn sort_nearly_sorted(zones: &mut Vec<Zone>) {
 }
 
 /// Groups zones by key with a stable counting sort.
-fn spread_by_key(zones: &[Zone]) -> Vec<Zone> {
+fn group_by_key(zones: &[Zone]) -> Vec<Zone> {
     let keys = zones.iter().map(|zone| zone.key).max().map_or(0, |key| key as usize + 1);
     let mut starts = vec![0usize; keys + 1];
     for zone in zones {
@@ -513,9 +515,9 @@ fn spread_by_key(zones: &[Zone]) -> Vec<Zone> {
     }
     let mut spread = zones.to_vec();
     for zone in zones {
-        let place = &mut starts[zone.key as usize];
-        spread[*place] = *zone;
-        *place += 1;
+        let pos = &mut starts[zone.key as usize];
+        spread[*pos] = *zone;
+        *pos += 1;
     }
     spread
 }
@@ -524,7 +526,7 @@ fn spread_by_key(zones: &[Zone]) -> Vec<Zone> {
 /// the keys' first appearance. Returns `None` if the history contains calls on objects.
 pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
     let operations = history.operations.iter();
-    let mut stream = Stream::new(operations.len(), u64::MAX);
+    let mut builder = ClusterBuilder::new(operations.len(), u64::MAX);
     let mut last: Option<(&[u8], u32)> = None;
     for operation in operations {
         if matches!(operation.op, Op::Call { .. }) {
@@ -533,12 +535,12 @@ pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
         let name: &[u8] = operation.op.key();
         let key = match last {
             Some((same, key)) if std::ptr::eq(same, name) => key,
-            _ => stream.keys.add(KEYS, Some(name)),
+            _ => builder.keys.add(KEYS, Some(name)),
         };
         last = Some((name, key));
-        stream.take(key, operation);
+        builder.take(key, operation);
     }
-    Some(stream.decide(history.initial.as_deref()))
+    Some(builder.decide(history.initial.as_deref()))
 }
 
 /// Returns the first operation on the key that has index `number` in the result of [`by_key`].
@@ -553,12 +555,12 @@ pub(super) fn of_key(
     operations: &[&Operation],
     horizon: u64,
 ) -> KeyDecision {
-    let mut stream = Stream::new(operations.len(), horizon);
-    let key = stream.keys.add(KEYS, Some(b""));
+    let mut builder = ClusterBuilder::new(operations.len(), horizon);
+    let key = builder.keys.add(KEYS, Some(b""));
     for operation in operations {
-        stream.take(key, operation);
+        builder.take(key, operation);
     }
-    stream.decide(initial).pop().unwrap_or(KeyDecision::Yes)
+    builder.decide(initial).pop().unwrap_or(KeyDecision::Yes)
 }
 
 /// Returns the operations of the conflicting blocks, if the zone test finds a violation.
@@ -567,21 +569,21 @@ pub(super) fn conflict<'a>(
     operations: &[&'a Operation],
     horizon: u64,
 ) -> Option<Vec<&'a Operation>> {
-    let mut stream = Stream::new(operations.len(), horizon);
-    let key = stream.keys.add(KEYS, Some(b""));
+    let mut builder = ClusterBuilder::new(operations.len(), horizon);
+    let key = builder.keys.add(KEYS, Some(b""));
     for operation in operations {
-        stream.take(key, operation);
+        builder.take(key, operation);
     }
-    stream.begin(initial);
-    let Stream { values, mut clusters, .. } = stream;
+    builder.set_initial(initial);
+    let ClusterBuilder { values, mut clusters, .. } = builder;
     let mut decisions = clusters.decide();
     let KeyDecision::No(one, other) = decisions.pop()? else { return None };
     let block = |cluster: u32| clusters.list[cluster as usize].block;
     let chosen = |value: Option<&[u8]>| {
         values.find(key + 1, value).is_some_and(|cluster| {
-            let is_tied = block(cluster) != NONE
+            let is_chained = block(cluster) != NONE
                 && (block(cluster) == block(one) || block(cluster) == block(other));
-            cluster == one || cluster == other || is_tied
+            cluster == one || cluster == other || is_chained
         })
     };
     let belongs = |operation: &&&Operation| {
@@ -596,7 +598,7 @@ pub(super) fn conflict<'a>(
 }
 
 /// Builds clusters directly from operations.
-struct Stream<'a> {
+struct ClusterBuilder<'a> {
     keys: Interner<'a>,
     values: Interner<'a>,
     clusters: Clusters,
@@ -606,9 +608,9 @@ struct Stream<'a> {
     horizon: u64,
 }
 
-impl<'a> Stream<'a> {
+impl<'a> ClusterBuilder<'a> {
     fn new(operations: usize, horizon: u64) -> Self {
-        Stream {
+        ClusterBuilder {
             keys: Interner::default(),
             values: Interner::with_capacity(operations),
             clusters: Clusters::with_capacity(operations),
@@ -660,7 +662,7 @@ impl<'a> Stream<'a> {
                 let from = self.cluster(key, expected);
                 let is_same = expected == value;
                 match output {
-                    Some(Output::Swapped(false)) => self.clusters.differ(from, call, returned),
+                    Some(Output::Swapped(false)) => self.clusters.mismatch(from, call, returned),
                     Some(_) if is_same => self.clusters.read(from, call, returned),
                     None if is_same => {}
                     _ => {
@@ -669,7 +671,7 @@ impl<'a> Stream<'a> {
                     }
                 }
             }
-            (Change::Append(_), _) => self.clusters.hard[key as usize] = true,
+            (Change::Append(_), _) => self.clusters.undecided[key as usize] = true,
         }
     }
 
@@ -681,16 +683,16 @@ impl<'a> Stream<'a> {
     }
 
     /// Records `initial` as the initial value of every key.
-    fn begin(&mut self, initial: Option<&[u8]>) {
+    fn set_initial(&mut self, initial: Option<&[u8]>) {
         for key in 0..self.keys.len() as u32 {
             if let Some(cluster) = self.values.find(key + 1, initial) {
-                self.clusters.begin(cluster);
+                self.clusters.set_initial(cluster);
             }
         }
     }
 
     fn decide(mut self, initial: Option<&[u8]>) -> Vec<KeyDecision> {
-        self.begin(initial);
+        self.set_initial(initial);
         self.clusters.decide()
     }
 }

@@ -1,9 +1,9 @@
 //! Differential tests on many small random histories: every search method must agree with the two
 //! reference checkers.
 
-use crate::reference::{brute_force, disturb, wing_gong_lowe};
+use crate::reference::{brute_force, corrupt_responses, wing_gong_lowe};
 use crate::scale;
-use crate::synthetic::{Draw, Mix, Shape, history};
+use crate::synthetic::{Mix, Shape, SplitMix64, history};
 use bytes::Bytes;
 use squall_history::linearizability::{Decision, Limits, Method, decide};
 use squall_history::{History, OpId, Operation, Outcome};
@@ -12,7 +12,7 @@ use squall_system::{Op, Output, ReadPath};
 /// The largest history for which all orders are enumerated.
 const BRUTE_MAX: usize = 7;
 
-fn answer(history: &History, method: Method) -> Option<bool> {
+fn verdict(history: &History, method: Method) -> Option<bool> {
     match decide(history, Limits { method, ..Limits::new(10_000_000) }) {
         Decision::Yes => Some(true),
         Decision::No(_) => Some(false),
@@ -30,33 +30,38 @@ struct Tally {
 
 fn compare(history: &History, tally: &mut Tally) {
     let expected = wing_gong_lowe(history);
-    let say = || format!("{:#?}", history.operations);
+    let describe = || format!("{:#?}", history.operations);
     if history.operations.len() <= BRUTE_MAX {
-        assert_eq!(brute_force(history), expected, "the reference checkers disagree: {}", say());
+        assert_eq!(
+            brute_force(history),
+            expected,
+            "the reference checkers disagree: {}",
+            describe()
+        );
     }
-    assert_eq!(answer(history, Method::Search), Some(expected), "search: {}", say());
-    assert_eq!(answer(history, Method::Both), Some(expected), "both: {}", say());
-    assert_eq!(answer(history, Method::Frontier), Some(expected), "frontier: {}", say());
-    assert_eq!(answer(history, Method::Depth), Some(expected), "depth: {}", say());
-    if let Some(by_zones) = answer(history, Method::Zones) {
-        assert_eq!(by_zones, expected, "zones: {}", say());
+    assert_eq!(verdict(history, Method::Search), Some(expected), "search: {}", describe());
+    assert_eq!(verdict(history, Method::Both), Some(expected), "both: {}", describe());
+    assert_eq!(verdict(history, Method::Frontier), Some(expected), "frontier: {}", describe());
+    assert_eq!(verdict(history, Method::Depth), Some(expected), "depth: {}", describe());
+    if let Some(by_zones) = verdict(history, Method::Zones) {
+        assert_eq!(by_zones, expected, "zones: {}", describe());
         tally.by_zones += 1;
     }
     *if expected { &mut tally.right } else { &mut tally.wrong } += 1;
 }
 
-fn run(histories: u64, salt: u64, shape: impl Fn(&mut Draw) -> Shape) -> Tally {
+fn run(histories: u64, salt: u64, shape: impl Fn(&mut SplitMix64) -> Shape) -> Tally {
     let histories = histories * scale();
     let mut tally = Tally::default();
     for seed in 0..histories {
-        let mut draw = Draw::new(seed ^ salt << 32);
+        let mut draw = SplitMix64::new(seed ^ salt << 32);
         let shape = Shape { seed: seed ^ salt << 32, ..shape(&mut draw) };
         let mut history = history(&shape);
         if draw.chance(200_000) {
             history.initial = Some(Bytes::from_static(b"0000001"));
         }
         let part = [0, 40_000, 150_000][draw.below(3) as usize];
-        disturb(&mut history, &mut draw, part);
+        corrupt_responses(&mut history, &mut draw, part);
         compare(&history, &mut tally);
     }
     // The comparison is only meaningful if both verdicts are common.
@@ -64,7 +69,7 @@ fn run(histories: u64, salt: u64, shape: impl Fn(&mut Draw) -> Shape) -> Tally {
     tally
 }
 
-fn shape(draw: &mut Draw, values: u64, mix: Mix) -> Shape {
+fn shape(draw: &mut SplitMix64, values: u64, mix: Mix) -> Shape {
     Shape {
         operations: 1 + draw.below(12),
         clients: 1 + draw.below(6),
@@ -77,13 +82,13 @@ fn shape(draw: &mut Draw, values: u64, mix: Mix) -> Shape {
 }
 
 #[test]
-fn registers_of_new_values() {
+fn register_with_unique_values() {
     let tally = run(4_000, 1, |draw| shape(draw, 0, Mix::REGISTER));
     assert!(tally.by_zones > 1_000 * scale(), "{tally:?}");
 }
 
 #[test]
-fn registers_of_few_values() {
+fn register_with_repeated_values() {
     run(4_000, 2, |draw| {
         let values = 1 + draw.below(4);
         shape(draw, values, Mix::REGISTER)
@@ -91,7 +96,7 @@ fn registers_of_few_values() {
 }
 
 #[test]
-fn registers_with_comparisons() {
+fn cas_register() {
     let mix = Mix { get: 30, put: 30, append: 0, cas: 40, delete: 0 };
     let tally = run(4_000, 3, |draw| {
         let values = draw.below(5);
@@ -101,13 +106,13 @@ fn registers_with_comparisons() {
 }
 
 #[test]
-fn stores_of_new_values() {
+fn store_with_unique_values() {
     let tally = run(4_000, 4, |draw| shape(draw, 0, Mix::STORE));
     assert!(tally.by_zones > 1_000 * scale(), "{tally:?}");
 }
 
 #[test]
-fn stores_of_few_values() {
+fn store_with_repeated_values() {
     run(4_000, 5, |draw| {
         let values = 1 + draw.below(3);
         shape(draw, values, Mix::STORE)
@@ -115,7 +120,7 @@ fn stores_of_few_values() {
 }
 
 #[test]
-fn many_open_at_once() {
+fn high_concurrency() {
     run(2_000, 6, |draw| Shape {
         clients: 4 + draw.below(6),
         operations: 7 + draw.below(6),
@@ -124,7 +129,7 @@ fn many_open_at_once() {
 }
 
 #[test]
-fn logs_of_appends() {
+fn append_heavy_store() {
     let mix = Mix { get: 40, put: 10, append: 50, cas: 5, delete: 5 };
     run(4_000, 7, |draw| {
         let values = [0, 0, 2][draw.below(3) as usize];
@@ -136,7 +141,7 @@ fn logs_of_appends() {
 /// Exercises the grouping and pooling of optional operations, which must make each one available
 /// exactly once.
 #[test]
-fn many_unknown_ones() {
+fn many_unknown_outcomes() {
     let mix = Mix { get: 15, put: 30, append: 10, cas: 40, delete: 5 };
     run(4_000, 8, |draw| Shape {
         operations: 6 + draw.below(9),
@@ -165,7 +170,7 @@ fn operation(op: Op, invoked: u64, returned: Option<u64>, output: Output) -> Ope
 /// mismatch on `x`. That write moves to the pool while `put y` still looks like an alternative. It
 /// must not be available again for the last mismatch.
 #[test]
-fn an_unknown_write_without_a_slot_happens_once() {
+fn pooled_write_is_used_at_most_once() {
     let key = || Bytes::from_static(b"k");
     let put = |value: &'static str, invoked, returned| {
         operation(Op::Put { key: key(), value: value.into() }, invoked, returned, Output::Done)
@@ -174,7 +179,7 @@ fn an_unknown_write_without_a_slot_happens_once() {
         let output = Output::Value(Some(value.into()));
         operation(Op::Get { key: key() }, invoked, Some(returned), output)
     };
-    let differs = |expect: &'static str, invoked, returned| {
+    let mismatch = |expect: &'static str, invoked, returned| {
         let op = Op::Cas { key: key(), expect: Some(expect.into()), value: "new".into() };
         operation(op, invoked, Some(returned), Output::Swapped(false))
     };
@@ -183,28 +188,28 @@ fn an_unknown_write_without_a_slot_happens_once() {
         operations: vec![
             put("v", 1, None),
             put("y", 2, Some(14)),
-            differs("v", 3, 7),
-            differs("x", 5, 6),
+            mismatch("v", 3, 7),
+            mismatch("x", 5, 6),
             put("q", 8, Some(9)),
             get("q", 10, 11),
             get("y", 12, 13),
         ],
     };
     compare(&history, &mut Tally::default());
-    assert_eq!(answer(&history, Method::Search), Some(true));
-    history.operations.push(differs("y", 15, 16));
+    assert_eq!(verdict(&history, Method::Search), Some(true));
+    history.operations.push(mismatch("y", 15, 16));
     compare(&history, &mut Tally::default());
-    assert_eq!(answer(&history, Method::Search), Some(false));
+    assert_eq!(verdict(&history, Method::Search), Some(false));
 }
 
 /// With this many equivalent optional operations, the frontier search defers some. The result may
 /// rarely be unknown, but must never be wrong.
 #[test]
-fn stores_with_many_equal_unknown_operations() {
+fn many_identical_optional_operations() {
     let histories = 600 * scale();
     let (mut right, mut wrong, mut unknown) = (0, 0, 0);
     for seed in 0..histories {
-        let mut draw = Draw::new(seed ^ 7 << 32);
+        let mut draw = SplitMix64::new(seed ^ 7 << 32);
         let mut history = history(&Shape {
             operations: 16 + draw.below(14),
             clients: 2 + draw.below(6),
@@ -214,10 +219,10 @@ fn stores_with_many_equal_unknown_operations() {
             mix: Mix { get: 40, put: 20, append: 0, cas: 10, delete: 30 },
             seed: seed ^ 7 << 32,
         });
-        disturb(&mut history, &mut draw, 300_000);
+        corrupt_responses(&mut history, &mut draw, 300_000);
         let expected = wing_gong_lowe(&history);
-        match answer(&history, Method::Search) {
-            Some(answer) => assert_eq!(answer, expected, "{:#?}", history.operations),
+        match verdict(&history, Method::Search) {
+            Some(verdict) => assert_eq!(verdict, expected, "{:#?}", history.operations),
             None => unknown += 1,
         }
         *if expected { &mut right } else { &mut wrong } += 1;
@@ -230,7 +235,7 @@ fn stores_with_many_equal_unknown_operations() {
 /// Twelve optional deletes, most of them deferred, can explain twelve reads of an absent key, but
 /// not thirteen.
 #[test]
-fn unknown_operations_that_wait_have_their_turn() {
+fn deferred_operations_are_promoted_when_needed() {
     let key = || Bytes::from_static(b"k");
     let mut operations: Vec<Operation> =
         (0..12).map(|at| operation(Op::Delete { key: key() }, at, None, Output::Done)).collect();
@@ -239,11 +244,11 @@ fn unknown_operations_that_wait_have_their_turn() {
         let value = [Some("a"), Some("b")][turn as usize % 2].map(Bytes::from);
         let put = Op::Put { key: key(), value: value.clone().expect("both values are present") };
         operations.push(operation(put, at, Some(at + 1), Output::Done));
-        for (place, seen) in [(2, value), (4, None)] {
+        for (pos, seen) in [(2, value), (4, None)] {
             let get = Op::Get { key: key() };
-            operations.push(operation(get, at + place, Some(at + place + 1), Output::Value(seen)));
+            operations.push(operation(get, at + pos, Some(at + pos + 1), Output::Value(seen)));
         }
         let history = History { initial: None, operations: operations.clone() };
-        assert_eq!(answer(&history, Method::Search), Some(turn < 12), "{turn}");
+        assert_eq!(verdict(&history, Method::Search), Some(turn < 12), "{turn}");
     }
 }

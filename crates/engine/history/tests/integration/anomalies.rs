@@ -30,7 +30,7 @@ fn history(lines: &[(u64, &str, u64, u64)]) -> History {
 fn parse(what: &str) -> (Op, Outcome) {
     let key = bytes::Bytes::from_static(b"x");
     let words: Vec<&str> = what.split(' ').collect();
-    let value = |place: usize| bytes::Bytes::copy_from_slice(words[place].as_bytes());
+    let value = |pos: usize| bytes::Bytes::copy_from_slice(words[pos].as_bytes());
     let (op, output) = match words[0] {
         "get" if words[1] == "nothing" => (Op::Get { key }, Output::Value(None)),
         "get" => (Op::Get { key }, Output::Value(Some(value(1)))),
@@ -52,7 +52,7 @@ fn parse(what: &str) -> (Op, Outcome) {
 }
 
 #[track_caller]
-fn shows(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message: &str) {
+fn assert_violation(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message: &str) {
     match linearizable(&history(lines), 100_000) {
         Linearizable::No(violation) => {
             assert_eq!(violation.signature(), format!("linearizable/{kind}"));
@@ -65,13 +65,13 @@ fn shows(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message
 }
 
 #[track_caller]
-fn explains(lines: &[(u64, &str, u64, u64)]) {
+fn assert_linearizable(lines: &[(u64, &str, u64, u64)]) {
     assert_eq!(linearizable(&history(lines), 100_000), Linearizable::Yes);
 }
 
 #[test]
 fn stale_read() {
-    shows(
+    assert_violation(
         &[
             (1, "put 3", 100, 200),
             (2, "get 3", 300, 400),
@@ -84,7 +84,7 @@ fn stale_read() {
         3,
         "c2.2 read x and got 3 at 1.500s, but c3.1's put x=7 had completed at 1.433s",
     );
-    explains(&[
+    assert_linearizable(&[
         (1, "put 3", 1, 2),
         (3, "put 7", 10, 30),
         (2, "get 3", 15, 25),
@@ -94,7 +94,7 @@ fn stale_read() {
 
 #[test]
 fn lost_update() {
-    shows(
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "put 2", 30, 40), (3, "get 1", 50, 60), (3, "get 1", 70, 80)],
         "lost-update",
         3,
@@ -104,13 +104,13 @@ fn lost_update() {
 
 #[test]
 fn two_swaps_of_one_value() {
-    shows(
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "cas 1 2", 30, 50), (3, "cas 1 3", 35, 55)],
         "lost-update",
         3,
         "c3.1's cas x 1->3 swapped at 0.055s, but so did c2.1's cas x 1->2",
     );
-    explains(&[
+    assert_linearizable(&[
         (1, "put 1", 10, 20),
         (2, "cas 1 2", 30, 50),
         (1, "put 1 ?", 31, 40),
@@ -120,7 +120,7 @@ fn two_swaps_of_one_value() {
 
 #[test]
 fn value_never_written() {
-    shows(
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "get 9", 30, 40)],
         "value-never-written",
         1,
@@ -130,8 +130,8 @@ fn value_never_written() {
 
 /// The message must name the expected value, not the new one, as never written.
 #[test]
-fn a_swap_of_a_value_never_written() {
-    shows(
+fn swap_of_value_never_written() {
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)],
         "value-never-written",
         1,
@@ -147,8 +147,8 @@ fn a_swap_of_a_value_never_written() {
 }
 
 #[test]
-fn a_value_that_was_written_too_late() {
-    shows(
+fn read_precedes_its_write() {
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "get 12", 30, 40), (3, "append 2", 50, 60)],
         "value-never-written",
         2,
@@ -159,8 +159,8 @@ fn a_value_that_was_written_too_late() {
 /// `put 2` is repeated after the first `put 4`, so only the later read of 4 proves that the read of
 /// 2 is stale.
 #[test]
-fn a_stale_read_is_contradicted_by_what_came_last() {
-    shows(
+fn stale_read_cites_latest_witness() {
+    assert_violation(
         &[
             (1, "put 2", 10, 20),
             (1, "put 4", 30, 40),
@@ -177,8 +177,8 @@ fn a_stale_read_is_contradicted_by_what_came_last() {
 
 /// Both writes completed before either read started, so the reads must agree.
 #[test]
-fn two_who_look_at_once_see_the_same() {
-    shows(
+fn concurrent_reads_after_all_writes_must_agree() {
+    assert_violation(
         &[
             (1, "put 1", 10, 40),
             (2, "put 2", 20, 50),
@@ -194,11 +194,11 @@ fn two_who_look_at_once_see_the_same() {
 }
 
 #[test]
-fn a_comparison_that_should_have_swapped() {
+fn spurious_cas_failure() {
     let lines = [(1, "put 1", 10, 20), (2, "cas 1 2 -", 30, 40)];
     let message = "c2.1's cas x 1->2 found a different value at 0.040s, but c1.1's put x=1 had completed \
          at 0.020s";
-    shows(&lines, "stale-read", 2, message);
+    assert_violation(&lines, "stale-read", 2, message);
     let mut history = history(&lines[1..]);
     history.initial = Some("1".into());
     let Linearizable::No(found) = linearizable(&history, 100_000) else {
@@ -210,7 +210,7 @@ fn a_comparison_that_should_have_swapped() {
 }
 
 #[test]
-fn a_lock_has_two_holders_or_none() {
+fn double_acquire_and_double_release() {
     let locks = |lines: &[(u64, &str, u64, u64)], message: &str| {
         let mut history = history(lines);
         history.initial = Some("free".into());
@@ -237,7 +237,7 @@ fn a_lock_has_two_holders_or_none() {
 
 #[test]
 fn dirty_read() {
-    shows(
+    assert_violation(
         &[(1, "put 9 !", 10, 20), (2, "get 9", 30, 40)],
         "dirty-read",
         2,
@@ -247,7 +247,7 @@ fn dirty_read() {
 
 #[test]
 fn value_came_back() {
-    shows(
+    assert_violation(
         &[
             (1, "put 1", 10, 20),
             (2, "put 2 ?", 25, 90),
@@ -263,17 +263,21 @@ fn value_came_back() {
 
 #[test]
 fn duplicate_application() {
-    shows(
+    assert_violation(
         &[(1, "append a", 10, 20), (2, "append b", 30, 40), (3, "get aba", 50, 60)],
         "duplicate-application",
         3,
         "c3.1 read x and got aba at 0.060s, in which c1.1's append x+a appears 2 times",
     );
-    explains(&[(1, "append a", 10, 20), (2, "append a ?", 30, 40), (3, "get aa", 50, 60)]);
+    assert_linearizable(&[
+        (1, "append a", 10, 20),
+        (2, "append a ?", 30, 40),
+        (3, "get aa", 50, 60),
+    ]);
 }
 
 #[test]
-fn a_spent_budget_is_no_answer() {
+fn exhausted_budget_gives_unknown() {
     let lines = [
         (1, "put 1", 10, 20),
         (2, "put 2", 30, 40),
@@ -285,7 +289,7 @@ fn a_spent_budget_is_no_answer() {
 }
 
 #[test]
-fn of_a_lock_that_two_took_only_these_two_are_shown() {
+fn window_isolates_double_acquire() {
     let mut lines = Vec::new();
     for turn in 0..100 {
         let start = turn * 100;
@@ -301,8 +305,8 @@ fn of_a_lock_that_two_took_only_these_two_are_shown() {
         }
     }
     lines.push((6, "cas free held", 10_000, 10_010));
-    explains(&lines);
+    assert_linearizable(&lines);
     lines.push((7, "cas free held", 10_020, 10_030));
     let message = "c7.1's cas x free->held swapped at 10.030s, but so did c6.1's cas x free->held";
-    shows(&lines, "lost-update", 2, message);
+    assert_violation(&lines, "lost-update", 2, message);
 }

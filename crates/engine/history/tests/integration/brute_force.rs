@@ -9,7 +9,7 @@ use squall_system::{Op, Output, ReadPath};
 
 /// The random parameters of one operation.
 #[derive(Clone, Debug)]
-struct Drawn {
+struct OpParams {
     what: u8,
     value: u8,
     expect: u8,
@@ -17,7 +17,7 @@ struct Drawn {
     seen: u8,
     /// Selects the outcome: values below the test's `unknown` threshold are unknown, and 9 is a
     /// failure.
-    luck: u8,
+    outcome_choice: u8,
     /// The number of later invocations that the operation overlaps.
     length: u8,
 }
@@ -26,7 +26,7 @@ fn value(number: u8) -> Option<bytes::Bytes> {
     ["", "a", "b", "aa", "ab", "ba", "aba"].get(usize::from(number) % 8).map(|v| (*v).into())
 }
 
-fn operation(number: u64, drawn: &Drawn, unknown: u8) -> Operation {
+fn operation(number: u64, drawn: &OpParams, unknown: u8) -> Operation {
     let key = bytes::Bytes::from_static(b"x");
     let some = |number: u8| value(number % 7).expect("indexes below 7 have a value");
     let (op, output) = match drawn.what {
@@ -41,9 +41,11 @@ fn operation(number: u64, drawn: &Drawn, unknown: u8) -> Operation {
     };
     let invoked = number * 10;
     let returned = invoked + 1 + u64::from(drawn.length) * 10 + number % 7;
-    let (outcome, returned_seq) = match drawn.luck {
+    let (outcome, returned_seq) = match drawn.outcome_choice {
         9 => (Outcome::Failed("refused".into()), returned),
-        luck if luck < unknown => (Outcome::Unknown("timeout".into()), u64::MAX),
+        outcome_choice if outcome_choice < unknown => {
+            (Outcome::Unknown("timeout".into()), u64::MAX)
+        }
         _ => (Outcome::Ok { output, path: ReadPath::Log, index: 0 }, returned),
     };
     Operation {
@@ -57,34 +59,35 @@ fn operation(number: u64, drawn: &Drawn, unknown: u8) -> Operation {
     }
 }
 
-fn drawn(values: u8) -> impl Strategy<Value = Drawn> {
+fn drawn(values: u8) -> impl Strategy<Value = OpParams> {
     let numbers = (0..10u8, 0..values, 0..8u8, 0..8u8, 0..10u8, 0..8u8);
-    numbers.prop_map(|(what, value, expect, seen, luck, length)| Drawn {
+    numbers.prop_map(|(what, value, expect, seen, outcome_choice, length)| OpParams {
         what,
         value,
         expect,
         seen,
-        luck,
+        outcome_choice,
         length,
     })
 }
 
 /// Builds a history whose responses mostly come from a real execution. Purely random responses
 /// would almost never be linearizable.
-fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
+fn plausible(mut drawn: Vec<OpParams>, anomalies: u8, unknown: u8) -> History {
     let mut held: Held = None;
     // Pick a linearization point within each operation's interval.
-    let point =
-        |n: usize, d: &Drawn| n * 10 + 1 + usize::from(d.length) * usize::from(d.expect) * 10 / 7;
+    let point = |n: usize, d: &OpParams| {
+        n * 10 + 1 + usize::from(d.length) * usize::from(d.expect) * 10 / 7
+    };
     let mut order: Vec<usize> = (0..drawn.len()).collect();
     order.sort_by_key(|&n| (point(n, &drawn[n]), n));
     for number in order {
         let one = &mut drawn[number];
         let number = number as u64;
-        let lie = (one.value + one.expect + number as u8) % 8 < lies;
+        let anomaly = (one.value + one.expect + number as u8) % 8 < anomalies;
         let mut asked = operation(number, one, 0);
         asked.outcome = Outcome::Unknown("asked".into());
-        if !lie {
+        if !anomaly {
             let none = value(7);
             assert_eq!(none, None);
             match &asked.op {
@@ -98,7 +101,7 @@ fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
                 _ => {}
             }
         }
-        if one.luck != 9 {
+        if one.outcome_choice != 9 {
             held = apply(&asked, &held).expect("an unknown outcome is always applicable");
         }
     }
@@ -133,16 +136,16 @@ proptest! {
     })]
 
     #[test]
-    fn as_all_orders_say(
-        drawn in prop::collection::vec(drawn(7), 1..9), lies in 0..3u8, unknown in 0..4u8
+    fn matches_brute_force(
+        drawn in prop::collection::vec(drawn(7), 1..9), anomalies in 0..3u8, unknown in 0..4u8
     ) {
-        same_answer(&plausible(drawn, lies, unknown))?;
+        same_answer(&plausible(drawn, anomalies, unknown))?;
     }
 
     #[test]
-    fn as_all_orders_say_of_few_values(
-        drawn in prop::collection::vec(drawn(3), 1..9), lies in 0..2u8, unknown in 0..3u8
+    fn matches_brute_force_with_few_values(
+        drawn in prop::collection::vec(drawn(3), 1..9), anomalies in 0..2u8, unknown in 0..3u8
     ) {
-        same_answer(&plausible(drawn, lies, unknown))?;
+        same_answer(&plausible(drawn, anomalies, unknown))?;
     }
 }

@@ -9,7 +9,7 @@
 
 use crate::reference::wing_gong_lowe;
 use crate::scale;
-use crate::synthetic::Draw;
+use crate::synthetic::SplitMix64;
 use squall_history::linearizability::{Decision, Limits, Method, decide};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
@@ -25,7 +25,7 @@ enum OpSet {
 }
 
 /// The state of the enumeration: a partial history, and the verdicts so far.
-struct Making {
+struct Enumerator {
     op_set: OpSet,
     /// Histories of up to `all` operations are enumerated fully. Beyond that, up to `sampled`
     /// operations, only every `stride`-th invocation is explored.
@@ -49,24 +49,24 @@ fn value(number: usize) -> Option<bytes::Bytes> {
 const VALUES: [Option<&str>; 7] =
     [None, Some("a"), Some("b"), Some("ab"), Some("ba"), Some("aa"), Some("bb")];
 
-impl Making {
-    fn new(op_set: OpSet, all: usize, sampled: usize, stride: u64) -> Making {
+impl Enumerator {
+    fn new(op_set: OpSet, all: usize, sampled: usize, stride: u64) -> Enumerator {
         let (operations, open) = (Vec::new(), Vec::new());
         let (skipped, seq, right, wrong) = (0, 0, 0, 0);
-        Making { op_set, all, sampled, stride, skipped, operations, open, seq, right, wrong }
+        Enumerator { op_set, all, sampled, stride, skipped, operations, open, seq, right, wrong }
     }
 
     /// Checks the current history, and then recursively explores every next event.
-    fn go_on(&mut self) {
+    fn explore(&mut self) {
         if self.operations.iter().any(|o| o.returned_seq != u64::MAX) {
-            self.judge();
+            self.check();
         }
         for client in 0..CLIENTS.min(self.open.len() + 1) {
             if client == self.open.len() {
                 self.open.push(None);
             }
             match self.open[client] {
-                Some(place) => self.end(client, place),
+                Some(pos) => self.end(client, pos),
                 None if self.operations.len() < self.sampled => self.begin(client),
                 None => {}
             }
@@ -129,26 +129,26 @@ impl Making {
                 }
             }
             self.call(client, op);
-            self.go_on();
+            self.explore();
             self.seq -= 1;
             self.operations.pop();
             self.open[client] = None;
         }
     }
 
-    fn end(&mut self, client: usize, place: usize) {
-        let outputs = self.answers(&self.operations[place].op);
+    fn end(&mut self, client: usize, pos: usize) {
+        let outputs = self.answers(&self.operations[pos].op);
         self.open[client] = None;
         for output in outputs {
-            self.operations[place].returned_seq = self.seq;
-            self.operations[place].outcome = Outcome::Ok { output, path: ReadPath::Log, index: 0 };
+            self.operations[pos].returned_seq = self.seq;
+            self.operations[pos].outcome = Outcome::Ok { output, path: ReadPath::Log, index: 0 };
             self.seq += 1;
-            self.go_on();
+            self.explore();
             self.seq -= 1;
         }
-        self.operations[place].returned_seq = u64::MAX;
-        self.operations[place].outcome = Outcome::Unknown("open".into());
-        self.open[client] = Some(place);
+        self.operations[pos].returned_seq = u64::MAX;
+        self.operations[pos].outcome = Outcome::Unknown("open".into());
+        self.open[client] = Some(pos);
     }
 
     fn history(&self) -> History {
@@ -157,7 +157,7 @@ impl Making {
 
     /// Extends the history randomly until every client has completed four operations. Incorrect
     /// responses are usually resampled, so that histories stay linearizable for a while.
-    fn walk(&mut self, draw: &mut Draw) {
+    fn walk(&mut self, draw: &mut SplitMix64) {
         self.open = vec![None; CLIENTS];
         loop {
             let begun = |client: &usize| {
@@ -171,27 +171,27 @@ impl Making {
                 break;
             }
             let client = clients[draw.below(clients.len() as u64) as usize];
-            let Some(place) = self.open[client].take() else {
+            let Some(pos) = self.open[client].take() else {
                 let mut ops = self.choices();
                 self.call(client, ops.swap_remove(draw.below(ops.len() as u64) as usize));
                 continue;
             };
-            let outputs = self.answers(&self.operations[place].op);
-            self.operations[place].returned_seq = self.seq;
+            let outputs = self.answers(&self.operations[pos].op);
+            self.operations[pos].returned_seq = self.seq;
             self.seq += 1;
             loop {
                 let output = outputs[draw.below(outputs.len() as u64) as usize].clone();
                 let path = ReadPath::Log;
-                self.operations[place].outcome = Outcome::Ok { output, path, index: 0 };
+                self.operations[pos].outcome = Outcome::Ok { output, path, index: 0 };
                 if draw.below(30) == 0 || wing_gong_lowe(&self.history()) {
                     break;
                 }
             }
-            self.judge();
+            self.check();
         }
     }
 
-    fn judge(&mut self) {
+    fn check(&mut self) {
         let history = self.history();
         let expected = wing_gong_lowe(&history);
         for method in [Method::Both, Method::Search, Method::Zones] {
@@ -208,19 +208,19 @@ impl Making {
 }
 
 fn all(op_set: OpSet, all: usize, sampled: usize, stride: u64) {
-    let mut making = Making::new(op_set, all, sampled, stride);
-    making.go_on();
+    let mut enumerator = Enumerator::new(op_set, all, sampled, stride);
+    enumerator.explore();
     assert!(
-        making.right.min(making.wrong) > 1_000 * scale().min(10),
+        enumerator.right.min(enumerator.wrong) > 1_000 * scale().min(10),
         "{} {}",
-        making.right,
-        making.wrong
+        enumerator.right,
+        enumerator.wrong
     );
-    println!("{} linearizable, {} not linearizable", making.right, making.wrong);
+    println!("{} linearizable, {} not linearizable", enumerator.right, enumerator.wrong);
 }
 
 #[test]
-fn all_small_histories_of_a_register() {
+fn small_register_histories() {
     if scale() >= 10 {
         all(OpSet::Register, 4, 5, 199);
     } else {
@@ -229,7 +229,7 @@ fn all_small_histories_of_a_register() {
 }
 
 #[test]
-fn all_small_histories_of_a_store() {
+fn small_store_histories() {
     if scale() >= 10 {
         all(OpSet::Store, 3, 4, 97);
     } else {
@@ -238,15 +238,15 @@ fn all_small_histories_of_a_store() {
 }
 
 #[test]
-fn walks_through_histories_of_four_operations_of_each_client() {
+fn random_walks_of_twelve_operations() {
     let (mut right, mut wrong) = (0, 0);
     for seed in 0..400 * scale() {
         let op_set = if seed % 2 == 0 { OpSet::Register } else { OpSet::Store };
-        let mut making = Making::new(op_set, 0, 0, 1);
-        making.walk(&mut Draw::new(seed));
-        assert_eq!(making.operations.len(), CLIENTS * OPERATIONS_OF_A_CLIENT);
-        right += making.right;
-        wrong += making.wrong;
+        let mut enumerator = Enumerator::new(op_set, 0, 0, 1);
+        enumerator.walk(&mut SplitMix64::new(seed));
+        assert_eq!(enumerator.operations.len(), CLIENTS * OPERATIONS_OF_A_CLIENT);
+        right += enumerator.right;
+        wrong += enumerator.wrong;
     }
     assert!(right > 1_000 * scale() && wrong > 500 * scale(), "{right} {wrong}");
     println!("{right} linearizable, {wrong} not linearizable");

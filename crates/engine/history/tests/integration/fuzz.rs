@@ -9,7 +9,7 @@ use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output};
 
 use crate::scale;
-use crate::synthetic::{Draw, Mix, Shape, history};
+use crate::synthetic::{Mix, Shape, SplitMix64, history};
 
 #[test]
 fn corrupted_files_are_rejected_or_checked_consistently() {
@@ -42,7 +42,7 @@ fn parse_and_check(bytes: &[u8]) -> bool {
 
 /// Writes a small random history in one of five formats, and corrupts it in up to three places.
 fn corrupted_file(seed: u64) -> Vec<u8> {
-    let mut draw = Draw::new(seed);
+    let mut draw = SplitMix64::new(seed);
     let shape = Shape {
         operations: 4 + draw.below(60),
         clients: 1 + draw.below(6),
@@ -69,7 +69,7 @@ fn corrupted_file(seed: u64) -> Vec<u8> {
     bytes
 }
 
-fn corrupt(bytes: &mut Vec<u8>, draw: &mut Draw) {
+fn corrupt(bytes: &mut Vec<u8>, draw: &mut SplitMix64) {
     if bytes.is_empty() {
         return;
     }

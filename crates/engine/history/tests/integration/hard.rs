@@ -1,7 +1,7 @@
 //! Histories that defeat one of the two searches, but that the combination decides.
 
 use crate::scale;
-use crate::synthetic::{Draw, Mix, Shape, history};
+use crate::synthetic::{Mix, Shape, SplitMix64, history};
 use squall_history::foreign::{self, FormatHints};
 use squall_history::linearizability::{Decision, Explained, Limits, Method, decide, explain};
 use squall_history::{History, OpId, Operation, Outcome};
@@ -19,7 +19,7 @@ fn by(method: Method, configurations_max: u64, history: &History) -> Decision {
 }
 
 #[test]
-fn a_register_with_many_unknown_outcomes_is_decided() {
+fn decides_register_with_many_unknown_outcomes() {
     let mut undecided = 0;
     for seed in 1..=scale() {
         for (operations, unknown) in [(500, 100_000), (1_000, 50_000), (1_000, 100_000)] {
@@ -40,13 +40,13 @@ fn a_register_with_many_unknown_outcomes_is_decided() {
 }
 
 #[test]
-fn a_store_of_three_values_with_many_unknown_outcomes_is_decided() {
+fn decides_store_with_many_unknown_outcomes() {
     let history = history(&shape(10_000, 50_000, Mix::STORE, 3, 3));
     assert_eq!(by(Method::Both, 200_000_000, &history), Decision::Yes);
 }
 
 #[test]
-fn what_only_the_frontier_decides_is_decided() {
+fn decides_history_that_defeats_depth_first_search() {
     let many = Shape { clients: 50, ..shape(3_000, 10_000, Mix::STORE, 0, 3) };
     let history = history(&many);
     assert!(matches!(by(Method::Depth, 20_000_000, &history), Decision::Unknown(_)));
@@ -86,14 +86,14 @@ fn open_writes(count: u64, seen: impl Fn(u64) -> u64) -> History {
 }
 
 #[test]
-fn there_is_no_limit_on_open_operations() {
+fn open_operations_are_unlimited() {
     for count in [150, 200, 1_000] {
         let possible = open_writes(count, |read| read % 5);
         assert_eq!(by(Method::Both, 50_000_000, &possible), Decision::Yes, "{count}");
         // Without the first write, there are too few writes of 0 to explain the reads.
         let mut impossible = open_writes(count, |read| read % 5);
-        let place = impossible.operations.iter().position(|o| o.id.client == 10);
-        impossible.operations.remove(place.expect("the first write exists"));
+        let pos = impossible.operations.iter().position(|o| o.id.client == 10);
+        impossible.operations.remove(pos.expect("the first write exists"));
         let verdict = by(Method::Both, 50_000_000, &impossible);
         assert!(matches!(verdict, Decision::No(_)), "{count}: {verdict:?}");
     }
@@ -102,7 +102,7 @@ fn there_is_no_limit_on_open_operations() {
 /// Builds 40 concurrent compare-and-swaps with unknown outcomes, followed by 12 reads of random
 /// values.
 fn open_comparisons(seed: u64) -> History {
-    let mut draw = Draw::new(seed);
+    let mut draw = SplitMix64::new(seed);
     let line = |process: u64, kind: &str, f: &str, value: String| {
         format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")
     };
@@ -121,7 +121,7 @@ fn open_comparisons(seed: u64) -> History {
 }
 
 #[test]
-fn what_is_shown_of_a_contradiction_costs_no_more_than_finding_it() {
+fn explanation_terminates_with_many_optional_swaps() {
     let mut shown = 0;
     for seed in 1..=8 {
         let history = open_comparisons(seed);
@@ -132,7 +132,7 @@ fn what_is_shown_of_a_contradiction_costs_no_more_than_finding_it() {
 }
 
 #[test]
-fn a_budget_that_is_spent_is_no_answer() {
+fn exhausted_limits_give_unknown_with_reason() {
     let history = history(&shape(1_000, 100_000, REGISTER, 5, 1));
     let Decision::Unknown(why) = by(Method::Both, 10_000, &history) else {
         panic!("expected an unknown result")

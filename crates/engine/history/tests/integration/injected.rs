@@ -3,7 +3,7 @@
 
 use crate::reference::wing_gong_lowe;
 use crate::scale;
-use crate::synthetic::{Draw, Lie, Mix, Shape, history, inject};
+use crate::synthetic::{Anomaly, Mix, Shape, SplitMix64, history, inject};
 use squall_history::History;
 use squall_history::linearizability::{Explained, Limits, explain};
 
@@ -13,12 +13,12 @@ const ANOMALIES: usize = 40;
 /// The limit on the median number of operations in a counterexample.
 const MEDIAN_MAX: usize = 6;
 
-fn shape(lie: Lie, seed: u64) -> Shape {
-    let mut draw = Draw::new(seed);
-    let mix = match lie {
-        Lie::AppliedTwice => Mix { get: 50, put: 20, append: 30, cas: 0, delete: 0 },
-        Lie::SwappedTwice => Mix { get: 40, put: 20, append: 0, cas: 40, delete: 0 },
-        Lie::LostWrite => Mix { get: 70, put: 30, append: 0, cas: 0, delete: 0 },
+fn shape(anomaly: Anomaly, seed: u64) -> Shape {
+    let mut draw = SplitMix64::new(seed);
+    let mix = match anomaly {
+        Anomaly::AppliedTwice => Mix { get: 50, put: 20, append: 30, cas: 0, delete: 0 },
+        Anomaly::SwappedTwice => Mix { get: 40, put: 20, append: 0, cas: 40, delete: 0 },
+        Anomaly::LostWrite => Mix { get: 70, put: 30, append: 0, cas: 0, delete: 0 },
         _ => [Mix::REGISTER, Mix { append: 0, ..Mix::STORE }][draw.below(2) as usize],
     };
     Shape {
@@ -54,26 +54,28 @@ fn assert_minimal(history: &History, ops: &[squall_history::OpId], horizon: u64)
 }
 
 #[test]
-fn every_lie_is_found_named_and_small() {
+fn injected_anomalies_are_detected_and_classified() {
     let mut sizes = Vec::new();
     let mut misnamed = Vec::new();
     for (number, seed) in (0..ANOMALIES * scale() as usize).zip(1..) {
-        let lie = Lie::ALL[number % Lie::ALL.len()];
+        let anomaly = Anomaly::ALL[number % Anomaly::ALL.len()];
         let found = (0..50).find_map(|more| {
-            let mut history = history(&shape(lie, seed + 1000 * more));
-            inject(&mut history, lie).then_some(history)
+            let mut history = history(&shape(anomaly, seed + 1000 * more));
+            inject(&mut history, anomaly).then_some(history)
         });
-        let history = found.unwrap_or_else(|| panic!("could not inject {lie:?}, seed {seed}"));
+        let history = found.unwrap_or_else(|| panic!("could not inject {anomaly:?}, seed {seed}"));
         let Explained::No(proof) = explain(&history, limits(), &mut |_, _| true) else {
-            panic!("{lie:?}, seed {seed}: not detected");
+            panic!("{anomaly:?}, seed {seed}: not detected");
         };
         let violation = &proof.violation;
         sizes.push(violation.ops.len());
         let horizon = *violation.core.last().expect("the violation has evidence");
         assert_minimal(&history, &proof.part, horizon);
-        if violation.kind != lie.kind() {
-            misnamed
-                .push(format!("{lie:?}, seed {seed}: {} {}", violation.kind, violation.message));
+        if violation.kind != anomaly.kind() {
+            misnamed.push(format!(
+                "{anomaly:?}, seed {seed}: {} {}",
+                violation.kind, violation.message
+            ));
         }
     }
     sizes.sort_unstable();

@@ -7,13 +7,13 @@ mod claims;
 mod conformance;
 mod definition;
 mod exhaustive;
-mod fold;
-mod foreign;
+mod formats;
 mod fuzz;
 mod hard;
 mod injected;
 mod minimal;
 mod objects;
+mod prune;
 mod reference;
 mod synthetic;
 

@@ -4,44 +4,46 @@
 //! A read depends on the write that it observed. Removing only the write would create a new
 //! violation that says nothing about the original history, so the two are removed together.
 
-use crate::reference::{disturb, wing_gong_lowe};
+use crate::reference::{corrupt_responses, wing_gong_lowe};
 use crate::scale;
-use crate::synthetic::{Draw, Lie, Mix, Shape, history, inject};
+use crate::synthetic::{Anomaly, Mix, Shape, SplitMix64, history, inject};
 use squall_history::linearizability::{Explained, Limits, explain};
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output, Value};
 
 /// The number of counterexamples that each test examines per unit of test scale.
-const LOOKED_AT: u64 = 40;
+const COUNTEREXAMPLES: u64 = 40;
 /// The largest history that the reference checker supports.
 const OPERATIONS_MAX: usize = 64;
 
 /// The writes that an operation's response depends on.
-enum Rests<'a> {
-    OnNothing,
+enum Dependency<'a> {
+    Nothing,
     /// The writers of this value.
-    On(Option<&'a [u8]>),
+    Value(Option<&'a [u8]>),
     /// Any write, as for a compare-and-swap mismatch.
-    OnAnything,
+    Anything,
 }
 
-fn rests(operation: &Operation) -> Rests<'_> {
+fn dependency(operation: &Operation) -> Dependency<'_> {
     match (&operation.op, &operation.outcome) {
         (Op::Get { .. }, Outcome::Ok { output: Output::Value(value), .. }) => {
-            Rests::On(value.as_deref())
+            Dependency::Value(value.as_deref())
         }
-        (Op::Cas { .. }, Outcome::Ok { output: Output::Swapped(false), .. }) => Rests::OnAnything,
-        (Op::Cas { expect, .. }, _) => Rests::On(expect.as_deref()),
-        _ => Rests::OnNothing,
+        (Op::Cas { .. }, Outcome::Ok { output: Output::Swapped(false), .. }) => {
+            Dependency::Anything
+        }
+        (Op::Cas { expect, .. }, _) => Dependency::Value(expect.as_deref()),
+        _ => Dependency::Nothing,
     }
 }
 
 /// Returns whether `operation` may have observed the effect of `write`.
-fn rests_on(operation: &Operation, write: &Operation, appends: bool) -> bool {
-    let found = match rests(operation) {
-        Rests::OnNothing => return false,
-        Rests::OnAnything => return !write.op.is_read(),
-        Rests::On(found) => found,
+fn depends_on(operation: &Operation, write: &Operation, appends: bool) -> bool {
+    let found = match dependency(operation) {
+        Dependency::Nothing => return false,
+        Dependency::Anything => return !write.op.is_read(),
+        Dependency::Value(found) => found,
     };
     let starts = |value: &Value| found.is_some_and(|found| found.starts_with(value));
     match &write.op {
@@ -57,19 +59,20 @@ fn rests_on(operation: &Operation, write: &Operation, appends: bool) -> bool {
 }
 
 /// Removes the operation at `pos` and, transitively, all that depend on it.
-fn without(part: &History, place: usize) -> History {
+fn without(part: &History, pos: usize) -> History {
     let appends = part.operations.iter().any(|o| matches!(o.op, Op::Append { .. }));
-    let mut gone = vec![part.operations[place].clone()];
+    let mut overwritten = vec![part.operations[pos].clone()];
     let mut rest = part.operations.clone();
-    rest.remove(place);
+    rest.remove(pos);
     loop {
-        let left_over = |o: &Operation| !gone.iter().any(|write| rests_on(o, write, appends));
+        let left_over =
+            |o: &Operation| !overwritten.iter().any(|write| depends_on(o, write, appends));
         let (stay, go): (Vec<_>, Vec<_>) = rest.into_iter().partition(left_over);
         rest = stay;
         if go.is_empty() {
             return History { initial: part.initial.clone(), operations: rest };
         }
-        gone.extend(go);
+        overwritten.extend(go);
     }
 }
 
@@ -105,7 +108,7 @@ fn shown(history: &History) -> Option<History> {
 fn window(part: &History, start: u64) -> History {
     let mut operations = part.operations.clone();
     operations.retain(|o| {
-        o.invoked_seq > start || !matches!(rests(o), Rests::OnAnything) && !o.op.is_read()
+        o.invoked_seq > start || !matches!(dependency(o), Dependency::Anything) && !o.op.is_read()
     });
     for operation in operations.iter_mut().filter(|o| o.invoked_seq <= start) {
         operation.returned_seq = u64::MAX;
@@ -115,29 +118,29 @@ fn window(part: &History, start: u64) -> History {
 }
 
 /// Returns whether `window` is linearizable from some initial value.
-fn from_anywhere(window: &History) -> bool {
-    let mut beginnings = vec![None, Some("something else".into())];
+fn is_linearizable_from_any_value(window: &History) -> bool {
+    let mut initial_values = vec![None, Some("something else".into())];
     for operation in &window.operations {
         match &operation.op {
-            Op::Put { value, .. } => beginnings.push(Some(value.clone())),
+            Op::Put { value, .. } => initial_values.push(Some(value.clone())),
             Op::Cas { expect, value, .. } => {
-                beginnings.extend([Some(value.clone()), expect.clone()])
+                initial_values.extend([Some(value.clone()), expect.clone()])
             }
             _ => {}
         }
         if let Outcome::Ok { output: Output::Value(value), .. } = &operation.outcome {
-            beginnings.push(value.clone());
+            initial_values.push(value.clone());
         }
     }
     let operations = &window.operations;
-    beginnings
+    initial_values
         .into_iter()
         .any(|initial| wing_gong_lowe(&History { initial, operations: operations.clone() }))
 }
 
 /// Returns whether removing any one operation and its dependents makes `part` satisfy `explained`.
 fn all_are_needed(part: &History, explained: impl Fn(&History) -> bool) -> bool {
-    (0..part.operations.len()).all(|place| explained(&without(part, place)))
+    (0..part.operations.len()).all(|pos| explained(&without(part, pos)))
 }
 
 /// Returns whether `part` is a minimal non-linearizable window for some start.
@@ -149,7 +152,7 @@ fn is_minimal_window(part: &History) -> bool {
         .min()
         .expect("the counterexample is not empty");
     (0..first_return).any(|start| {
-        let explained = |rest: &History| from_anywhere(&window(rest, start));
+        let explained = |rest: &History| is_linearizable_from_any_value(&window(rest, start));
         !explained(part) && all_are_needed(part, explained)
     })
 }
@@ -164,13 +167,13 @@ fn assert_minimal(history: &History, what: &str) -> Option<usize> {
 }
 
 #[test]
-fn of_a_lie_nothing_is_shown_that_is_not_needed() {
-    let mut looked_at = 0;
+fn counterexample_is_minimal_for_injected_anomaly() {
+    let mut examined = 0;
     for seed in 0.. {
-        let lie = Lie::ALL[seed as usize % Lie::ALL.len()];
-        let mut draw = Draw::new(seed);
-        let mix = match lie {
-            Lie::SwappedTwice => Mix { get: 40, put: 20, append: 0, cas: 40, delete: 0 },
+        let anomaly = Anomaly::ALL[seed as usize % Anomaly::ALL.len()];
+        let mut draw = SplitMix64::new(seed);
+        let mix = match anomaly {
+            Anomaly::SwappedTwice => Mix { get: 40, put: 20, append: 0, cas: 40, delete: 0 },
             _ => [Mix::REGISTER, Mix::STORE][draw.below(2) as usize],
         };
         let mut history = history(&Shape {
@@ -182,12 +185,12 @@ fn of_a_lie_nothing_is_shown_that_is_not_needed() {
             mix,
             seed,
         });
-        if inject(&mut history, lie)
-            && assert_minimal(&history, &format!("{lie:?}, seed {seed}")).is_some()
+        if inject(&mut history, anomaly)
+            && assert_minimal(&history, &format!("{anomaly:?}, seed {seed}")).is_some()
         {
-            looked_at += 1;
+            examined += 1;
         }
-        if looked_at == LOOKED_AT * scale() {
+        if examined == COUNTEREXAMPLES * scale() {
             return;
         }
     }
@@ -195,10 +198,10 @@ fn of_a_lie_nothing_is_shown_that_is_not_needed() {
 
 /// Repeated values make many writes possible sources, so these counterexamples often need a window.
 #[test]
-fn of_few_values_nothing_is_shown_that_is_not_needed() {
+fn counterexample_is_minimal_for_repeated_values() {
     let mut sizes = Vec::new();
     for seed in 0.. {
-        let mut draw = Draw::new(seed);
+        let mut draw = SplitMix64::new(seed);
         let mut history = history(&Shape {
             operations: 30 + draw.below(100),
             clients: 2 + draw.below(5),
@@ -208,9 +211,9 @@ fn of_few_values_nothing_is_shown_that_is_not_needed() {
             mix: [Mix::REGISTER, Mix { append: 0, ..Mix::STORE }][draw.below(2) as usize],
             seed,
         });
-        disturb(&mut history, &mut draw, 20_000);
+        corrupt_responses(&mut history, &mut draw, 20_000);
         sizes.extend(assert_minimal(&history, &format!("seed {seed}")));
-        if sizes.len() as u64 == LOOKED_AT * scale() {
+        if sizes.len() as u64 == COUNTEREXAMPLES * scale() {
             break;
         }
     }
@@ -220,10 +223,10 @@ fn of_few_values_nothing_is_shown_that_is_not_needed() {
 }
 
 #[test]
-fn of_a_muddle_nothing_is_shown_that_is_not_needed() {
-    let mut looked_at = 0;
+fn counterexample_is_minimal_for_multiple_anomalies() {
+    let mut examined = 0;
     for seed in 0.. {
-        let mut draw = Draw::new(seed);
+        let mut draw = SplitMix64::new(seed);
         let mut history = history(&Shape {
             operations: 6 + draw.below(30),
             clients: 2 + draw.below(4),
@@ -233,11 +236,11 @@ fn of_a_muddle_nothing_is_shown_that_is_not_needed() {
             mix: Mix::STORE,
             seed,
         });
-        disturb(&mut history, &mut draw, 100_000);
+        corrupt_responses(&mut history, &mut draw, 100_000);
         if assert_minimal(&history, &format!("seed {seed}")).is_some() {
-            looked_at += 1;
+            examined += 1;
         }
-        if looked_at == LOOKED_AT * scale() {
+        if examined == COUNTEREXAMPLES * scale() {
             return;
         }
     }

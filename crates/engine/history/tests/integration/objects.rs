@@ -10,9 +10,9 @@ use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Call, Op, Output, Random, ReadPath, model};
 
 /// A SplitMix64 generator.
-struct Draw(u64);
+struct SplitMix64(u64);
 
-impl Random for Draw {
+impl Random for SplitMix64 {
     fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let word = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -132,7 +132,7 @@ fn has_order(state: &State, left: &[&Operation]) -> bool {
 }
 
 /// Generates a short history of three clients, in which most responses are correct.
-fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
+fn drawn(model: &'static dyn squall_system::Model, draw: &mut SplitMix64) -> History {
     let mut state = State::of(model.name());
     let mut operations: Vec<Operation> = Vec::new();
     let mut free = [0u64; 3];
@@ -180,7 +180,7 @@ fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
 #[test]
 fn every_model_agrees_with_the_definition() {
     for model in model::all() {
-        let mut draw = Draw(7);
+        let mut draw = SplitMix64(7);
         let mut count = [0; 2];
         for _ in 0..400 * scale() {
             let history = drawn(model, &mut draw);
@@ -200,9 +200,9 @@ fn every_model_agrees_with_the_definition() {
 }
 
 #[test]
-fn calls_are_read_back_from_edn() {
+fn calls_round_trip_through_edn() {
     for model in model::all() {
-        let mut draw = Draw(11);
+        let mut draw = SplitMix64(11);
         for _ in 0..300 {
             let history = drawn(model, &mut draw);
             let all: Vec<&Operation> = history.operations.iter().collect();
@@ -227,7 +227,7 @@ fn calls_are_read_back_from_edn() {
 }
 
 #[test]
-fn the_proof_shows_what_the_object_held() {
+fn counterexample_shows_object_state() {
     let calls = [
         ("queue.enqueue 1", None),
         ("queue.enqueue 2", None),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
-use crate::synthetic::Draw;
+use crate::synthetic::SplitMix64;
 
 /// The value of a key, or `None` if it is absent.
 pub(crate) type Held = Option<Vec<u8>>;
@@ -61,9 +61,9 @@ fn has_an_order(left: &[&Operation], held: &Held) -> bool {
         return true;
     }
     let first_return = left.iter().map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
-    (0..left.len()).filter(|&place| left[place].invoked_seq < first_return).any(|place| {
+    (0..left.len()).filter(|&pos| left[pos].invoked_seq < first_return).any(|pos| {
         let mut rest = left.to_vec();
-        let next = rest.remove(place);
+        let next = rest.remove(pos);
         apply(next, held).is_some_and(|held| has_an_order(&rest, &held))
     })
 }
@@ -82,22 +82,22 @@ fn search(
     held: &Held,
     tried: &mut BTreeSet<(u64, Held)>,
 ) -> bool {
-    let left = |&place: &usize| done & 1 << place == 0;
-    let places = || (0..operations.len()).filter(left);
-    let first_return = places().map(|place| operations[place].returned_seq).min();
+    let left = |&pos: &usize| done & 1 << pos == 0;
+    let positions = || (0..operations.len()).filter(left);
+    let first_return = positions().map(|pos| operations[pos].returned_seq).min();
     let Some(first_return) = first_return.filter(|&first| first != u64::MAX) else { return true };
     if !tried.insert((done, held.clone())) {
         return false;
     }
-    places().filter(|&place| operations[place].invoked_seq < first_return).any(|place| {
-        apply(operations[place], held)
-            .is_some_and(|held| search(operations, done | 1 << place, &held, tried))
+    positions().filter(|&pos| operations[pos].invoked_seq < first_return).any(|pos| {
+        apply(operations[pos], held)
+            .is_some_and(|held| search(operations, done | 1 << pos, &held, tried))
     })
 }
 
 /// Corrupts each completed operation with a probability of `ppm` parts per million, which may make
 /// the history non-linearizable.
-pub(crate) fn disturb(history: &mut History, draw: &mut Draw, part: u64) {
+pub(crate) fn corrupt_responses(history: &mut History, draw: &mut SplitMix64, ppm: u64) {
     let values: Vec<Option<bytes::Bytes>> = history
         .operations
         .iter()
@@ -108,7 +108,7 @@ pub(crate) fn disturb(history: &mut History, draw: &mut Draw, part: u64) {
         .chain([None])
         .collect();
     for operation in &mut history.operations {
-        if !draw.chance(part) {
+        if !draw.chance(ppm) {
             continue;
         }
         let Outcome::Ok { output, .. } = &operation.outcome else { continue };

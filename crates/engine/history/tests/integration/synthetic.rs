@@ -10,16 +10,16 @@ use bytes::Bytes;
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
-pub(crate) use injection::{Lie, inject};
+pub(crate) use injection::{Anomaly, inject};
 
 /// A small, fast pseudorandom number generator (SplitMix64).
 #[derive(Clone, Debug)]
-pub(crate) struct Draw(u64);
+pub(crate) struct SplitMix64(u64);
 
-impl Draw {
+impl SplitMix64 {
     /// Creates a generator from a seed.
-    pub(crate) fn new(seed: u64) -> Draw {
-        Draw(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed)
+    pub(crate) fn new(seed: u64) -> SplitMix64 {
+        SplitMix64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed)
     }
 
     /// Returns 64 random bits.
@@ -37,8 +37,8 @@ impl Draw {
     }
 
     /// Returns `true` with a probability of `ppm` parts per million.
-    pub(crate) fn chance(&mut self, part: u64) -> bool {
-        self.below(1_000_000) < part
+    pub(crate) fn chance(&mut self, ppm: u64) -> bool {
+        self.below(1_000_000) < ppm
     }
 }
 
@@ -87,16 +87,16 @@ pub(crate) struct Shape {
 /// An operation that is in flight.
 #[derive(Debug)]
 struct Open {
-    place: usize,
+    pos: usize,
     output: Option<Output>,
     /// Whether the client will never learn the outcome.
     unknown: bool,
 }
 
 /// A simulated store and the history that its clients have recorded so far.
-struct Stage<'a> {
+struct Generator<'a> {
     shape: &'a Shape,
-    draw: Draw,
+    draw: SplitMix64,
     keys: Vec<Bytes>,
     held: Vec<Option<Bytes>>,
     numbers: Numbers,
@@ -114,9 +114,9 @@ pub(crate) fn history(shape: &Shape) -> History {
         shape.operations > 0 && shape.clients > 0 && shape.keys > 0,
         "operations, clients and keys must be positive"
     );
-    let mut stage = Stage {
+    let mut stage = Generator {
         shape,
-        draw: Draw::new(shape.seed),
+        draw: SplitMix64::new(shape.seed),
         keys: (0..shape.keys).map(|key| Bytes::from(format!("k{key}"))).collect(),
         held: vec![None; shape.keys as usize],
         numbers: Numbers::up_to(shape.operations.max(shape.values)),
@@ -147,14 +147,14 @@ pub(crate) fn history(shape: &Shape) -> History {
     History { operations: stage.operations, ..History::default() }
 }
 
-impl Stage<'_> {
+impl Generator<'_> {
     fn invoke(&mut self, client: u64) -> Open {
-        let place = self.operations.len();
+        let pos = self.operations.len();
         let key = self.draw.below(self.shape.keys) as usize;
-        let op = self.draw_op(key, place as u64);
+        let op = self.draw_op(key, pos as u64);
         let unknown = self.draw.chance(self.shape.unknown);
         self.operations.push(Operation {
-            id: OpId { client: client + 1, number: place as u64 + 1 },
+            id: OpId { client: client + 1, number: pos as u64 + 1 },
             op,
             invoked_seq: self.seq,
             invoked_at: self.seq * 1000,
@@ -163,15 +163,15 @@ impl Stage<'_> {
             outcome: Outcome::Unknown("timeout".into()),
         });
         self.seq += 1;
-        Open { place, output: None, unknown }
+        Open { pos, output: None, unknown }
     }
 
-    fn draw_op(&mut self, key: usize, place: u64) -> Op {
+    fn draw_op(&mut self, key: usize, pos: u64) -> Op {
         let mix = &self.shape.mix;
         let mut at = self.draw.below(mix.get + mix.put + mix.append + mix.cas + mix.delete);
         let name = self.keys[key].clone();
         let number = match self.shape.values {
-            0 => place,
+            0 => pos,
             values => self.draw.below(values),
         };
         let value = self.numbers.get(number);
@@ -196,7 +196,7 @@ impl Stage<'_> {
     /// Advances an operation by one step: it either takes effect or ends. Returns `true` if it
     /// ended.
     fn step(&mut self, open: &mut Open) -> bool {
-        let operation = &mut self.operations[open.place];
+        let operation = &mut self.operations[open.pos];
         if open.output.is_none() && !(open.unknown && self.draw.chance(500_000)) {
             let key = key_number(operation.op.key());
             let (held, output) = operation.op.apply(self.held[key].as_ref());

@@ -15,27 +15,27 @@ use std::collections::VecDeque;
 
 use squall_system::{Called, DiskAnswer, DiskError, Effect, FileEffect};
 
-use super::fate::{Fate, OperationDraws};
 use super::fault::OperationKind;
+use super::outcome::{OpOutcome, OpRandomness};
 use super::{Disk, InjectedFault};
 
 /// The state of a disk's synchronous calls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
     /// The lookahead copy, in which all pending calls have taken effect.
-    ahead: Option<Box<Disk>>,
+    lookahead: Option<Box<Disk>>,
     /// The calls that have returned but haven't been performed, oldest first.
-    answered: VecDeque<Answered>,
+    pending: VecDeque<PendingCall>,
     /// The total number of calls, used to number them.
     count: u64,
 }
 
 /// The recorded outcome of a call that hasn't been performed yet.
 #[derive(Clone, Debug)]
-struct Answered {
+struct PendingCall {
     number: u64,
-    draws: OperationDraws,
-    fate: Fate,
+    randomness: OpRandomness,
+    outcome: OpOutcome,
     /// The disk's capacity at the time of the call.
     limit: u64,
     /// The faults that fired during the call.
@@ -54,39 +54,39 @@ impl Disk {
     /// Panics in the same cases as [`Disk::perform`].
     pub fn call(&mut self, effect: &FileEffect) -> DiskAnswer {
         assert!(effect.is_disk(), "{} is not a file operation", effect.name());
-        let draws = OperationDraws::draw(&mut self.fates);
-        let mut ahead = match self.calls.ahead.take() {
-            Some(ahead) => ahead,
+        let randomness = OpRandomness::draw(&mut self.outcomes);
+        let mut lookahead = match self.calls.lookahead.take() {
+            Some(lookahead) => lookahead,
             None => Box::new(Disk { calls: Calls::default(), ..self.clone() }),
         };
-        ahead.faults.clone_from(&self.faults);
-        (ahead.rates, ahead.limit) = (self.rates, self.limit);
-        ahead.injected.clear();
-        let fate = ahead.decide(draws, OperationKind::of(effect), effect.path(), false);
-        let result = ahead.act(effect, draws, fate).map(|_| ());
-        let injected = ahead.take_injected();
-        self.calls.ahead = Some(ahead);
+        lookahead.faults.clone_from(&self.faults);
+        (lookahead.rates, lookahead.limit) = (self.rates, self.limit);
+        lookahead.injected.clear();
+        let outcome = lookahead.decide(randomness, OperationKind::of(effect), effect.path(), false);
+        let result = lookahead.execute(effect, randomness, outcome).map(|_| ());
+        let injected = lookahead.take_injected();
+        self.calls.lookahead = Some(lookahead);
         self.calls.count += 1;
         let (number, limit) = (self.calls.count, self.limit);
-        self.calls.answered.push_back(Answered { number, draws, fate, limit, injected });
+        self.calls.pending.push_back(PendingCall { number, randomness, outcome, limit, injected });
         DiskAnswer { number, result }
     }
 
     /// Abandons the calls that have returned but haven't been performed, for example because the
     /// node crashed.
     pub fn forget_calls(&mut self) {
-        if !self.calls.answered.is_empty() {
-            self.calls.answered.clear();
-            self.calls.ahead = None;
+        if !self.calls.pending.is_empty() {
+            self.calls.pending.clear();
+            self.calls.lookahead = None;
         }
     }
 
     /// Returns the disk that the node's reads see: the lookahead copy while calls are pending, and
     /// `self` otherwise.
     #[inline]
-    pub(super) fn seen(&self) -> &Disk {
-        match &self.calls.ahead {
-            Some(ahead) if !self.calls.answered.is_empty() => ahead,
+    pub(super) fn visible(&self) -> &Disk {
+        match &self.calls.lookahead {
+            Some(lookahead) if !self.calls.pending.is_empty() => lookahead,
             _ => self,
         }
     }
@@ -98,8 +98,8 @@ impl Disk {
         crashes: bool,
     ) -> Result<u64, DiskError> {
         // An injected bug may have removed calls from the node's effect queue. Skip their records.
-        let answered = loop {
-            let next = self.calls.answered.pop_front().expect("every performed call has a record");
+        let pending = loop {
+            let next = self.calls.pending.pop_front().expect("every performed call has a record");
             assert!(
                 next.number <= called.number,
                 "call {} was performed out of order",
@@ -108,15 +108,16 @@ impl Disk {
             if next.number == called.number {
                 break next;
             }
-            self.calls.ahead = None;
+            self.calls.lookahead = None;
         };
-        let Answered { draws, mut fate, limit, injected, .. } = answered;
+        let PendingCall { randomness, mut outcome, limit, injected, .. } = pending;
         if crashes {
-            fate = Fate::Inside(draws.inside);
-            self.calls.ahead = None;
+            outcome = OpOutcome::Interrupted(randomness.interruption);
+            self.calls.lookahead = None;
         }
-        let (now, struck) = (std::mem::replace(&mut self.limit, limit), self.injected.len());
-        let result = self.act(&called.effect, draws, fate);
+        let (now, injected_before) =
+            (std::mem::replace(&mut self.limit, limit), self.injected.len());
+        let result = self.execute(&called.effect, randomness, outcome);
         self.limit = now;
         if !crashes {
             let error = result.err();
@@ -126,7 +127,7 @@ impl Disk {
                 called.error
             );
             // The fault may have ended since the call, so report what was recorded then.
-            self.injected.truncate(struck);
+            self.injected.truncate(injected_before);
             self.injected.extend(injected);
         }
         result
@@ -134,16 +135,21 @@ impl Disk {
 
     /// Applies an operation that didn't come from a call to the lookahead copy, if there is one.
     #[inline]
-    pub(super) fn follow<M>(&mut self, effect: &Effect<M>, draws: OperationDraws, fate: Fate) {
-        if let Some(ahead) = &mut self.calls.ahead {
-            ahead.limit = self.limit;
-            let _ = ahead.act(effect, draws, fate);
+    pub(super) fn apply_to_lookahead<M>(
+        &mut self,
+        effect: &Effect<M>,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
+    ) {
+        if let Some(lookahead) = &mut self.calls.lookahead {
+            lookahead.limit = self.limit;
+            let _ = lookahead.execute(effect, randomness, outcome);
         }
     }
 
     /// Discards the lookahead copy, because the files have changed in a way that it doesn't
     /// reflect.
-    pub(super) fn lose_copy(&mut self) {
-        self.calls.ahead = None;
+    pub(super) fn discard_lookahead(&mut self) {
+        self.calls.lookahead = None;
     }
 }

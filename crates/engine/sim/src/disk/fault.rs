@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use squall_system::{Effect, FilePath, Nanos};
 
-use super::fate::Fate;
+use super::outcome::OpOutcome;
 use crate::chance::{MILLION, hits, mix};
 
 pub use squall_system::DiskFault;
@@ -137,31 +137,31 @@ impl Rates {
 
     /// Decides an operation's outcome from its random word. If several faults fire, the first one
     /// checked wins.
-    pub(super) fn fate(&self, word: u64, act: OperationKind) -> Fate {
-        let strikes = |what| strikes(word, what, self.of(what));
-        let is_sync = matches!(act, OperationKind::Sync | OperationKind::SyncDir);
-        if strikes(DiskFault::IoError) {
-            return Fate::Fails(mix(word));
+    pub(super) fn outcome(&self, word: u64, execute: OperationKind) -> OpOutcome {
+        let fires = |what| fires(word, what, self.of(what));
+        let is_sync = matches!(execute, OperationKind::Sync | OperationKind::SyncDir);
+        if fires(DiskFault::IoError) {
+            return OpOutcome::Fails(mix(word));
         }
-        if act == OperationKind::Sync && strikes(DiskFault::SyncDrops) {
-            return Fate::Drops { evicts: mix(word) & 1 == 1 };
+        if execute == OperationKind::Sync && fires(DiskFault::SyncDrops) {
+            return OpOutcome::SyncDrops { evicts: mix(word) & 1 == 1 };
         }
-        if is_sync && (strikes(DiskFault::SyncKeeps) || strikes(DiskFault::SyncDrops)) {
-            return Fate::Keeps;
+        if is_sync && (fires(DiskFault::SyncKeeps) || fires(DiskFault::SyncDrops)) {
+            return OpOutcome::SyncKeeps;
         }
-        if is_sync && strikes(DiskFault::LyingSync) {
-            return Fate::Lies;
+        if is_sync && fires(DiskFault::LyingSync) {
+            return OpOutcome::LyingSync;
         }
-        if act == OperationKind::Write && strikes(DiskFault::Misdirect) {
-            return Fate::Misdirected(mix(word));
+        if execute == OperationKind::Write && fires(DiskFault::Misdirect) {
+            return OpOutcome::Misdirected(mix(word));
         }
-        Fate::Whole
+        OpOutcome::Whole
     }
 }
 
 /// Returns whether a fault fires at `rate`. Each kind of fault derives an independent value from
 /// `word`.
-pub(super) fn strikes(word: u64, what: DiskFault, rate: u32) -> bool {
+pub(super) fn fires(word: u64, what: DiskFault, rate: u32) -> bool {
     rate > 0 && hits((mix(word ^ (what as u64 + 1) << 32) >> 32) as u32, rate)
 }
 
@@ -206,15 +206,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_anything() {
-        let is_meant = |prefix: &str, path| PathPrefix::new(prefix).matches(path);
-        assert!(is_meant("wal", "wal-000001"));
-        assert!(!is_meant("wal", "snapshot-3"));
-        assert!(!is_meant("wal", "old/wal-000001"));
-        assert!(is_meant("*wal", "old/wal-000001"));
-        assert!(is_meant("snap*.tmp", "snapshot-3.tmp"));
-        assert!(!is_meant("snap*.tmp", "snapshot-3"));
-        assert!(!is_meant("a*b*b", "ab"));
-        assert!(is_meant("", "wal"));
+    fn star_matches_any_substring() {
+        let is_match = |prefix: &str, path| PathPrefix::new(prefix).matches(path);
+        assert!(is_match("wal", "wal-000001"));
+        assert!(!is_match("wal", "snapshot-3"));
+        assert!(!is_match("wal", "old/wal-000001"));
+        assert!(is_match("*wal", "old/wal-000001"));
+        assert!(is_match("snap*.tmp", "snapshot-3.tmp"));
+        assert!(!is_match("snap*.tmp", "snapshot-3"));
+        assert!(!is_match("a*b*b", "ab"));
+        assert!(is_match("", "wal"));
     }
 }

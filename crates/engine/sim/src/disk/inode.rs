@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::fate::{OperationDraws, Survival, Survivors, Tear};
+use super::outcome::{OpRandomness, Survival, Survivors, Tear};
 use super::{DiskOptions, FILE_BYTES_MAX, Loss};
 use crate::chance::mix;
 
@@ -21,7 +21,7 @@ pub(super) struct Inode {
 
 impl Inode {
     /// Creates a file whose content is already durable.
-    pub(super) fn holding(data: Vec<u8>) -> Self {
+    pub(super) fn durable(data: Vec<u8>) -> Self {
         Inode { data, ..Inode::default() }
     }
 
@@ -37,7 +37,7 @@ impl Inode {
 
     /// Asserts that `dirty_bytes` covers all dirty writes. It may be larger, because an interrupted
     /// sync doesn't reduce it.
-    pub(super) fn assert_counted(&self) {
+    pub(super) fn assert_dirty_count(&self) {
         let dirty = self.dirty.iter().filter(|change| change.state == State::Dirty);
         let (bytes, counted) = (dirty.map(|change| change.kind.bytes()).sum(), self.dirty_bytes);
         assert!(counted >= bytes, "{bytes} bytes are dirty, but the counter says {counted}");
@@ -45,7 +45,7 @@ impl Inode {
 
     /// Writes `data` at `offset`, filling any gap with zeros. An empty write does nothing.
     #[inline]
-    pub(super) fn write(&mut self, offset: u64, data: &[u8], draws: OperationDraws) {
+    pub(super) fn write(&mut self, offset: u64, data: &[u8], randomness: OpRandomness) {
         if data.is_empty() {
             return;
         }
@@ -67,15 +67,15 @@ impl Inode {
             self.data[start..end] == *data,
             "{start}..{end} does not contain the written data"
         );
-        self.push(draws, Kind::Write { start, end, old_len, bytes });
+        self.push(randomness, ChangeKind::Write { start, end, old_len, bytes });
     }
 
     /// Truncates the file to `len` bytes, if it is longer.
-    pub(super) fn truncate(&mut self, len: u64, draws: OperationDraws) {
+    pub(super) fn truncate(&mut self, len: u64, randomness: OpRandomness) {
         if len < self.data.len() as u64 {
             let len = len as usize;
             let tail = self.data.split_off(len);
-            self.push(draws, Kind::Truncate { len, tail });
+            self.push(randomness, ChangeKind::Truncate { len, tail });
         }
     }
 
@@ -86,7 +86,7 @@ impl Inode {
             // Keep the log: undoing a dropped change requires undoing all later ones first.
             for change in &mut self.dirty {
                 if change.state == State::Dirty {
-                    change.state = State::Settled;
+                    change.state = State::Durable;
                 }
             }
         } else {
@@ -97,8 +97,8 @@ impl Inode {
 
     /// Marks all changes as reported durable without syncing them. Returns the number of dirty
     /// bytes.
-    pub(super) fn promise(&mut self) -> u64 {
-        self.dirty.iter_mut().for_each(|change| change.promised = true);
+    pub(super) fn pretend_sync(&mut self) -> u64 {
+        self.dirty.iter_mut().for_each(|change| change.reported_durable = true);
         self.dirty_bytes
     }
 
@@ -106,7 +106,7 @@ impl Inode {
     /// the number of bytes dropped. Truncations are journaled metadata, so they stay dirty.
     pub(super) fn drop_dirty(&mut self) -> u64 {
         for change in &mut self.dirty {
-            if change.state == State::Dirty && matches!(change.kind, Kind::Write { .. }) {
+            if change.state == State::Dirty && matches!(change.kind, ChangeKind::Write { .. }) {
                 change.state = State::Dropped;
             }
         }
@@ -117,11 +117,11 @@ impl Inode {
     /// writes survive or are lost as in a power failure.
     pub(super) fn evict(&mut self, options: &DiskOptions, loss: &mut Loss) {
         for change in &mut self.dirty {
-            if matches!(change.kind, Kind::Truncate { .. }) {
-                change.state = State::Settled;
+            if matches!(change.kind, ChangeKind::Truncate { .. }) {
+                change.state = State::Durable;
             }
         }
-        self.power_loss(&mut Survivors::Drawn(options), options.sector_bytes as usize, loss);
+        self.power_loss(&mut Survivors::Random(options), options.sector_bytes as usize, loss);
     }
 
     /// Overwrites existing bytes, bypassing the undo log. Never extends the file.
@@ -169,8 +169,8 @@ impl Inode {
     pub(super) fn sync_some(&mut self, bits: u64) -> u64 {
         let mut bytes = 0;
         for change in &mut self.dirty {
-            if change.state == State::Dirty && mix(bits ^ change.draws.sectors) & 1 == 1 {
-                change.state = State::Settled;
+            if change.state == State::Dirty && mix(bits ^ change.randomness.sectors) & 1 == 1 {
+                change.state = State::Durable;
                 bytes += change.kind.bytes();
             }
         }
@@ -195,13 +195,13 @@ impl Inode {
         }
         for change in &changes {
             let survival = match change.state {
-                State::Settled => Survival::Whole,
+                State::Durable => Survival::Whole,
                 State::Dirty | State::Dropped => {
-                    survivors.decide(change.draws, change.kind.sectors(sector))
+                    survivors.decide(change.randomness, change.kind.sectors(sector))
                 }
             };
             let whole = change.kind.redo(survival, sector, &mut self.data, loss);
-            loss.broken_promises += u32::from(change.promised && !whole);
+            loss.broken_promises += u32::from(change.reported_durable && !whole);
         }
         let beyond = self.data.len() as u64 > FILE_BYTES_MAX;
         assert!(!beyond, "a power failure grew a file to {} bytes", self.data.len());
@@ -211,19 +211,19 @@ impl Inode {
     }
 
     #[inline]
-    fn push(&mut self, draws: OperationDraws, kind: Kind) {
-        self.dirty.push(Change { draws, state: State::Dirty, promised: false, kind });
+    fn push(&mut self, randomness: OpRandomness, kind: ChangeKind) {
+        self.dirty.push(Change { randomness, state: State::Dirty, reported_durable: false, kind });
     }
 }
 
 /// An unsynced change to a file's content.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
-    pub(super) draws: OperationDraws,
+    pub(super) randomness: OpRandomness,
     pub(super) state: State,
     /// Whether a lying sync reported this change as durable.
-    pub(super) promised: bool,
-    pub(super) kind: Kind,
+    pub(super) reported_durable: bool,
+    pub(super) kind: ChangeKind,
 }
 
 /// The durability of a change that is still in the undo log.
@@ -232,7 +232,7 @@ pub(super) enum State {
     /// The change is only in the cache. A sync will make it durable.
     Dirty,
     /// The change is durable, but stays in the log because an earlier change may need to be undone.
-    Settled,
+    Durable,
     /// A failed sync marked the change clean without writing it. It is still visible, but no later
     /// sync will make it durable.
     Dropped,
@@ -241,7 +241,7 @@ pub(super) enum State {
 /// The undo record of a change. It stores only the bytes that the change removed from the cache, so
 /// an append needs no copy of its data.
 #[derive(Clone, Debug)]
-pub(super) enum Kind {
+pub(super) enum ChangeKind {
     /// A write to the range `start..end`.
     Write {
         start: usize,
@@ -260,19 +260,19 @@ pub(super) enum Kind {
     },
 }
 
-impl Kind {
+impl ChangeKind {
     /// Returns the number of bytes that the change wrote.
     pub(super) fn bytes(&self) -> u64 {
         match self {
-            Kind::Write { start, end, .. } => (end - start) as u64,
-            Kind::Truncate { .. } => 0,
+            ChangeKind::Write { start, end, .. } => (end - start) as u64,
+            ChangeKind::Truncate { .. } => 0,
         }
     }
 
     /// Reverts the change in `data`. Changes must be undone from newest to oldest.
     pub(super) fn undo(&mut self, data: &mut Vec<u8>) {
         match self {
-            Kind::Write { start, end, old_len, bytes } => {
+            ChangeKind::Write { start, end, old_len, bytes } => {
                 let expected = (*old_len).max(*end);
                 assert_eq!(data.len(), expected, "changes must be undone in reverse order");
                 let written = data[*start..*end].to_vec();
@@ -281,7 +281,7 @@ impl Kind {
                 assert_eq!(data.len(), *old_len, "undoing a write must restore the length");
                 *bytes = written;
             }
-            Kind::Truncate { len, tail } => {
+            ChangeKind::Truncate { len, tail } => {
                 assert_eq!(data.len(), *len, "changes must be undone in reverse order");
                 assert!(!tail.is_empty(), "a truncation to {len} bytes removed nothing");
                 data.append(tail);
@@ -292,10 +292,10 @@ impl Kind {
     /// Returns the number of sectors that an undone change touches.
     pub(super) fn sectors(&self, sector: usize) -> usize {
         match self {
-            Kind::Write { start, bytes, .. } => {
+            ChangeKind::Write { start, bytes, .. } => {
                 (start + bytes.len()).div_ceil(sector) - start / sector
             }
-            Kind::Truncate { .. } => 1,
+            ChangeKind::Truncate { .. } => 1,
         }
     }
 
@@ -309,8 +309,8 @@ impl Kind {
         loss: &mut Loss,
     ) -> bool {
         match (self, survival) {
-            (Kind::Write { start, bytes, .. }, Survival::Whole) => put(data, *start, bytes),
-            (Kind::Write { start, bytes, .. }, Survival::Torn(tear)) => {
+            (ChangeKind::Write { start, bytes, .. }, Survival::Whole) => put(data, *start, bytes),
+            (ChangeKind::Write { start, bytes, .. }, Survival::Torn(tear)) => {
                 let (all, written) = (self.bytes(), bytes.len() as u64);
                 assert!(
                     all == written,
@@ -321,12 +321,12 @@ impl Kind {
                 loss.torn_writes += u32::from(kept > 0 && kept < bytes.len());
                 return kept == bytes.len();
             }
-            (Kind::Write { .. }, Survival::Vanished) => {
+            (ChangeKind::Write { .. }, Survival::Lost) => {
                 loss.lost_bytes += self.bytes();
                 return false;
             }
-            (Kind::Truncate { len, .. }, Survival::Whole) => data.truncate(*len),
-            (Kind::Truncate { .. }, Survival::Torn(_) | Survival::Vanished) => return false,
+            (ChangeKind::Truncate { len, .. }, Survival::Whole) => data.truncate(*len),
+            (ChangeKind::Truncate { .. }, Survival::Torn(_) | Survival::Lost) => return false,
         }
         true
     }
@@ -351,7 +351,7 @@ fn put_torn(data: &mut Vec<u8>, start: usize, bytes: &[u8], sector: usize, tear:
     let (first, last) = (start / sector, end.div_ceil(sector));
     let mut kept = 0;
     for number in first..last {
-        if tear.spares(number, first, last) {
+        if tear.keeps(number, first, last) {
             let from = start.max(number * sector);
             let to = end.min((number + 1) * sector);
             put(data, from, &bytes[from - start..to - start]);

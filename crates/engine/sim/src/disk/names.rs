@@ -10,7 +10,7 @@ use squall_system::FilePath;
 use squall_system::files::directory;
 
 use super::Loss;
-use super::fate::{OperationDraws, Survival, Survivors};
+use super::outcome::{OpRandomness, Survival, Survivors};
 use crate::chance::mix;
 
 /// Identifies a file independently of its name.
@@ -18,7 +18,7 @@ pub(super) type InodeId = u32;
 
 /// The directory entries of one disk. There are no hard links: each inode has at most one name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
+pub(super) struct Namespace {
     names: BTreeMap<FilePath, InodeId>,
     /// The undo log, oldest change first.
     dirty: Vec<Change>,
@@ -26,17 +26,17 @@ pub(super) struct Names {
 
 #[derive(Clone, Debug)]
 struct Change {
-    draws: OperationDraws,
+    randomness: OpRandomness,
     /// Whether an interrupted sync made the change durable.
-    settled: bool,
+    durable: bool,
     /// Whether a lying sync reported the change as durable.
-    promised: bool,
+    reported_durable: bool,
     inode: InodeId,
-    kind: Kind,
+    kind: ChangeKind,
 }
 
 #[derive(Clone, Debug)]
-enum Kind {
+enum ChangeKind {
     Create {
         path: FilePath,
     },
@@ -51,7 +51,7 @@ enum Kind {
     },
 }
 
-impl Names {
+impl Namespace {
     #[inline]
     pub(super) fn find(&self, path: &str) -> Option<InodeId> {
         // Fast path: most lookups are for the newest log segment, which tends to sort last.
@@ -66,33 +66,37 @@ impl Names {
         self.names.keys().filter(|path| directory(path) == dir).cloned().collect()
     }
 
-    pub(super) fn create(&mut self, path: &FilePath, inode: InodeId, draws: OperationDraws) {
+    pub(super) fn create(&mut self, path: &FilePath, inode: InodeId, randomness: OpRandomness) {
         assert!(!self.refers_to(inode), "cannot create {path}: inode {inode} already has a name");
         let before = self.names.insert(path.clone(), inode);
         assert!(before.is_none(), "{path} already exists");
-        self.push(draws, inode, Kind::Create { path: path.clone() });
+        self.push(randomness, inode, ChangeKind::Create { path: path.clone() });
     }
 
     /// Adds a name that is already durable.
-    pub(super) fn hold(&mut self, path: &FilePath, inode: InodeId) {
+    pub(super) fn insert_durable(&mut self, path: &FilePath, inode: InodeId) {
         let before = self.names.insert(path.clone(), inode);
         assert!(before.is_none(), "{path} already exists");
     }
 
     /// Renames an existing file within its directory.
-    pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, draws: OperationDraws) {
+    pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, randomness: OpRandomness) {
         assert_eq!(directory(from), directory(to), "cannot rename across directories");
         assert_ne!(from, to, "cannot rename a file to its own name");
         let inode = self.names.remove(from).expect("the source of a rename exists");
         let replaced = self.names.insert(to.clone(), inode);
         assert_ne!(replaced, Some(inode), "{from} and {to} referred to the same inode");
-        self.push(draws, inode, Kind::Rename { from: from.clone(), to: to.clone(), replaced });
+        self.push(
+            randomness,
+            inode,
+            ChangeKind::Rename { from: from.clone(), to: to.clone(), replaced },
+        );
     }
 
     /// Removes a name, if it exists.
-    pub(super) fn remove(&mut self, path: &FilePath, draws: OperationDraws) {
+    pub(super) fn remove(&mut self, path: &FilePath, randomness: OpRandomness) {
         if let Some(inode) = self.names.remove(path) {
-            self.push(draws, inode, Kind::Remove { path: path.clone() });
+            self.push(randomness, inode, ChangeKind::Remove { path: path.clone() });
         }
     }
 
@@ -105,9 +109,9 @@ impl Names {
                 return true;
             }
             match change.kind {
-                Kind::Create { .. } => {}
-                Kind::Rename { replaced, .. } => nameless.extend(replaced),
-                Kind::Remove { .. } => nameless.push(change.inode),
+                ChangeKind::Create { .. } => {}
+                ChangeKind::Rename { replaced, .. } => nameless.extend(replaced),
+                ChangeKind::Remove { .. } => nameless.push(change.inode),
             }
             false
         });
@@ -117,16 +121,16 @@ impl Names {
     /// Makes a random subset of the changes in `dir` durable, as an interrupted sync does.
     pub(super) fn sync_some(&mut self, dir: &str, bits: u64) {
         for change in &mut self.dirty {
-            if change.kind.directory() == dir && mix(bits ^ change.draws.sectors) & 1 == 1 {
-                change.settled = true;
+            if change.kind.directory() == dir && mix(bits ^ change.randomness.sectors) & 1 == 1 {
+                change.durable = true;
             }
         }
     }
 
     /// Marks the changes in `dir` as reported durable without syncing them.
-    pub(super) fn promise(&mut self, dir: &str) {
+    pub(super) fn pretend_sync(&mut self, dir: &str) {
         for change in &mut self.dirty {
-            change.promised |= change.kind.directory() == dir;
+            change.reported_durable |= change.kind.directory() == dir;
         }
     }
 
@@ -137,14 +141,14 @@ impl Names {
 
     /// Returns whether the inode has a name, or could regain one in a power failure.
     pub(super) fn refers_to(&self, id: InodeId) -> bool {
-        self.referred().any(|inode| inode == id)
+        self.referenced().any(|inode| inode == id)
     }
 
     /// Iterates over all inodes that satisfy [`Self::refers_to`], possibly with duplicates.
-    pub(super) fn referred(&self) -> impl Iterator<Item = InodeId> {
+    pub(super) fn referenced(&self) -> impl Iterator<Item = InodeId> {
         let replaced = self.dirty.iter().filter_map(|change| match change.kind {
-            Kind::Rename { replaced, .. } => replaced,
-            Kind::Create { .. } | Kind::Remove { .. } => None,
+            ChangeKind::Rename { replaced, .. } => replaced,
+            ChangeKind::Create { .. } | ChangeKind::Remove { .. } => None,
         });
         let changed = self.dirty.iter().map(|change| change.inode);
         self.names.values().copied().chain(changed).chain(replaced)
@@ -158,34 +162,40 @@ impl Names {
         }
         for change in &changes {
             // Directory entries are atomic, so a torn change counts as lost.
-            if change.settled || survivors.decide(change.draws, 1) == Survival::Whole {
+            if change.durable || survivors.decide(change.randomness, 1) == Survival::Whole {
                 self.redo(change);
             } else {
                 loss.lost_names += 1;
-                loss.broken_promises += u32::from(change.promised);
+                loss.broken_promises += u32::from(change.reported_durable);
             }
         }
     }
 
     /// Asserts that no inode has two names.
-    pub(super) fn assert_single(&self) {
+    pub(super) fn assert_no_hard_links(&self) {
         let mut inodes: Vec<InodeId> = self.names.values().copied().collect();
         inodes.sort_unstable();
         assert!(inodes.is_sorted_by(|a, b| a < b), "an inode has two names: {:?}", self.names);
     }
 
-    fn push(&mut self, draws: OperationDraws, inode: InodeId, kind: Kind) {
-        self.dirty.push(Change { draws, settled: false, promised: false, inode, kind });
+    fn push(&mut self, randomness: OpRandomness, inode: InodeId, kind: ChangeKind) {
+        self.dirty.push(Change {
+            randomness,
+            durable: false,
+            reported_durable: false,
+            inode,
+            kind,
+        });
     }
 
     fn undo(&mut self, change: &Change) {
         let inode = change.inode;
         match &change.kind {
-            Kind::Create { path } => {
+            ChangeKind::Create { path } => {
                 let undone = self.names.remove(path);
                 assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
             }
-            Kind::Rename { from, to, replaced } => {
+            ChangeKind::Rename { from, to, replaced } => {
                 let undone = self.names.remove(to);
                 assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
                 if let Some(replaced) = *replaced {
@@ -194,7 +204,7 @@ impl Names {
                 let before = self.names.insert(from.clone(), inode);
                 assert!(before.is_none(), "changes must be undone in reverse order");
             }
-            Kind::Remove { path } => {
+            ChangeKind::Remove { path } => {
                 let before = self.names.insert(path.clone(), inode);
                 assert!(before.is_none(), "changes must be undone in reverse order");
             }
@@ -204,16 +214,16 @@ impl Names {
     fn redo(&mut self, change: &Change) {
         let inode = change.inode;
         match &change.kind {
-            Kind::Create { path } => {
+            ChangeKind::Create { path } => {
                 self.names.insert(path.clone(), inode);
             }
-            Kind::Rename { from, to, .. } => {
+            ChangeKind::Rename { from, to, .. } => {
                 if self.find(from) == Some(inode) {
                     self.names.remove(from);
                     self.names.insert(to.clone(), inode);
                 }
             }
-            Kind::Remove { path } => {
+            ChangeKind::Remove { path } => {
                 if self.find(path) == Some(inode) {
                     self.names.remove(path);
                 }
@@ -222,11 +232,11 @@ impl Names {
     }
 }
 
-impl Kind {
+impl ChangeKind {
     fn directory(&self) -> &str {
         match self {
-            Kind::Create { path } | Kind::Remove { path } => directory(path),
-            Kind::Rename { to, .. } => directory(to),
+            ChangeKind::Create { path } | ChangeKind::Remove { path } => directory(path),
+            ChangeKind::Rename { to, .. } => directory(to),
         }
     }
 }

@@ -31,12 +31,12 @@ struct Layer {
 }
 
 impl Layer {
-    fn concerns(&self, from: u64, to: u64, kind: u8) -> bool {
+    fn applies_to(&self, from: u64, to: u64, kind: u8) -> bool {
         let is_kind = self.kinds >> kind & 1 == 1;
         is_kind && self.links.as_ref().is_none_or(|links| links.get(from, to))
     }
 
-    fn is_everywhere(&self) -> bool {
+    fn is_global(&self) -> bool {
         self.links.is_none() && self.kinds == u64::MAX
     }
 }
@@ -47,20 +47,20 @@ pub(super) struct Layers {
     base: NetworkOptions,
     layers: Vec<Layer>,
     /// The effective options, cached as long as every override applies to all messages.
-    everywhere: Option<NetworkOptions>,
+    global: Option<NetworkOptions>,
 }
 
 impl Layers {
     pub(super) fn new(base: NetworkOptions) -> Self {
-        Layers { base, layers: Vec::new(), everywhere: Some(base) }
+        Layers { base, layers: Vec::new(), global: Some(base) }
     }
 
     /// Returns the effective options for a message.
     #[inline]
     pub(super) fn quality(&self, from: u64, to: u64, load: Load) -> NetworkOptions {
-        match self.everywhere {
+        match self.global {
             Some(options) => options,
-            None => self.overlay(|layer| layer.concerns(from, to, load.kind)),
+            None => self.overlay(|layer| layer.applies_to(from, to, load.kind)),
         }
     }
 
@@ -71,27 +71,27 @@ impl Layers {
         }
         let links = scope.links.as_deref().map(Matrix::of);
         self.layers.push(Layer { fault, links, kinds: scope.kinds, quality });
-        self.settle();
+        self.update_cache();
     }
 
     pub(super) fn remove(&mut self, fault: u32) {
         self.layers.retain(|layer| layer.fault != Some(fault));
-        self.settle();
+        self.update_cache();
     }
 
     /// Removes all overrides except the permanent ones.
     pub(super) fn heal(&mut self) {
         self.layers.retain(|layer| layer.fault.is_none());
-        self.settle();
+        self.update_cache();
     }
 
-    fn settle(&mut self) {
-        let is_everywhere = self.layers.iter().all(Layer::is_everywhere);
-        self.everywhere = is_everywhere.then(|| self.overlay(|_| true));
+    fn update_cache(&mut self) {
+        let is_global = self.layers.iter().all(Layer::is_global);
+        self.global = is_global.then(|| self.overlay(|_| true));
     }
 
-    fn overlay(&self, concerns: impl Fn(&Layer) -> bool) -> NetworkOptions {
-        let layers = self.layers.iter().filter(|layer| concerns(layer));
+    fn overlay(&self, applies_to: impl Fn(&Layer) -> bool) -> NetworkOptions {
+        let layers = self.layers.iter().filter(|layer| applies_to(layer));
         layers.fold(self.base, |below, layer| layer.quality.on(below))
     }
 }
@@ -101,13 +101,13 @@ impl Layers {
 /// The union of the sets is cached, so the common case of an unaffected link takes a single bit
 /// test.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Cuts {
+pub(super) struct LinkSets {
     /// The links of each fault, oldest fault first.
     layers: Vec<(u32, Matrix)>,
     union: Matrix,
 }
 
-impl Cuts {
+impl LinkSets {
     /// Returns the oldest fault whose set contains the link.
     #[inline]
     pub(super) fn find(&self, from: u64, to: u64) -> Option<u32> {
@@ -210,7 +210,7 @@ impl Matrix {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clogs {
     /// The links that each fault clogs.
-    links: Cuts,
+    links: LinkSets,
     /// The end time of each fault.
     ends: Vec<(u32, Nanos)>,
 }

@@ -68,7 +68,7 @@ fn with_file(disk: &SharedDisk, effects: &Effects<()>) -> DiskHandle {
 }
 
 #[test]
-fn errors_come_back_from_the_call_and_nothing_else_is_dropped() {
+fn calls_return_injected_errors_immediately() {
     for (what, of_write, of_sync) in [
         (DiskFault::IoError, Err(DiskError::Io), Err(DiskError::Io)),
         (DiskFault::Full, Err(DiskError::Full), Ok(())),
@@ -86,16 +86,16 @@ fn errors_come_back_from_the_call_and_nothing_else_is_dropped() {
         disk.borrow_mut().clear_fault(7);
         assert!(disk.borrow().is_quiet());
         perform_all(&disk, &effects);
-        let struck = disk.borrow_mut().take_injected();
-        assert!(struck.iter().all(|fault| (fault.what, fault.fault) == (what, 7)), "{struck:?}");
-        assert!(!struck.is_empty(), "{}", what.name());
+        let fired = disk.borrow_mut().take_injected();
+        assert!(fired.iter().all(|fault| (fault.what, fault.fault) == (what, 7)), "{fired:?}");
+        assert!(!fired.is_empty(), "{}", what.name());
         let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), what == DiskFault::Full);
         assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", what.name());
     }
 }
 
 #[test]
-fn a_misdirected_write_and_damage_at_rest_are_read_back() {
+fn reads_see_misdirected_writes_and_corruption() {
     let disk = disk(0, 1);
     let effects = effects(&disk);
     let handle = with_file(&disk, &effects);
@@ -119,7 +119,7 @@ fn a_misdirected_write_and_damage_at_rest_are_read_back() {
 }
 
 #[test]
-fn a_call_that_was_not_synced_is_torn_by_a_loss_of_power() {
+fn power_failure_can_tear_unsynced_call() {
     let torn = (0..50).any(|seed| {
         let disk = disk(1_000_000, seed);
         let effects = effects(&disk);
@@ -133,7 +133,7 @@ fn a_call_that_was_not_synced_is_torn_by_a_loss_of_power() {
 }
 
 #[test]
-fn a_crash_leaves_what_was_performed_by_then() {
+fn crash_keeps_only_performed_calls() {
     let run = |performed: usize, inside: bool| {
         let disk = disk(0, 1);
         let effects = effects(&disk);
@@ -159,7 +159,7 @@ fn a_crash_leaves_what_was_performed_by_then() {
 }
 
 #[test]
-fn a_killed_node_finds_what_was_performed_and_not_what_was_answered() {
+fn kill_discards_pending_calls() {
     let disk = disk(0, 1);
     let first = effects(&disk);
     let handle = with_file(&disk, &first);
@@ -174,7 +174,7 @@ fn a_killed_node_finds_what_was_performed_and_not_what_was_answered() {
 }
 
 #[test]
-fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() {
+fn call_follows_queued_effects_and_inherits_their_errors() {
     let disk = disk(0, 1);
     let effects = effects(&disk);
     let handle = with_file(&disk, &effects);
@@ -207,7 +207,7 @@ fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() 
 
 /// One step of a random test program.
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     Append(usize, Vec<u8>),
     Write(usize, u64, Vec<u8>),
     Truncate(usize, u64),
@@ -223,33 +223,33 @@ enum Act {
 
 const PATHS: [&str; 3] = ["d/a", "d/b", "d/c"];
 
-fn act() -> impl Strategy<Value = Act> {
+fn action() -> impl Strategy<Value = Action> {
     let data = || vec(any::<u8>(), 0..12);
     let rate = prop_oneof![3 => Just(0), 1 => 1..400_000_u32];
     let rates = [rate.clone(), rate.clone(), rate.clone(), rate.clone(), rate];
     prop_oneof![
-        4 => (0..3_usize, data()).prop_map(|(path, data)| Act::Append(path, data)),
-        3 => (0..3_usize, 0..40_u64, data()).prop_map(|(path, at, data)| Act::Write(path, at, data)),
-        1 => (0..3_usize, 0..40_u64).prop_map(|(path, len)| Act::Truncate(path, len)),
-        3 => (0..3_usize).prop_map(Act::Sync),
-        1 => (0..3_usize, 0..3_usize).prop_map(|(from, to)| Act::Rename(from, to)),
-        1 => (0..3_usize).prop_map(Act::Remove),
-        1 => Just(Act::SyncDir),
-        2 => Just(Act::Wait),
-        1 => (rates, proptest::option::of(0..60_u64)).prop_map(|(rates, room)| Act::Faults(rates, room)),
+        4 => (0..3_usize, data()).prop_map(|(path, data)| Action::Append(path, data)),
+        3 => (0..3_usize, 0..40_u64, data()).prop_map(|(path, at, data)| Action::Write(path, at, data)),
+        1 => (0..3_usize, 0..40_u64).prop_map(|(path, len)| Action::Truncate(path, len)),
+        3 => (0..3_usize).prop_map(Action::Sync),
+        1 => (0..3_usize, 0..3_usize).prop_map(|(from, to)| Action::Rename(from, to)),
+        1 => (0..3_usize).prop_map(Action::Remove),
+        1 => Just(Action::SyncDir),
+        2 => Just(Action::Wait),
+        1 => (rates, proptest::option::of(0..60_u64)).prop_map(|(rates, room)| Action::Faults(rates, room)),
     ]
 }
 
-fn call(handle: &DiskHandle, act: &Act) -> Result<(), DiskError> {
-    match act {
-        Act::Append(path, data) => handle.append(PATHS[*path], data),
-        Act::Write(path, at, data) => handle.write_at(PATHS[*path], *at, data),
-        Act::Truncate(path, len) => handle.truncate(PATHS[*path], *len),
-        Act::Sync(path) => handle.sync(PATHS[*path]),
-        Act::Rename(from, to) => handle.rename(PATHS[*from], PATHS[*to]),
-        Act::Remove(path) => handle.remove(PATHS[*path]),
-        Act::SyncDir => handle.sync_dir("d"),
-        Act::Wait | Act::Faults(..) => Ok(()),
+fn call(handle: &DiskHandle, action: &Action) -> Result<(), DiskError> {
+    match action {
+        Action::Append(path, data) => handle.append(PATHS[*path], data),
+        Action::Write(path, at, data) => handle.write_at(PATHS[*path], *at, data),
+        Action::Truncate(path, len) => handle.truncate(PATHS[*path], *len),
+        Action::Sync(path) => handle.sync(PATHS[*path]),
+        Action::Rename(from, to) => handle.rename(PATHS[*from], PATHS[*to]),
+        Action::Remove(path) => handle.remove(PATHS[*path]),
+        Action::SyncDir => handle.sync_dir("d"),
+        Action::Wait | Action::Faults(..) => Ok(()),
     }
 }
 
@@ -263,23 +263,23 @@ proptest! {
     /// For any operations and faults, performing the pending calls must not change what the node
     /// reads.
     #[test]
-    fn the_disk_comes_to_hold_what_the_node_saw(acts in vec(act(), 1..60), seed in 0..1000_u64) {
+    fn performed_calls_match_lookahead(actions in vec(action(), 1..60), seed in 0..1000_u64) {
         let disk = disk(300_000, seed);
         let effects = effects(&disk);
         let handle = effects.disk();
-        for act in &acts {
-            if let Act::Faults([_, sync_drops, sync_keeps, lying_sync, misdirect], room) = *act {
+        for action in &actions {
+            if let Action::Faults([_, sync_drops, sync_keeps, lying_sync, misdirect], room) = *action {
                 disk.borrow_mut().clear_fault(7);
                 let io_error = 0;
                 let rates = Rates { io_error, sync_drops, sync_keeps, lying_sync, misdirect };
                 disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
             }
-            if matches!(act, Act::Wait) {
+            if matches!(action, Action::Wait) {
                 let seen = files(&handle);
                 perform_all(&disk, &effects);
                 prop_assert_eq!(files(&handle), seen);
             }
-            let _ = call(&handle, act);
+            let _ = call(&handle, action);
         }
         let seen = files(&handle);
         perform_all(&disk, &effects);

@@ -1,11 +1,11 @@
 //! Integration tests for `squall-sim`, linked into one binary to keep builds short.
 
-mod chance;
 mod disk_calls;
 mod disk_model;
 mod disk_scripts;
 mod network;
 mod queue;
+mod rng;
 
 /// Returns the multiplier for long randomized tests, from `SQUALL_TEST_SCALE` (default 1).
 fn scale() -> u32 {

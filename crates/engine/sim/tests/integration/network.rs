@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use squall_sim::network::{Load, Scope};
 use squall_sim::{Chance, Delay, Fate, LossCause, Network, NetworkOptions, Quality};
 
-const CALM: NetworkOptions = NetworkOptions {
+const FAULT_FREE: NetworkOptions = NetworkOptions {
     delay: Delay::Uniform { min: 100, max: 900 },
     loss: 0,
     duplicate: 0,
@@ -23,12 +23,12 @@ fn network(options: NetworkOptions) -> Network {
 }
 
 /// Sends a 100-byte message from node 1 to node 2 at each of `times`, and returns the outcomes.
-fn fates(network: &mut Network, times: impl IntoIterator<Item = u64>) -> Vec<Fate> {
+fn outcomes(network: &mut Network, times: impl IntoIterator<Item = u64>) -> Vec<Fate> {
     times.into_iter().map(|now| network.send(now, 1, 2, 100).fate).collect()
 }
 
-fn count(fates: &[Fate], wanted: impl Fn(&Fate) -> bool) -> usize {
-    fates.iter().filter(|fate| wanted(fate)).count()
+fn count(outcomes: &[Fate], wanted: impl Fn(&Fate) -> bool) -> usize {
+    outcomes.iter().filter(|fate| wanted(fate)).count()
 }
 
 /// Asserts that `hits` is within six standard deviations of 10% of 100,000 samples.
@@ -37,8 +37,8 @@ fn assert_tenth(hits: usize) {
 }
 
 #[test]
-fn messages_of_a_link_are_counted_from_one() {
-    let mut network = network(CALM);
+fn messages_are_numbered_per_link() {
+    let mut network = network(FAULT_FREE);
     assert_eq!(network.send(0, 1, 2, 10).number, 1);
     assert_eq!(network.send(0, 2, 1, 10).number, 1);
     assert_eq!(network.send(0, 1, 2, 10).number, 2);
@@ -46,24 +46,26 @@ fn messages_of_a_link_are_counted_from_one() {
 }
 
 #[test]
-fn loss_takes_its_share() {
-    let fates = fates(&mut network(NetworkOptions { loss: 100_000, ..CALM }), 0..100_000);
-    assert_tenth(count(&fates, |fate| fate.lost == Some(LossCause::Chance)));
-    assert!(fates.iter().all(|fate| fate.lost.is_some() == fate.arrival.is_none()));
+fn loss_rate_matches_option() {
+    let outcomes =
+        outcomes(&mut network(NetworkOptions { loss: 100_000, ..FAULT_FREE }), 0..100_000);
+    assert_tenth(count(&outcomes, |fate| fate.lost == Some(LossCause::Chance)));
+    assert!(outcomes.iter().all(|fate| fate.lost.is_some() == fate.arrival.is_none()));
 }
 
 #[test]
-fn duplication_takes_its_share() {
-    let fates = fates(&mut network(NetworkOptions { duplicate: 100_000, ..CALM }), 0..100_000);
-    assert_tenth(count(&fates, |fate| fate.copy.is_some()));
+fn duplication_rate_matches_option() {
+    let outcomes =
+        outcomes(&mut network(NetworkOptions { duplicate: 100_000, ..FAULT_FREE }), 0..100_000);
+    assert_tenth(count(&outcomes, |fate| fate.copy.is_some()));
 }
 
 #[test]
-fn reordering_holds_its_share_back() {
-    let options = NetworkOptions { delay: Delay::Fixed(50), reorder: 100_000, ..CALM };
-    let fates = fates(&mut network(options), (0..100_000).map(|number| number * 10));
+fn reorder_rate_matches_option() {
+    let options = NetworkOptions { delay: Delay::Fixed(50), reorder: 100_000, ..FAULT_FREE };
+    let outcomes = outcomes(&mut network(options), (0..100_000).map(|number| number * 10));
     let arrivals: Vec<_> =
-        fates.iter().map(|fate| fate.arrival.expect("no message is lost")).collect();
+        outcomes.iter().map(|fate| fate.arrival.expect("no message is lost")).collect();
     let holds = arrivals.iter().enumerate().map(|(number, at)| at - number as u64 * 10 - 50);
     let held: Vec<_> = holds.filter(|&hold| hold > 0).collect();
     assert_tenth(held.len());
@@ -73,13 +75,13 @@ fn reordering_holds_its_share_back() {
 }
 
 #[test]
-fn bandwidth_sends_one_message_after_the_other() {
-    let options = NetworkOptions { delay: Delay::Fixed(7), bandwidth: Some(1_000), ..CALM };
+fn bandwidth_limit_serializes_messages() {
+    let options = NetworkOptions { delay: Delay::Fixed(7), bandwidth: Some(1_000), ..FAULT_FREE };
     let mut network = network(options);
     // 100 bytes at 1,000 bytes per second take 0.1 s.
     let tenth = 100_000_000;
     let arrivals: Vec<_> =
-        fates(&mut network, [0, 0, 5 * tenth]).iter().map(|fate| fate.arrival).collect();
+        outcomes(&mut network, [0, 0, 5 * tenth]).iter().map(|fate| fate.arrival).collect();
     assert_eq!(arrivals, [Some(tenth + 7), Some(2 * tenth + 7), Some(6 * tenth + 7)]);
     assert_eq!(
         network.send(0, 2, 1, 100).fate.arrival,
@@ -89,20 +91,21 @@ fn bandwidth_sends_one_message_after_the_other() {
 }
 
 #[test]
-fn a_full_send_buffer_drops() {
-    let mut network = network(NetworkOptions { bandwidth: Some(1_000), ..CALM });
+fn full_send_buffer_drops_messages() {
+    let mut network = network(NetworkOptions { bandwidth: Some(1_000), ..FAULT_FREE });
     // Each message takes 0.1 s, so the last four would wait more than a second and are dropped.
-    let fates = fates(&mut network, [0; 15]);
-    assert_eq!(count(&fates, |fate| fate.lost == Some(LossCause::Backlog)), 4);
-    assert!(fates[10].arrival.is_some() && fates[11].arrival.is_none());
+    let outcomes = outcomes(&mut network, [0; 15]);
+    assert_eq!(count(&outcomes, |fate| fate.lost == Some(LossCause::Backlog)), 4);
+    assert!(outcomes[10].arrival.is_some() && outcomes[11].arrival.is_none());
 }
 
 #[test]
-fn damage_takes_its_share_and_flips_few_bits() {
-    let fates = fates(&mut network(NetworkOptions { corrupt: 100_000, ..CALM }), 0..100_000);
-    assert_tenth(count(&fates, |fate| fate.damage.is_some()));
+fn corruption_matches_rate_and_flips_up_to_three_bits() {
+    let outcomes =
+        outcomes(&mut network(NetworkOptions { corrupt: 100_000, ..FAULT_FREE }), 0..100_000);
+    assert_tenth(count(&outcomes, |fate| fate.damage.is_some()));
     let mut flipped = [0; 4];
-    for random in fates.iter().filter_map(|fate| fate.damage) {
+    for random in outcomes.iter().filter_map(|fate| fate.damage) {
         let mut bytes = [0_u8; 40];
         squall_sim::damage(&mut bytes, random);
         flipped[bytes.iter().map(|byte| byte.count_ones()).sum::<u32>() as usize] += 1;
@@ -111,20 +114,21 @@ fn damage_takes_its_share_and_flips_few_bits() {
 }
 
 #[test]
-fn damage_moves_no_other_luck() {
-    let options = NetworkOptions { loss: 200_000, duplicate: 200_000, ..CALM };
-    let sound = fates(&mut network(options), 0..1_000);
-    let damaged = fates(&mut network(NetworkOptions { corrupt: 500_000, ..options }), 0..1_000);
+fn corruption_does_not_affect_other_outcomes() {
+    let options = NetworkOptions { loss: 200_000, duplicate: 200_000, ..FAULT_FREE };
+    let sound = outcomes(&mut network(options), 0..1_000);
+    let damaged = outcomes(&mut network(NetworkOptions { corrupt: 500_000, ..options }), 0..1_000);
     for (sound, damaged) in sound.iter().zip(&damaged) {
         assert_eq!(*sound, Fate { damage: None, ..*damaged });
     }
 }
 
 #[test]
-fn a_clogged_link_holds_its_messages_and_releases_all_at_once() {
-    let mut network = network(CALM);
+fn clog_releases_held_messages_together() {
+    let mut network = network(FAULT_FREE);
     network.clog(3, [(1, 2)], 50_000);
-    let held: Vec<_> = fates(&mut network, [0, 10, 20]).iter().map(|fate| fate.arrival).collect();
+    let held: Vec<_> =
+        outcomes(&mut network, [0, 10, 20]).iter().map(|fate| fate.arrival).collect();
     assert_eq!(held, [Some(50_000); 3]);
     assert!(
         network.send(0, 2, 1, 100).fate.arrival < Some(1_000),
@@ -140,19 +144,20 @@ fn a_clogged_link_holds_its_messages_and_releases_all_at_once() {
 }
 
 #[test]
-fn a_clogged_link_in_order_keeps_the_order_of_its_burst() {
-    let mut network = network(NetworkOptions { in_order: true, ..CALM });
+fn clog_preserves_order_on_in_order_link() {
+    let mut network = network(NetworkOptions { in_order: true, ..FAULT_FREE });
     network.clog(3, [(1, 2)], 50_000);
-    let held: Vec<_> = fates(&mut network, [0, 10, 20]).iter().map(|fate| fate.arrival).collect();
+    let held: Vec<_> =
+        outcomes(&mut network, [0, 10, 20]).iter().map(|fate| fate.arrival).collect();
     assert_eq!(held, [Some(50_000), Some(50_001), Some(50_002)]);
 }
 
 #[test]
-fn a_quality_turns_datagrams_into_a_stream() {
-    let mut network = network(CALM);
+fn conditions_can_enable_ordering_and_limit_bandwidth() {
+    let mut network = network(FAULT_FREE);
     let in_order = Quality { in_order: Some(true), bandwidth: Some(1_000), ..Quality::default() };
     network.set_quality(1, &Scope::ALL, in_order);
-    let arrivals: Vec<_> = fates(&mut network, 0..8)
+    let arrivals: Vec<_> = outcomes(&mut network, 0..8)
         .iter()
         .map(|fate| fate.arrival.expect("no message is lost"))
         .collect();
@@ -160,8 +165,8 @@ fn a_quality_turns_datagrams_into_a_stream() {
 }
 
 #[test]
-fn a_cut_link_loses_everything_until_its_fault_is_healed() {
-    let mut network = network(CALM);
+fn partition_drops_messages_until_healed() {
+    let mut network = network(FAULT_FREE);
     network.cut(5, [(1, 2), (3, 2)]);
     network.cut(6, [(1, 2), (2, 1)]);
     assert_eq!(network.send(0, 1, 2, 10).fate.lost, Some(LossCause::Cut(5)));
@@ -177,8 +182,8 @@ fn a_cut_link_loses_everything_until_its_fault_is_healed() {
 }
 
 #[test]
-fn the_last_quality_decides_field_by_field() {
-    let mut network = network(CALM);
+fn latest_conditions_win_per_field() {
+    let mut network = network(FAULT_FREE);
     network.set_quality(1, &Scope::ALL, Quality { loss: Some(1_000_000), ..Quality::default() });
     network.set_quality(
         2,
@@ -197,8 +202,8 @@ fn the_last_quality_decides_field_by_field() {
 }
 
 #[test]
-fn a_quality_concerns_its_links_and_kinds() {
-    let mut network = network(CALM);
+fn conditions_apply_only_within_their_scope() {
+    let mut network = network(FAULT_FREE);
     let far = Quality { delay: Some(Delay::Fixed(7_000)), ..Quality::default() };
     network.place_quality(&Scope { links: Some(vec![(1, 2)]), ..Scope::ALL }, far);
     let deaf = Quality { loss: Some(1_000_000), ..Quality::default() };
@@ -228,12 +233,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
 
     #[test]
-    fn an_in_order_link_never_reorders(
+    fn in_order_link_never_reorders(
         seed: u64,
         steps in proptest::collection::vec(0_u64..400, 1..100),
         duplicate in 0_u32..=1_000_000,
     ) {
-        let options = NetworkOptions { in_order: true, reorder: 500_000, duplicate, ..CALM };
+        let options = NetworkOptions { in_order: true, reorder: 500_000, duplicate, ..FAULT_FREE };
         let mut network = Network::new(options, &Chance::new(seed));
         let mut now = 0;
         let mut last = 0;
@@ -248,10 +253,10 @@ proptest! {
     }
 
     #[test]
-    fn no_loss_loses_none(seed: u64, reorder in 0_u32..=1_000_000) {
+    fn zero_loss_rate_delivers_everything(seed: u64, reorder in 0_u32..=1_000_000) {
         let mut network =
-            Network::new(NetworkOptions { reorder, ..CALM }, &Chance::new(seed));
-        for fate in fates(&mut network, 0..200) {
+            Network::new(NetworkOptions { reorder, ..FAULT_FREE }, &Chance::new(seed));
+        for fate in outcomes(&mut network, 0..200) {
             prop_assert_eq!(fate.lost, None);
             prop_assert!(fate.arrival.is_some());
         }
@@ -260,13 +265,13 @@ proptest! {
     /// Shrinking relies on this: removing a fault must not change the messages that it didn't
     /// affect.
     #[test]
-    fn a_cut_moves_no_luck_but_its_own(
+    fn partition_does_not_affect_other_messages(
         seed: u64,
         sends in proptest::collection::vec((1_u64..5, 1_u64..5), 1..120),
         cut in (1_u64..5, 1_u64..5),
         healed_after in 0_usize..120,
     ) {
-        let options = NetworkOptions { loss: 200_000, duplicate: 200_000, reorder: 200_000, ..CALM };
+        let options = NetworkOptions { loss: 200_000, duplicate: 200_000, reorder: 200_000, ..FAULT_FREE };
         let chance = Chance::new(seed);
         let [mut whole, mut broken] = [(); 2].map(|()| Network::new(options, &chance));
         broken.cut(1, [cut]);

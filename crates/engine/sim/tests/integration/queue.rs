@@ -46,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
 
     #[test]
-    fn items_are_taken_by_time_and_arrival(
+    fn events_pop_by_time_then_insertion_order(
         steps in proptest::collection::vec((0_u64..6, 0_usize..3), 0..80),
     ) {
         prop_assert_eq!(drive(&steps), reference(&steps));
@@ -64,7 +64,7 @@ proptest! {
 
 #[test]
 #[should_panic(expected = "cannot schedule an event at 4: the time is already 5")]
-fn nothing_is_due_in_the_past() {
+fn scheduling_in_the_past_panics() {
     let mut queue = Queue::default();
     queue.push(5, "now");
     queue.pop();

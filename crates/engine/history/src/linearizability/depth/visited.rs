@@ -24,7 +24,7 @@ pub(super) struct Visited {
     table: Vec<(u128, u32)>,
     used: usize,
     /// For each configuration, the previous one with the same fingerprint.
-    before: Vec<u32>,
+    previous: Vec<u32>,
     /// The usage counts of all configurations, `width` entries each.
     counts: Vec<u16>,
     width: usize,
@@ -34,15 +34,15 @@ impl Visited {
     /// Creates an empty set for configurations with `width` usage counts.
     pub(super) fn new(width: usize) -> Visited {
         let table = vec![(0, NONE); 1 << 10];
-        Visited { table, used: 0, before: Vec::new(), counts: Vec::new(), width }
+        Visited { table, used: 0, previous: Vec::new(), counts: Vec::new(), width }
     }
 
     /// Returns the memory in use, plus any that the next insertion would allocate, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         let table = self.table.len() * size_of::<(u128, u32)>();
         let grows = if self.is_full() { table * 2 } else { 0 };
-        let pool = self.before.capacity() * 4 + self.counts.capacity() * 2;
-        let pool_grows = if self.before.len() == self.before.capacity() { pool } else { 0 };
+        let pool = self.previous.capacity() * 4 + self.counts.capacity() * 2;
+        let pool_grows = if self.previous.len() == self.previous.capacity() { pool } else { 0 };
         (table + grows + pool + pool_grows) as u64
     }
 
@@ -52,8 +52,8 @@ impl Visited {
         if self.is_full() {
             self.grow();
         }
-        let place = self.place(key);
-        let newest = self.table[place].1;
+        let pos = self.pos(key);
+        let newest = self.table[pos].1;
         let mut other = newest;
         for _ in 0..CHAIN_MAX {
             if other == NONE {
@@ -64,11 +64,11 @@ impl Visited {
             if theirs.iter().zip(counts).all(|(theirs, ours)| theirs <= ours) {
                 return false;
             }
-            other = self.before[other as usize];
+            other = self.previous[other as usize];
         }
         self.used += usize::from(newest == NONE);
-        self.table[place] = (key, self.before.len() as u32);
-        self.before.push(newest);
+        self.table[pos] = (key, self.previous.len() as u32);
+        self.previous.push(newest);
         self.counts.extend_from_slice(counts);
         true
     }
@@ -78,21 +78,21 @@ impl Visited {
     }
 
     /// Returns the table slot that holds `key`, or the empty slot where it belongs.
-    fn place(&self, key: u128) -> usize {
+    fn pos(&self, key: u128) -> usize {
         let mask = self.table.len() - 1;
-        let mut place = key as usize & mask;
-        while self.table[place].1 != NONE && self.table[place].0 != key {
-            place = (place + 1) & mask;
+        let mut pos = key as usize & mask;
+        while self.table[pos].1 != NONE && self.table[pos].0 != key {
+            pos = (pos + 1) & mask;
         }
-        place
+        pos
     }
 
     fn grow(&mut self) {
         let larger = vec![(0, NONE); self.table.len() * 2];
         for entry in std::mem::replace(&mut self.table, larger) {
             if entry.1 != NONE {
-                let place = self.place(entry.0);
-                self.table[place] = entry;
+                let pos = self.pos(entry.0);
+                self.table[pos] = entry;
             }
         }
     }
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_used_fewer_makes_the_others_needless() {
+    fn lower_counts_dominate_higher_counts() {
         let mut visited = Visited::new(2);
         assert!(visited.insert(7, &[1, 1]));
         assert!(!visited.insert(7, &[1, 1]));
@@ -115,16 +115,16 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_found_again_after_growth() {
+    fn entries_survive_table_growth() {
         let mut visited = Visited::new(0);
         let key = |n: u128| n.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835) | 1;
-        let before = visited.bytes();
+        let previous = visited.bytes();
         for n in 0..5_000 {
             assert!(visited.insert(key(n), &[]));
         }
         for n in 0..5_000 {
             assert!(!visited.insert(key(n), &[]));
         }
-        assert!(visited.bytes() > before);
+        assert!(visited.bytes() > previous);
     }
 }

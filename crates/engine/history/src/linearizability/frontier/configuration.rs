@@ -13,7 +13,7 @@
 //! replaces four configurations with one. An optional operation is *either* from its invocation,
 //! because it doesn't have to take effect at all.
 
-use crate::linearizability::model::{JUNK, State};
+use crate::linearizability::model::{State, UNOBSERVED};
 
 /// A bit set of slots. Each open operation occupies one slot.
 pub(super) type Slots = u128;
@@ -32,7 +32,7 @@ pub(super) struct Configuration {
     pub(super) either: Slots,
     /// The number of operations taken from the pool, which holds optional writes of unobserved
     /// values.
-    pub(super) spent: u32,
+    pub(super) pool_used: u32,
 }
 
 impl Configuration {
@@ -42,12 +42,18 @@ impl Configuration {
     /// these is never a disadvantage. `no_mismatch_left` means that no remaining response requires
     /// the key to differ from some value. In that case any state is at least as good as
     /// [`UNOBSERVED`], and the pool is irrelevant.
-    pub(super) fn covers(&self, other: &Configuration, pure: Slots, junk_is_worst: bool) -> bool {
-        let state_covers = self.state == other.state || junk_is_worst && other.state == JUNK;
-        let spares = self.spent <= other.spent || junk_is_worst;
+    pub(super) fn dominates(
+        &self,
+        other: &Configuration,
+        pure: Slots,
+        no_mismatch_left: bool,
+    ) -> bool {
+        let state_dominates =
+            self.state == other.state || no_mismatch_left && other.state == UNOBSERVED;
+        let pool_dominates = self.pool_used <= other.pool_used || no_mismatch_left;
         let differs = self.done ^ other.done | other.either;
-        state_covers
-            && spares
+        state_dominates
+            && pool_dominates
             && differs & !self.either & !pure == 0
             && other.done & !self.done & pure == 0
     }
@@ -64,12 +70,12 @@ pub(super) struct Frontier {
 impl Frontier {
     /// Adds `new` and removes the configurations that it dominates. Returns `false`, without
     /// changing the set, if an existing configuration dominates `new`.
-    pub(super) fn add(&mut self, new: Configuration, pure: Slots, junk_is_worst: bool) -> bool {
+    pub(super) fn add(&mut self, new: Configuration, pure: Slots, no_mismatch_left: bool) -> bool {
         self.cost += 1 + self.list.len() as u64 / 16;
-        if self.list.iter().any(|old| old.covers(&new, pure, junk_is_worst)) {
+        if self.list.iter().any(|old| old.dominates(&new, pure, no_mismatch_left)) {
             return false;
         }
-        self.list.retain(|old| !new.covers(old, pure, junk_is_worst));
+        self.list.retain(|old| !new.dominates(old, pure, no_mismatch_left));
         self.list.push(new);
         true
     }
@@ -98,14 +104,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn either_way_covers_both_ways() {
-        let configuration = |done, either| Configuration { state: 3, done, either, spent: 0 };
+    fn either_dominates_done_and_not_done() {
+        let configuration = |done, either| Configuration { state: 3, done, either, pool_used: 0 };
         let either = configuration(0, 0b1);
-        assert!(either.covers(&configuration(0b1, 0), 0, false));
-        assert!(either.covers(&configuration(0, 0), 0, false));
-        assert!(!configuration(0b1, 0).covers(&configuration(0, 0), 0, false));
-        assert!(configuration(0b1, 0).covers(&configuration(0, 0), 0b1, false));
-        assert!(!configuration(0, 0).covers(&configuration(0b1, 0), 0b1, false));
-        assert!(!configuration(0, 0).covers(&either, 0, false));
+        assert!(either.dominates(&configuration(0b1, 0), 0, false));
+        assert!(either.dominates(&configuration(0, 0), 0, false));
+        assert!(!configuration(0b1, 0).dominates(&configuration(0, 0), 0, false));
+        assert!(configuration(0b1, 0).dominates(&configuration(0, 0), 0b1, false));
+        assert!(!configuration(0, 0).dominates(&configuration(0b1, 0), 0b1, false));
+        assert!(!configuration(0, 0).dominates(&either, 0, false));
     }
 }

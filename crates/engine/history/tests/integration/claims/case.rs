@@ -41,7 +41,7 @@ fn saw(o: &Operation) -> Option<Held> {
 }
 
 /// Returns whether `o` proves that the key didn't hold `value` just after `o` took effect.
-fn denies(o: &Operation, held: &Held) -> bool {
+fn rules_out(o: &Operation, held: &Held) -> bool {
     match (&o.op, output(o)) {
         (_, None) => false,
         (Op::Get { .. }, Some(Output::Value(value))) => value.as_ref().map(bytes) != *held,
@@ -55,7 +55,7 @@ fn denies(o: &Operation, held: &Held) -> bool {
 }
 
 /// Returns whether `o` can change the key from another value to the given one.
-fn turns_into(o: &Operation, held: &Held) -> bool {
+fn can_produce(o: &Operation, held: &Held) -> bool {
     if failed(o) || output(o) == Some(&Output::Swapped(false)) {
         return false;
     }
@@ -122,20 +122,28 @@ impl Case<'_> {
     }
 
     /// Returns whether it is impossible that the value was written between `from` and `until`.
-    fn nobody_brings(&self, held: &Held, from: u64, until: u64, seer: Option<&Operation>) -> bool {
+    fn cannot_be_written(
+        &self,
+        held: &Held,
+        from: u64,
+        until: u64,
+        observer: Option<&Operation>,
+    ) -> bool {
         let makers: Vec<&Operation> = self
             .others()
-            .filter(|o| turns_into(o, held) && o.invoked_seq < self.last.returned_seq)
+            .filter(|o| can_produce(o, held) && o.invoked_seq < self.last.returned_seq)
             .collect();
         let misses = |o: &&&Operation| o.returned_seq < from || o.invoked_seq > until;
         if makers.iter().filter(misses).count() == makers.len() {
             return true;
         }
         // Otherwise the value must have a single writer and have been observed before `from`.
-        let is_early = |seer: &Operation| {
-            saw(seer).as_ref() == Some(held) && seer.returned_seq < from && seer.id != self.last.id
+        let is_early = |observer: &Operation| {
+            saw(observer).as_ref() == Some(held)
+                && observer.returned_seq < from
+                && observer.id != self.last.id
         };
-        makers.len() == 1 && self.initial != *held && seer.is_some_and(is_early)
+        makers.len() == 1 && self.initial != *held && observer.is_some_and(is_early)
     }
 
     fn never_written(&self) {
@@ -203,40 +211,41 @@ impl Case<'_> {
         assert!(!is_exact, "the value needs no repeated append");
     }
 
-    fn both_swapped(&self, other: &Operation, seer: Option<&Operation>) {
+    fn both_swapped(&self, other: &Operation, observer: Option<&Operation>) {
         let (seen, last) = (self.seen(), self.last);
         for one in [other, last] {
             assert_eq!(output(one), Some(&Output::Swapped(true)));
             assert!(
-                saw(one).as_ref() == Some(&seen) && denies(one, &seen),
+                saw(one).as_ref() == Some(&seen) && rules_out(one, &seen),
                 "the swap did not replace the value"
             );
         }
         let from = other.invoked_seq.min(last.invoked_seq);
         let until = other.returned_seq.max(last.returned_seq);
-        let makers = self.in_time().filter(|o| turns_into(o, &seen)).count();
+        let makers = self.in_time().filter(|o| can_produce(o, &seen)).count();
         let once = makers + usize::from(self.initial == seen) <= 1;
         assert!(
-            once || self.nobody_brings(&seen, from, until, seer),
+            once || self.cannot_be_written(&seen, from, until, observer),
             "the value may have been written twice"
         );
     }
 
-    fn replaced(&self, by: &Operation, seer: Option<&Operation>, kind: Kind) {
+    fn replaced(&self, by: &Operation, observer: Option<&Operation>, kind: Kind) {
         let (seen, last) = (self.seen(), self.last);
         assert!(
             by.returned_seq < last.invoked_seq,
             "the witness did not return before the failing operation started"
         );
-        assert!(denies(by, &seen), "the witness does not rule out the value");
+        assert!(rules_out(by, &seen), "the witness does not rule out the value");
         let (from, until) = (by.invoked_seq, last.returned_seq);
         let part = Case { initial: self.initial.clone(), all: self.part, ..*self };
-        let holds =
-            |case: &Case<'_>| denies(by, &seen) && case.nobody_brings(&seen, from, until, seer);
+        let holds = |case: &Case<'_>| {
+            rules_out(by, &seen) && case.cannot_be_written(&seen, from, until, observer)
+        };
         // A swap that replaces the only occurrence of a value removes it permanently.
-        let makers = part.in_time().filter(|o| turns_into(o, &seen)).count();
+        let makers = part.in_time().filter(|o| can_produce(o, &seen)).count();
         let is_once = makers + usize::from(self.initial == seen) <= 1;
-        let took = output(by) == Some(&Output::Swapped(true)) && denies(by, &seen) && is_once;
+        let took = output(by) == Some(&Output::Swapped(true)) && rules_out(by, &seen) && is_once;
         let is_of_part = part.all.iter().any(|o| o.id == by.id);
         let in_part = is_of_part && (holds(&part) || took && saw(by).as_ref() == Some(&seen));
         assert!(holds(self) || in_part, "the value may have been written again");
@@ -263,7 +272,7 @@ impl Case<'_> {
                 assert!(saw(by).is_some_and(|held| held != seen));
                 let was_there = |o: &Operation| {
                     saw(o).as_ref() == Some(&seen)
-                        || turns_into(o, &seen)
+                        || can_produce(o, &seen)
                         || matches!(&o.op, Op::Cas { value, .. } if Some(bytes(value)) == seen)
                 };
                 let before = |o: &&Operation| o.returned_seq < by.invoked_seq;
@@ -280,16 +289,18 @@ impl Case<'_> {
         }
     }
 
-    fn beside(&self, other: &Operation, seers: &[Operation]) {
+    fn beside(&self, other: &Operation, observers: &[Operation]) {
         let (mine, theirs) =
             (self.seen(), saw(other).expect("the other operation observed a value"));
         assert!(mine != theirs && other.returned_seq < self.last.returned_seq);
         let not_after = |held: &Held, first: &Operation, second: &Operation| {
             let case = Case { last: second, initial: self.initial.clone(), ..*self };
-            let mut seers: Vec<Option<&Operation>> = seers.iter().map(Some).collect();
-            seers.push(None);
+            let mut observers: Vec<Option<&Operation>> = observers.iter().map(Some).collect();
+            observers.push(None);
             let (from, until) = (first.invoked_seq, second.returned_seq);
-            seers.into_iter().any(|seer| case.nobody_brings(held, from, until, seer))
+            observers
+                .into_iter()
+                .any(|observer| case.cannot_be_written(held, from, until, observer))
         };
         assert!(
             not_after(&mine, other, self.last),
@@ -402,10 +413,10 @@ fn is_made_once(front: Vec<u8>, value: &[u8], backs: &[Vec<u8>]) -> bool {
     if front == value {
         return true;
     }
-    (0..backs.len()).any(|place| {
-        let longer = [front.as_slice(), &backs[place]].concat();
+    (0..backs.len()).any(|pos| {
+        let longer = [front.as_slice(), &backs[pos]].concat();
         let mut rest = backs.to_vec();
-        rest.remove(place);
+        rest.remove(pos);
         value.starts_with(&longer)
             && longer.len() > front.len()
             && is_made_once(longer, value, &rest)

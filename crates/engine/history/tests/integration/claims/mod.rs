@@ -7,8 +7,8 @@ mod case;
 use crate::scale;
 use std::collections::BTreeMap;
 
-use crate::reference::{disturb, wing_gong_lowe};
-use crate::synthetic::{Draw, Mix, Shape, history};
+use crate::reference::{corrupt_responses, wing_gong_lowe};
+use crate::synthetic::{Mix, Shape, SplitMix64, history};
 use case::{Case, bytes, output};
 use squall_history::foreign::lock;
 use squall_history::linearizability::{Explained, Kind, Limits, Proof, explain};
@@ -41,17 +41,17 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
     if !wing_gong_lowe(&of(initial.cloned(), part.to_vec())) {
         return true;
     }
-    let mut beginnings = vec![None, Some(Value::from("something else"))];
+    let mut initial_values = vec![None, Some(Value::from("something else"))];
     for o in part {
         match &o.op {
-            Op::Put { value, .. } => beginnings.push(Some(value.clone())),
+            Op::Put { value, .. } => initial_values.push(Some(value.clone())),
             Op::Cas { expect, value, .. } => {
-                beginnings.extend([Some(value.clone()), expect.clone()])
+                initial_values.extend([Some(value.clone()), expect.clone()])
             }
             _ => {}
         }
         if let Some(Output::Value(value)) = output(o) {
-            beginnings.push(value.clone());
+            initial_values.push(value.clone());
         }
     }
     let starts = part.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX);
@@ -64,7 +64,9 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
             for o in window.iter_mut().filter(|o| o.invoked_seq <= start) {
                 (o.returned_seq, o.outcome) = (u64::MAX, Outcome::Unknown("in flight".into()));
             }
-            beginnings.iter().all(|initial| !wing_gong_lowe(&of(initial.clone(), window.clone())))
+            initial_values
+                .iter()
+                .all(|initial| !wing_gong_lowe(&of(initial.clone(), window.clone())))
         })
     })
 }
@@ -113,11 +115,11 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
 }
 
 /// Verifies the reports on many random histories, and counts each kind of anomaly.
-fn verify_all(seed: u64, draw_one: impl Fn(&mut Draw) -> History) -> BTreeMap<Kind, u64> {
+fn verify_all(seed: u64, draw_one: impl Fn(&mut SplitMix64) -> History) -> BTreeMap<Kind, u64> {
     let mut kinds = BTreeMap::new();
     for number in 0..HISTORIES * scale() {
         let seed = seed << 32 | number;
-        let mut history = draw_one(&mut Draw::new(seed));
+        let mut history = draw_one(&mut SplitMix64::new(seed));
         if number % 2 == 0 {
             for o in &mut history.operations {
                 (o.invoked_at, o.returned_at) = (o.invoked_at | UNTIMED, o.returned_at | UNTIMED);
@@ -131,7 +133,7 @@ fn verify_all(seed: u64, draw_one: impl Fn(&mut Draw) -> History) -> BTreeMap<Ki
     kinds
 }
 
-fn disturbed(draw: &mut Draw, mix: Mix, values: u64) -> History {
+fn corrupted(draw: &mut SplitMix64, mix: Mix, values: u64) -> History {
     let mut history = history(&Shape {
         operations: 4 + draw.below(22),
         clients: 1 + draw.below(5),
@@ -142,7 +144,7 @@ fn disturbed(draw: &mut Draw, mix: Mix, values: u64) -> History {
         seed: draw.bits(),
     });
     let part = [30_000, 100_000, 300_000][draw.below(3) as usize];
-    disturb(&mut history, draw, part);
+    corrupt_responses(&mut history, draw, part);
     history.initial = [None, None, Some("0000001".into())][draw.below(3) as usize].clone();
     history
 }
@@ -161,40 +163,40 @@ fn expect(kinds: &BTreeMap<Kind, u64>, wanted: &[Kind]) {
 }
 
 #[test]
-fn of_registers_each_sentence_is_true() {
+fn register_claims_hold() {
     let kinds = verify_all(1, |draw| {
         let values = draw.below(5);
-        disturbed(draw, Mix::REGISTER, values)
+        corrupted(draw, Mix::REGISTER, values)
     });
     expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::ValueCameBack]);
     expect(&kinds, &[Kind::DirtyRead, Kind::NonMonotonicReads, Kind::LostUpdate]);
 }
 
 #[test]
-fn of_comparisons_each_sentence_is_true() {
+fn cas_claims_hold() {
     let mix = Mix { get: 30, put: 20, append: 0, cas: 50, delete: 5 };
     let kinds = verify_all(2, |draw| {
         let values = draw.below(4);
-        disturbed(draw, mix, values)
+        corrupted(draw, mix, values)
     });
     expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::LostUpdate]);
 }
 
 #[test]
-fn of_stores_each_sentence_is_true() {
+fn store_claims_hold() {
     let kinds = verify_all(3, |draw| {
         let values = draw.below(4);
-        disturbed(draw, Mix::STORE, values)
+        corrupted(draw, Mix::STORE, values)
     });
     expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::DirtyRead]);
 }
 
 #[test]
-fn of_appends_each_sentence_is_true() {
+fn append_claims_hold() {
     let mix = Mix { get: 50, put: 5, append: 45, cas: 0, delete: 5 };
     let kinds = verify_all(4, |draw| {
         let values = [0, 0, 3][draw.below(3) as usize];
-        let mut history = disturbed(draw, mix, values);
+        let mut history = corrupted(draw, mix, values);
         // In half of the histories, repeat the final suffix in the last read.
         let reads = history.operations.iter_mut().filter_map(|o| match &mut o.outcome {
             Outcome::Ok { output: Output::Value(Some(value)), .. } => Some(value),
@@ -209,7 +211,7 @@ fn of_appends_each_sentence_is_true() {
 }
 
 /// Generates the history of a lock that occasionally allows an illegal acquire or release.
-fn locks(draw: &mut Draw) -> History {
+fn locks(draw: &mut SplitMix64) -> History {
     let mut operations: Vec<Operation> = Vec::new();
     let mut is_held = false;
     let clients = 2 + draw.below(4);
@@ -251,7 +253,7 @@ fn locks(draw: &mut Draw) -> History {
 }
 
 #[test]
-fn of_locks_each_sentence_is_true() {
+fn lock_claims_hold() {
     let kinds = verify_all(5, locks);
     expect(&kinds, &[Kind::TwoHolders, Kind::NotHeld]);
     let known = [Kind::TwoHolders, Kind::NotHeld, Kind::NotLinearizable];

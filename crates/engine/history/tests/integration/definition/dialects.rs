@@ -42,15 +42,15 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 struct Line<'a> {
     record: &'a Record,
     ends: bool,
-    place: usize,
+    pos: usize,
 }
 
 fn lines(records: &[Record]) -> Vec<Line<'_>> {
-    let begin = records.iter().map(|record| Line { record, ends: false, place: record.invoked });
+    let begin = records.iter().map(|record| Line { record, ends: false, pos: record.invoked });
     let ended = records.iter().filter(|record| record.ended != usize::MAX);
-    let end = ended.map(|record| Line { record, ends: true, place: record.ended });
+    let end = ended.map(|record| Line { record, ends: true, pos: record.ended });
     let mut lines: Vec<Line<'_>> = begin.chain(end).collect();
-    lines.sort_by_key(|line| line.place);
+    lines.sort_by_key(|line| line.pos);
     lines
 }
 
@@ -73,20 +73,20 @@ impl Dialect {
     }
 
     /// Returns whether the dialect distinguishes a compare-and-swap mismatch from a rejected call.
-    pub(crate) fn tells_mismatch(self) -> bool {
+    pub(crate) fn reports_mismatch(self) -> bool {
         !matches!(self, Dialect::Edn { .. })
     }
 
     /// Interprets a record in this dialect. Returns `None` if the call had no effect.
     pub(crate) fn event(self, record: &Record) -> Option<Event> {
-        let says_nothing = match self {
+        let is_wildcard = match self {
             Dialect::Edn { nil_is_absence: false, .. } => {
                 record.end == End::Answered(Answer::Found(None))
             }
             _ => false,
         };
         let returned = match &record.end {
-            End::Answered(_) if says_nothing => None,
+            End::Answered(_) if is_wildcard => None,
             End::Answered(answer) => Some((record.ended, answer.clone())),
             End::Refused if self == Dialect::Log => None,
             End::Refused => return None,
@@ -129,8 +129,8 @@ fn history_lines(records: &[Record], initial: &State, has_header: bool, is_timed
         };
         text = format!("{{\"squall\":\"history\",\"v\":\"1.0\",\"initial\":{initial}}}\n");
     }
-    for Line { record, ends, place } in lines(records) {
-        let time = if is_timed { format!("\"t\":{},", place * 1000) } else { String::new() };
+    for Line { record, ends, pos } in lines(records) {
+        let time = if is_timed { format!("\"t\":{},", pos * 1000) } else { String::new() };
         let kind = match &record.end {
             _ if !ends => "invoke",
             End::Answered(_) => "ok",
@@ -167,7 +167,7 @@ fn history_lines(records: &[Record], initial: &State, has_header: bool, is_timed
 
 /// Formats an event as a Jepsen EDN map. Numeric values are left unquoted.
 fn edn(line: &Line<'_>, keys: Keys, is_timed: bool, initial: &State) -> String {
-    let Line { record, ends, place } = line;
+    let Line { record, ends, pos } = line;
     let of = |value: &str| match value.parse::<u64>() {
         Ok(_) => value.to_owned(),
         Err(_) => quoted(value),
@@ -199,11 +199,11 @@ fn edn(line: &Line<'_>, keys: Keys, is_timed: bool, initial: &State) -> String {
         End::Refused => "fail",
         End::GaveUp | End::Open => "info",
     };
-    let time = if is_timed { format!(", :time {}", place * 1000) } else { String::new() };
+    let time = if is_timed { format!(", :time {}", pos * 1000) } else { String::new() };
     let is_lock = matches!(initial, State::Free | State::Held) && keys == Keys::None;
     let value = if is_lock { String::new() } else { format!(", :value {value}") };
     format!(
-        "{{:index {place}, :type :{kind}, :process {}, :f :{f}{key}{value}{time}}}",
+        "{{:index {pos}, :type :{kind}, :process {}, :f :{f}{key}{value}{time}}}",
         record.process
     )
 }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use dialects::{Dialect, Keys};
 use object::{Call, State};
 use order::{Event, is_linearizable, is_linearizable_by_all_orders};
-use record::{Record, Rng, Wanted, draw};
+use record::{Params, Record, Rng, draw};
 use squall_history::foreign::{self, FormatHints, Model};
 use squall_history::linearizability::{Decision, Limits, Linearizable, decide, linearizable};
 
@@ -25,7 +25,7 @@ const EXPLAINED: usize = 16;
 const CONFIGURATIONS_MAX: u64 = 10_000_000;
 
 /// The model, dialect and initial state of one test case.
-struct Draws {
+struct TestCase {
     model: Model,
     dialect: Dialect,
     initial: State,
@@ -40,7 +40,7 @@ struct Draws {
 struct Tally {
     right: usize,
     wrong: usize,
-    crowded: usize,
+    with_burst: usize,
 }
 
 fn value(rng: &mut Rng, model: Model) -> String {
@@ -70,20 +70,20 @@ fn call(rng: &mut Rng, model: Model, dialect: Dialect) -> Call {
 }
 
 /// Generates and serializes one history, and compares the checker's verdict with the reference.
-fn compare(draws: Draws, seed: u64, tallies: &mut BTreeMap<&str, Tally>) {
+fn compare(test_case: TestCase, seed: u64, tallies: &mut BTreeMap<&str, Tally>) {
     let mut rng = Rng::new(seed);
-    let Draws { model, dialect, keys, .. } = draws;
-    let wanted = Wanted {
+    let TestCase { model, dialect, keys, .. } = test_case;
+    let wanted = Params {
         keys,
-        initial: draws.initial.clone(),
+        initial: test_case.initial.clone(),
         calls: &|rng| call(rng, model, dialect),
         size: 5 + rng.below(12),
-        tells_mismatch: dialect.tells_mismatch(),
+        reports_mismatch: dialect.reports_mismatch(),
     };
     let records = draw(&wanted, Rng::new(seed ^ 0xffff));
-    let text = draws.dialect.text(&records, &draws.initial, &mut rng);
-    let expected = by_definition(&draws, &records);
-    let known = FormatHints { initial: draws.known.clone(), ..FormatHints::default() };
+    let text = test_case.dialect.text(&records, &test_case.initial, &mut rng);
+    let expected = by_definition(&test_case, &records);
+    let known = FormatHints { initial: test_case.known.clone(), ..FormatHints::default() };
     let found = match foreign::read(text.as_bytes(), &known) {
         Ok(found) => found,
         Err(problem) => panic!("{dialect:?}, seed {seed}: {problem}\n{text}"),
@@ -94,36 +94,37 @@ fn compare(draws: Draws, seed: u64, tallies: &mut BTreeMap<&str, Tally>) {
         Decision::No(_) => false,
         Decision::Unknown(reason) => panic!("{dialect:?}, seed {seed}: {reason}\n{text}"),
     };
-    let says = |is_right| if is_right { "linearizable" } else { "not linearizable" };
+    let describe = |is_right| if is_right { "linearizable" } else { "not linearizable" };
     assert!(
         answer == expected,
         "{model:?}, {dialect:?}, seed {seed}: the checker says {}, the reference says \
              {}\n{text}",
-        says(answer),
-        says(expected)
+        describe(answer),
+        describe(expected)
     );
     if rng.once_in(EXPLAINED) {
         let explained = linearizable(&found.history, CONFIGURATIONS_MAX);
         assert_eq!(explained == Linearizable::Yes, expected, "seed {seed}: {explained:?}\n{text}");
     }
-    let tally = tallies.entry(draws.dialect.name()).or_default();
+    let tally = tallies.entry(test_case.dialect.name()).or_default();
     *if expected { &mut tally.right } else { &mut tally.wrong } += 1;
-    tally.crowded += usize::from(is_crowded(&records));
+    tally.with_burst += usize::from(has_burst(&records));
 }
 
 /// Returns the events on `key`, as the dialect interprets them.
-fn events(draws: &Draws, records: &[Record], key: usize) -> Vec<Event> {
+fn events(test_case: &TestCase, records: &[Record], key: usize) -> Vec<Event> {
     let of_key = records.iter().filter(|record| record.key == key);
-    of_key.filter_map(|record| draws.dialect.event(record)).collect()
+    of_key.filter_map(|record| test_case.dialect.event(record)).collect()
 }
 
 /// Checks each key separately, which suffices by Herlihy and Wing's Theorem 1.
-fn by_definition(draws: &Draws, records: &[Record]) -> bool {
-    (0..draws.keys).all(|key| is_linearizable(&draws.initial, &events(draws, records, key)))
+fn by_definition(test_case: &TestCase, records: &[Record]) -> bool {
+    (0..test_case.keys)
+        .all(|key| is_linearizable(&test_case.initial, &events(test_case, records, key)))
 }
 
 /// Returns whether at least five identical updates have an unknown outcome.
-fn is_crowded(records: &[Record]) -> bool {
+fn has_burst(records: &[Record]) -> bool {
     let equal = |one: &Record| {
         let same = |other: &&Record| (&other.call, other.key) == (&one.call, one.key);
         let open = |other: &&Record| matches!(other.end, record::End::GaveUp | record::End::Open);
@@ -138,16 +139,16 @@ fn compare_all(
     model: Model,
     histories: usize,
     dialects: usize,
-    draw_one: &dyn Fn(&mut Rng) -> Draws,
+    draw_one: &dyn Fn(&mut Rng) -> TestCase,
 ) {
     let histories = histories * scale() as usize;
     let mut tallies: BTreeMap<&str, Tally> = BTreeMap::new();
     for number in 0..histories as u64 {
-        let place =
+        let pos =
             Model::all().position(|known| known == model).expect("the model is built in") as u64;
-        let seed = (place + 1) << 32 | number;
-        let draws = draw_one(&mut Rng::new(seed ^ 0xaaaa));
-        compare(draws, seed, &mut tallies);
+        let seed = (pos + 1) << 32 | number;
+        let test_case = draw_one(&mut Rng::new(seed ^ 0xaaaa));
+        compare(test_case, seed, &mut tallies);
     }
     println!("{model:?}: {tallies:#?}");
     assert_eq!(tallies.len(), dialects);
@@ -156,7 +157,7 @@ fn compare_all(
         let all = tally.right + tally.wrong;
         assert!(all > histories / dialects / 4, "{tallies:?}");
         assert!(tally.right > all / 4 && tally.wrong > all / 16, "{tallies:?}");
-        assert!(tally.crowded > all / 4, "{tallies:?}");
+        assert!(tally.with_burst > all / 4, "{tallies:?}");
     }
 }
 
@@ -176,96 +177,101 @@ fn edn(rng: &mut Rng, keys: Keys) -> Dialect {
 }
 
 /// Chooses a dialect for a register test. Dialects with keys may get two registers.
-fn registers(rng: &mut Rng, model: Model) -> Draws {
-    let draws = |dialect, initial| Draws { model, dialect, initial, known: None, keys: 1 };
+fn registers(rng: &mut Rng, model: Model) -> TestCase {
+    let test_case = |dialect, initial| TestCase { model, dialect, initial, known: None, keys: 1 };
     match rng.below(5) {
         0 => {
             let (dialect, initial) = lines(rng);
-            Draws { keys: 1 + rng.below(2), ..draws(dialect, initial) }
+            TestCase { keys: 1 + rng.below(2), ..test_case(dialect, initial) }
         }
-        1 => draws(Dialect::Log, State::Nothing),
-        2 => Draws { keys: 1 + rng.below(2), ..draws(Dialect::Json, State::Nothing) },
+        1 => test_case(Dialect::Log, State::Nothing),
+        2 => TestCase { keys: 1 + rng.below(2), ..test_case(Dialect::Json, State::Nothing) },
         3 => {
             // Knossos registers start at 0, which the file doesn't record.
             let known = rng.once_in(2).then(|| "0".to_owned());
             let initial = known.clone().map_or(State::Nothing, State::Value);
-            Draws { known, ..draws(edn(rng, Keys::None), initial) }
+            TestCase { known, ..test_case(edn(rng, Keys::None), initial) }
         }
         _ => {
             let keys = rng.pick(&[Keys::Field, Keys::Pair]);
-            Draws { keys: 2, ..draws(edn(rng, keys), State::Nothing) }
+            TestCase { keys: 2, ..test_case(edn(rng, keys), State::Nothing) }
         }
     }
 }
 
-fn stores(rng: &mut Rng) -> Draws {
+fn stores(rng: &mut Rng) -> TestCase {
     let keys = 1 + rng.below(2);
-    let draws = |dialect, initial| Draws { model: Model::Kv, dialect, initial, known: None, keys };
+    let test_case =
+        |dialect, initial| TestCase { model: Model::Kv, dialect, initial, known: None, keys };
     match rng.below(4) {
         0 => {
             let (dialect, initial) = lines(rng);
-            draws(dialect, initial)
+            test_case(dialect, initial)
         }
-        1 => draws(Dialect::KvLines, State::Value(String::new())),
-        2 => draws(Dialect::Json, State::Nothing),
+        1 => test_case(Dialect::KvLines, State::Value(String::new())),
+        2 => test_case(Dialect::Json, State::Nothing),
         _ => {
             let keys = rng.pick(&[Keys::Field, Keys::Pair]);
-            draws(edn(rng, keys), State::Nothing)
+            test_case(edn(rng, keys), State::Nothing)
         }
     }
 }
 
-fn locks(rng: &mut Rng) -> Draws {
+fn locks(rng: &mut Rng) -> TestCase {
     let (model, initial) = (Model::Mutex, State::Free);
     let keys = rng.pick(&[Keys::None, Keys::None, Keys::Field]);
     let count = if keys == Keys::None { 1 } else { 2 };
-    Draws { model, dialect: edn(rng, keys), initial, known: None, keys: count }
+    TestCase { model, dialect: edn(rng, keys), initial, known: None, keys: count }
 }
 
 #[test]
-fn registers_as_the_definition_says() {
+fn register_matches_definition() {
     compare_all(Model::Register, 5_000, 6, &|rng| registers(rng, Model::Register));
 }
 
 #[test]
-fn registers_with_comparisons_as_the_definition_says() {
+fn cas_register_matches_definition() {
     compare_all(Model::CasRegister, 6_000, 6, &|rng| registers(rng, Model::CasRegister));
 }
 
 #[test]
-fn stores_as_the_definition_says() {
+fn store_matches_definition() {
     compare_all(Model::Kv, 6_000, 5, &stores);
 }
 
 #[test]
-fn locks_as_the_definition_says() {
+fn lock_matches_definition() {
     compare_all(Model::Mutex, 4_000, 2, &locks);
 }
 
 /// Checks that the reference's own optimizations (memoization and symmetry breaking) don't change
 /// its verdict.
 #[test]
-fn all_orders_say_the_same() {
+fn optimized_reference_matches_plain_reference() {
     let (mut right, mut wrong) = (0, 0);
     for seed in 0..400 * scale() {
         let mut rng = Rng::new(seed ^ 0xaaaa);
-        let draws =
+        let test_case =
             if rng.once_in(2) { stores(&mut rng) } else { registers(&mut rng, Model::CasRegister) };
-        let &Draws { model, dialect, .. } = &draws;
-        let wanted = Wanted {
+        let &TestCase { model, dialect, .. } = &test_case;
+        let wanted = Params {
             keys: 1,
-            initial: draws.initial.clone(),
+            initial: test_case.initial.clone(),
             calls: &|rng| call(rng, model, dialect),
             size: 3 + rng.below(4),
-            tells_mismatch: dialect.tells_mismatch(),
+            reports_mismatch: dialect.reports_mismatch(),
         };
         let records = draw(&wanted, Rng::new(seed));
-        let events = events(&draws, &records, 0);
+        let events = events(&test_case, &records, 0);
         if events.len() > 8 {
             continue;
         }
-        let expected = is_linearizable_by_all_orders(&draws.initial, &events);
-        assert_eq!(is_linearizable(&draws.initial, &events), expected, "seed {seed}: {events:?}");
+        let expected = is_linearizable_by_all_orders(&test_case.initial, &events);
+        assert_eq!(
+            is_linearizable(&test_case.initial, &events),
+            expected,
+            "seed {seed}: {events:?}"
+        );
         *if expected { &mut right } else { &mut wrong } += 1;
     }
     assert!(right > 30 * scale() && wrong > 10 * scale(), "{right} {wrong}");

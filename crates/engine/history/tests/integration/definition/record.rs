@@ -67,27 +67,27 @@ pub(crate) struct Record {
 }
 
 /// The parameters of a generated history.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct Params<'a> {
     pub(crate) keys: usize,
     pub(crate) initial: State,
     pub(crate) calls: &'a dyn Fn(&mut Rng) -> Call,
     /// The approximate number of calls.
     pub(crate) size: usize,
     /// Whether a compare-and-swap mismatch returns `false` instead of being rejected.
-    pub(crate) tells_mismatch: bool,
+    pub(crate) reports_mismatch: bool,
 }
 
 /// A call that is in flight.
 struct Pending {
-    place: usize,
+    pos: usize,
     /// `None` until the store executes the call, and then the result of [`Generator::perform`].
     answer: Option<Option<Answer>>,
     is_unknown: bool,
     is_ended: bool,
 }
 
-struct Stage<'a> {
-    wanted: &'a Wanted<'a>,
+struct Generator<'a> {
+    wanted: &'a Params<'a>,
     rng: Rng,
     states: Vec<State>,
     old: Vec<Vec<State>>,
@@ -95,23 +95,32 @@ struct Stage<'a> {
     pending: Vec<Pending>,
     processes: usize,
     lines: usize,
-    mistakes: usize,
+    errors_left: usize,
 }
 
 /// Generates a history.
-pub(crate) fn draw(wanted: &Wanted<'_>, mut rng: Rng) -> Vec<Record> {
-    let mistakes = [0, 3, 6, 12][rng.below(4)];
+pub(crate) fn draw(wanted: &Params<'_>, mut rng: Rng) -> Vec<Record> {
+    let errors_left = [0, 3, 6, 12][rng.below(4)];
     let states = vec![wanted.initial.clone(); wanted.keys];
     let old = states.iter().map(|state| vec![state.clone()]).collect();
     let (records, pending) = (Vec::new(), Vec::new());
-    let mut stage =
-        Stage { wanted, rng, states, old, records, pending, processes: 0, lines: 0, mistakes };
-    let mut is_crowded = stage.rng.once_in(2);
+    let mut stage = Generator {
+        wanted,
+        rng,
+        states,
+        old,
+        records,
+        pending,
+        processes: 0,
+        lines: 0,
+        errors_left,
+    };
+    let mut has_burst = stage.rng.once_in(2);
     while stage.records.len() < wanted.size {
         let open = stage.pending.iter().filter(|pending| !pending.is_unknown).count();
-        if is_crowded && stage.rng.once_in(5) {
-            is_crowded = false;
-            stage.crowd();
+        if has_burst && stage.rng.once_in(5) {
+            has_burst = false;
+            stage.burst();
         } else if open < 3 && stage.rng.once_in(2) {
             let call = (wanted.calls)(&mut stage.rng);
             let is_unknown = stage.rng.once_in(6);
@@ -127,9 +136,9 @@ pub(crate) fn draw(wanted: &Wanted<'_>, mut rng: Rng) -> Vec<Record> {
     stage.records
 }
 
-impl Stage<'_> {
+impl Generator<'_> {
     /// Starts five to eight identical updates whose outcomes stay unknown.
-    fn crowd(&mut self) {
+    fn burst(&mut self) {
         let changes = |call: &Call| *call != Call::Read;
         let Some(call) = (0..20).map(|_| (self.wanted.calls)(&mut self.rng)).find(changes) else {
             return;
@@ -148,17 +157,17 @@ impl Stage<'_> {
         let process = (0..self.processes).find(|process| !is_busy(process));
         let process = process.unwrap_or(self.processes);
         self.processes = self.processes.max(process + 1);
-        let place = self.records.len();
+        let pos = self.records.len();
         let (invoked, ended, end) = (self.lines, usize::MAX, End::Open);
         self.lines += 1;
         self.records.push(Record { process, key, call, invoked, ended, end });
-        self.pending.push(Pending { place, answer: None, is_unknown, is_ended: false });
+        self.pending.push(Pending { pos, answer: None, is_unknown, is_ended: false });
     }
 
-    fn errs(&mut self) -> bool {
-        let errs = self.mistakes > 0 && !self.rng.once_in(3);
-        self.mistakes -= usize::from(errs);
-        errs
+    fn misbehaves(&mut self) -> bool {
+        let misbehaves = self.errors_left > 0 && !self.rng.once_in(3);
+        self.errors_left -= usize::from(misbehaves);
+        misbehaves
     }
 
     /// Executes or completes a random call that is in flight.
@@ -169,7 +178,7 @@ impl Stage<'_> {
         let chosen = self.rng.below(self.pending.len());
         match (self.pending[chosen].answer.is_some(), self.pending[chosen].is_unknown) {
             (false, _) if !self.rng.once_in(5) || !self.pending[chosen].is_unknown => {
-                let answer = self.perform(self.pending[chosen].place);
+                let answer = self.perform(self.pending[chosen].pos);
                 self.pending[chosen].answer = Some(answer);
             }
             (_, true) => self.give_up(chosen),
@@ -182,7 +191,7 @@ impl Stage<'_> {
         let is_over = pending.answer.is_some();
         if !pending.is_ended && self.rng.once_in(2) {
             pending.is_ended = true;
-            let record = &mut self.records[pending.place];
+            let record = &mut self.records[pending.pos];
             (record.end, record.ended) = (End::GaveUp, self.lines);
             self.lines += 1;
         }
@@ -194,46 +203,49 @@ impl Stage<'_> {
     fn answer(&mut self, chosen: usize) {
         let pending = self.pending.remove(chosen);
         let answer = pending.answer.expect("the call has been executed");
-        let errs = self.errs();
-        let record = &mut self.records[pending.place];
+        let misbehaves = self.misbehaves();
+        let record = &mut self.records[pending.pos];
         record.ended = self.lines;
         self.lines += 1;
-        let is_mismatch = answer == Some(Answer::Swapped(false)) && !self.wanted.tells_mismatch;
+        let is_mismatch = answer == Some(Answer::Swapped(false)) && !self.wanted.reports_mismatch;
         record.end = match answer {
-            _ if errs && record.call != Call::Read && self.rng.once_in(2) => End::Refused,
-            None if errs && matches!(record.call, Call::Cas(..)) => {
+            _ if misbehaves && record.call != Call::Read && self.rng.once_in(2) => End::Refused,
+            None if misbehaves && matches!(record.call, Call::Cas(..)) => {
                 End::Answered(Answer::Swapped(true))
             }
-            None if errs => End::Answered(Answer::Done),
-            Some(Answer::Swapped(swapped)) if errs => End::Answered(Answer::Swapped(!swapped)),
+            None if misbehaves => End::Answered(Answer::Done),
+            Some(Answer::Swapped(swapped)) if misbehaves => {
+                End::Answered(Answer::Swapped(!swapped))
+            }
             None => End::Refused,
             Some(_) if is_mismatch => End::Refused,
             Some(answer) => End::Answered(answer),
         };
         let is_mismatch = record.end == End::Answered(Answer::Swapped(false));
-        if is_mismatch && !self.wanted.tells_mismatch {
+        if is_mismatch && !self.wanted.reports_mismatch {
             record.end = End::Refused;
         }
     }
 
     /// Executes a call, possibly incorrectly. Returns its result, or `None` if the store rejects
     /// it.
-    fn perform(&mut self, place: usize) -> Option<Answer> {
-        let errs = self.errs();
-        let (key, call) = (self.records[place].key, self.records[place].call.clone());
+    fn perform(&mut self, pos: usize) -> Option<Answer> {
+        let misbehaves = self.misbehaves();
+        let (key, call) = (self.records[pos].key, self.records[pos].call.clone());
         if call == Call::Read {
-            let state = if errs { self.rng.pick(&self.old[key]) } else { self.states[key].clone() };
+            let state =
+                if misbehaves { self.rng.pick(&self.old[key]) } else { self.states[key].clone() };
             return state.perform(&call).map(|(_, answer)| answer);
         }
         if self.rng.once_in(12) {
             return None;
         }
-        let times = if errs { 2 * self.rng.below(2) } else { 1 };
+        let times = if misbehaves { 2 * self.rng.below(2) } else { 1 };
         let mut answer = self.states[key].perform(&call).map(|(_, answer)| answer);
         for _ in 0..times {
             match self.states[key].perform(&call) {
                 Some((next, _)) => self.states[key] = next,
-                None => answer = if errs { Some(Answer::Done) } else { None },
+                None => answer = if misbehaves { Some(Answer::Done) } else { None },
             }
         }
         self.old[key].push(self.states[key].clone());

@@ -15,7 +15,7 @@ const LOOK_BACK: usize = 1000;
 
 /// An anomaly that [`inject`] can add to a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lie {
+pub(crate) enum Anomaly {
     /// A read returns a value that was overwritten before the read was invoked.
     StaleRead,
     /// An acknowledged write is lost: all its readers get the previous value instead.
@@ -34,29 +34,29 @@ pub(crate) enum Lie {
     SwappedTwice,
 }
 
-impl Lie {
+impl Anomaly {
     /// All anomalies.
-    pub(crate) const ALL: [Lie; 8] = [
-        Lie::StaleRead,
-        Lie::LostWrite,
-        Lie::NeverWritten,
-        Lie::DirtyRead,
-        Lie::CameBack,
-        Lie::NonMonotonic,
-        Lie::AppliedTwice,
-        Lie::SwappedTwice,
+    pub(crate) const ALL: [Anomaly; 8] = [
+        Anomaly::StaleRead,
+        Anomaly::LostWrite,
+        Anomaly::NeverWritten,
+        Anomaly::DirtyRead,
+        Anomaly::CameBack,
+        Anomaly::NonMonotonic,
+        Anomaly::AppliedTwice,
+        Anomaly::SwappedTwice,
     ];
 
     /// Returns the kind of violation that the checker should report for this anomaly.
     pub(crate) fn kind(self) -> &'static str {
         match self {
-            Lie::StaleRead => "stale-read",
-            Lie::LostWrite | Lie::SwappedTwice => "lost-update",
-            Lie::NeverWritten => "value-never-written",
-            Lie::DirtyRead => "dirty-read",
-            Lie::CameBack => "value-came-back",
-            Lie::NonMonotonic => "non-monotonic-reads",
-            Lie::AppliedTwice => "duplicate-application",
+            Anomaly::StaleRead => "stale-read",
+            Anomaly::LostWrite | Anomaly::SwappedTwice => "lost-update",
+            Anomaly::NeverWritten => "value-never-written",
+            Anomaly::DirtyRead => "dirty-read",
+            Anomaly::CameBack => "value-came-back",
+            Anomaly::NonMonotonic => "non-monotonic-reads",
+            Anomaly::AppliedTwice => "duplicate-application",
         }
     }
 }
@@ -64,17 +64,17 @@ impl Lie {
 /// Injects `anomaly` near the end of `history`, which must come from [`generate`](super::generate).
 ///
 /// Returns `false`, leaving the history unchanged, if it has no suitable position.
-pub(crate) fn inject(history: &mut History, lie: Lie) -> bool {
+pub(crate) fn inject(history: &mut History, anomaly: Anomaly) -> bool {
     let operations = &mut history.operations;
-    match lie {
-        Lie::StaleRead => stale_read(operations),
-        Lie::LostWrite => lost_write(operations),
-        Lie::NeverWritten => never_written(operations),
-        Lie::DirtyRead => dirty_read(operations),
-        Lie::CameBack => came_back(operations),
-        Lie::NonMonotonic => non_monotonic(operations),
-        Lie::AppliedTwice => applied_twice(operations),
-        Lie::SwappedTwice => swapped_twice(operations),
+    match anomaly {
+        Anomaly::StaleRead => stale_read(operations),
+        Anomaly::LostWrite => lost_write(operations),
+        Anomaly::NeverWritten => never_written(operations),
+        Anomaly::DirtyRead => dirty_read(operations),
+        Anomaly::CameBack => came_back(operations),
+        Anomaly::NonMonotonic => non_monotonic(operations),
+        Anomaly::AppliedTwice => applied_twice(operations),
+        Anomaly::SwappedTwice => swapped_twice(operations),
     }
 }
 
@@ -104,32 +104,36 @@ fn is_known(operation: &Operation) -> bool {
 
 /// Returns the positions of the completed reads, latest first.
 fn reads(operations: &[Operation]) -> impl Iterator<Item = usize> + '_ {
-    (0..operations.len()).rev().filter(|&place| seen(&operations[place]).is_some())
+    (0..operations.len()).rev().filter(|&pos| seen(&operations[pos]).is_some())
 }
 
 /// For each key and value, the first invocation of a write of that value that has no successful
 /// response.
-type Doubtful = BTreeMap<(Bytes, Bytes), u64>;
+type UncertainWrites = BTreeMap<(Bytes, Bytes), u64>;
 
-fn doubtful(operations: &[Operation]) -> Doubtful {
-    let mut doubtful = Doubtful::new();
+fn uncertain_writes(operations: &[Operation]) -> UncertainWrites {
+    let mut uncertain_writes = UncertainWrites::new();
     for operation in operations.iter().filter(|operation| !is_known(operation)) {
         if let Some(value) = made(operation) {
             let key = (operation.op.key().clone(), value.clone());
-            doubtful.entry(key).or_insert(operation.invoked_seq);
+            uncertain_writes.entry(key).or_insert(operation.invoked_seq);
         }
     }
-    doubtful
+    uncertain_writes
 }
 
 /// Finds a value that the read at `pos` can't legally return, and the position of the write that
 /// overwrote it. Every writer of the value either returned before that write was invoked, or was
 /// invoked after the read returned.
-fn gone(operations: &[Operation], place: usize, doubtful: &Doubtful) -> Option<(Bytes, usize)> {
-    let read = &operations[place];
+fn overwritten(
+    operations: &[Operation],
+    pos: usize,
+    uncertain_writes: &UncertainWrites,
+) -> Option<(Bytes, usize)> {
+    let read = &operations[pos];
     let key = read.op.key();
-    let start = place.saturating_sub(LOOK_BACK);
-    let end = (place + LOOK_BACK).min(operations.len());
+    let start = pos.saturating_sub(LOOK_BACK);
+    let end = (pos + LOOK_BACK).min(operations.len());
     let near: Vec<usize> = (start..end).filter(|&at| operations[at].op.key() == key).collect();
     let hides = |at: &usize| {
         let write = &operations[*at];
@@ -143,7 +147,7 @@ fn gone(operations: &[Operation], place: usize, doubtful: &Doubtful) -> Option<(
     });
     for &at in candidates {
         let Some(value) = made(&operations[at]) else { continue };
-        let from = doubtful.get(&(key.clone(), value.clone()));
+        let from = uncertain_writes.get(&(key.clone(), value.clone()));
         let returns = near.iter().all(|&other| {
             let other = &operations[other];
             made(other) != Some(value)
@@ -158,36 +162,36 @@ fn gone(operations: &[Operation], place: usize, doubtful: &Doubtful) -> Option<(
 }
 
 fn stale_read(operations: &mut [Operation]) -> bool {
-    let doubtful = doubtful(operations);
-    let found = reads(operations).skip(operations.len() / 50).find_map(|place| {
-        let (value, hiding) = gone(operations, place, &doubtful)?;
-        let read = &operations[place];
+    let uncertain_writes = uncertain_writes(operations);
+    let found = reads(operations).skip(operations.len() / 50).find_map(|pos| {
+        let (value, hiding) = overwritten(operations, pos, &uncertain_writes)?;
+        let read = &operations[pos];
         // Avoid positions where the checker would report a non-monotonic read or a lost update
         // instead.
         let fresh = made(&operations[hiding]).cloned();
         let own = |o: &&Operation| {
             o.id.client == read.id.client && o.op.key() == read.op.key() && seen(o).is_some()
         };
-        let start = place.saturating_sub(LOOK_BACK);
-        let end = (place + LOOK_BACK).min(operations.len());
-        let alone = operations[start..place]
+        let start = pos.saturating_sub(LOOK_BACK);
+        let end = (pos + LOOK_BACK).min(operations.len());
+        let alone = operations[start..pos]
             .iter()
             .rfind(own)
             .is_none_or(|o| seen(o).is_none_or(|saw| saw.as_ref() == Some(&value)));
         let is_seen = operations[start..end]
             .iter()
             .enumerate()
-            .any(|(at, o)| start + at != place && seen(o).is_some_and(|saw| *saw == fresh));
-        (alone && (is_seen || operations.len() > 2 * LOOK_BACK)).then_some((place, value))
+            .any(|(at, o)| start + at != pos && seen(o).is_some_and(|saw| *saw == fresh));
+        (alone && (is_seen || operations.len() > 2 * LOOK_BACK)).then_some((pos, value))
     });
-    let Some((place, value)) = found else { return false };
-    answer(&mut operations[place], Output::Value(Some(value)));
+    let Some((pos, value)) = found else { return false };
+    answer(&mut operations[pos], Output::Value(Some(value)));
     true
 }
 
 fn never_written(operations: &mut [Operation]) -> bool {
-    let Some(place) = reads(operations).nth(operations.len() / 50) else { return false };
-    answer(&mut operations[place], Output::Value(Some(Bytes::from_static(b"elsewhere"))));
+    let Some(pos) = reads(operations).nth(operations.len() / 50) else { return false };
+    answer(&mut operations[pos], Output::Value(Some(Bytes::from_static(b"elsewhere"))));
     true
 }
 
@@ -197,8 +201,8 @@ fn dirty_read(operations: &mut [Operation]) -> bool {
     let failed = Outcome::Failed("refused".into());
     let value = Bytes::from_static(b"refused");
     let (key, at) = (operations[write].op.key().clone(), operations[write].invoked_seq);
-    let place = reads(operations)
-        .find(|&place| operations[place].op.key() == &key && operations[place].invoked_seq > at);
+    let pos = reads(operations)
+        .find(|&pos| operations[pos].op.key() == &key && operations[pos].invoked_seq > at);
     let saw = made(&operations[write]).cloned();
     let observed = |o: &Operation| {
         seen(o).is_some_and(|seen| *seen == saw)
@@ -208,10 +212,10 @@ fn dirty_read(operations: &mut [Operation]) -> bool {
     if operations.iter().any(observed) {
         return false;
     }
-    let Some(place) = place else { return false };
+    let Some(pos) = pos else { return false };
     operations[write].op = Op::Put { key, value: value.clone() };
     operations[write].outcome = failed;
-    answer(&mut operations[place], Output::Value(Some(value)));
+    answer(&mut operations[pos], Output::Value(Some(value)));
     true
 }
 
@@ -220,8 +224,8 @@ fn came_back(operations: &mut Vec<Operation>) -> bool {
     let key = operations[last].op.key().clone();
     let mine: Vec<usize> = reads(operations).filter(|&p| operations[p].op.key() == &key).collect();
     let Some(&newer) = mine.first() else { return false };
-    let older = mine.iter().copied().find(|&place| {
-        let (old, new) = (&operations[place], &operations[newer]);
+    let older = mine.iter().copied().find(|&pos| {
+        let (old, new) = (&operations[pos], &operations[newer]);
         let maker = |o: &Operation| {
             made(o).is_some_and(|v| seen(old).is_some_and(|s| s.as_ref() == Some(v)))
         };
@@ -267,32 +271,32 @@ fn came_back(operations: &mut Vec<Operation>) -> bool {
 }
 
 fn non_monotonic(operations: &mut [Operation]) -> bool {
-    let doubtful = doubtful(operations);
-    let found = reads(operations).find_map(|place| {
-        let (value, hiding) = gone(operations, place, &doubtful)?;
-        let read = &operations[place];
+    let uncertain_writes = uncertain_writes(operations);
+    let found = reads(operations).find_map(|pos| {
+        let (value, hiding) = overwritten(operations, pos, &uncertain_writes)?;
+        let read = &operations[pos];
         let hidden = &operations[hiding];
         let same_key = |o: &&Operation| o.op.key() == read.op.key();
         let witness =
-            operations[..place].iter().rev().take(LOOK_BACK).filter(same_key).find(|o| {
+            operations[..pos].iter().rev().take(LOOK_BACK).filter(same_key).find(|o| {
                 o.id.client == read.id.client
                     && o.invoked_seq > hidden.returned_seq
                     && seen(o).is_some()
             })?;
-        let again = operations[place..]
+        let again = operations[pos..]
             .iter()
             .take(LOOK_BACK)
             .filter(same_key)
             .any(|o| o.invoked_seq > read.returned_seq && seen(o).is_some());
-        (again && seen(witness).is_some_and(Option::is_some)).then_some((place, value))
+        (again && seen(witness).is_some_and(Option::is_some)).then_some((pos, value))
     });
-    let Some((place, value)) = found else { return false };
-    answer(&mut operations[place], Output::Value(Some(value)));
+    let Some((pos, value)) = found else { return false };
+    answer(&mut operations[pos], Output::Value(Some(value)));
     true
 }
 
 fn lost_write(operations: &mut [Operation]) -> bool {
-    let doubtful = doubtful(operations);
+    let uncertain_writes = uncertain_writes(operations);
     let mut at = operations.len();
     while at > 0 {
         at -= 1;
@@ -305,7 +309,7 @@ fn lost_write(operations: &mut [Operation]) -> bool {
             |o: &Operation| o.op.key() == key && seen(o).is_some_and(|s| s.as_ref() == Some(value));
         let end = (at + LOOK_BACK).min(operations.len());
         let start = at.saturating_sub(LOOK_BACK);
-        let who: Vec<usize> = (start..end).filter(|&place| saw(&operations[place])).collect();
+        let who: Vec<usize> = (start..end).filter(|&pos| saw(&operations[pos])).collect();
         // The checker reports a lost update only if the next two reads both miss the write.
         let looks = |o: &&Operation| {
             o.op.key() == key && o.invoked_seq > write.returned_seq && seen(o).is_some()
@@ -316,7 +320,7 @@ fn lost_write(operations: &mut [Operation]) -> bool {
             continue;
         }
         let first = first.id;
-        let Some(late) = (at..end).find(|&place| operations[place].id == first) else { continue };
+        let Some(late) = (at..end).find(|&pos| operations[pos].id == first) else { continue };
         // A compare-and-swap or an append could reveal that the write took effect.
         let takes = operations[start..end].iter().any(|o| match &o.op {
             Op::Cas { expect, .. } => expect.as_ref() == Some(value),
@@ -326,12 +330,12 @@ fn lost_write(operations: &mut [Operation]) -> bool {
         if takes || (start..end).filter(|&o| made(&operations[o]) == Some(value)).count() > 1 {
             continue;
         }
-        let Some(old) = before(operations, at, late, &doubtful) else { continue };
+        let Some(old) = before(operations, at, late, &uncertain_writes) else { continue };
         // Require that no read saw a third value between the old one and the lost one.
         let value = value.clone();
         let between = operations[start..end].iter().any(|o| {
             let made_old = operations[start..at].iter().rev().find(|o| made(o) == Some(&old));
-            let last = who.last().map_or(0, |&place| operations[place].invoked_seq);
+            let last = who.last().map_or(0, |&pos| operations[pos].invoked_seq);
             made_old.is_none_or(|maker| o.invoked_seq > maker.invoked_seq)
                 && o.returned_seq < last
                 && seen(o)
@@ -340,8 +344,8 @@ fn lost_write(operations: &mut [Operation]) -> bool {
         if between {
             continue;
         }
-        for place in who {
-            answer(&mut operations[place], Output::Value(Some(old.clone())));
+        for pos in who {
+            answer(&mut operations[pos], Output::Value(Some(old.clone())));
         }
         return true;
     }
@@ -350,25 +354,30 @@ fn lost_write(operations: &mut [Operation]) -> bool {
 
 /// Returns a value that was written before the write at `at`, and that the read at `read` can't
 /// legally return.
-fn before(operations: &[Operation], at: usize, read: usize, doubtful: &Doubtful) -> Option<Bytes> {
+fn before(
+    operations: &[Operation],
+    at: usize,
+    read: usize,
+    uncertain_writes: &UncertainWrites,
+) -> Option<Bytes> {
     let write = &operations[at];
-    let (value, _) = gone(operations, read, doubtful)?;
+    let (value, _) = overwritten(operations, read, uncertain_writes)?;
     let maker = operations[..at].iter().rev().take(LOOK_BACK).find(|o| made(o) == Some(&value))?;
     (maker.op.key() == write.op.key() && maker.returned_seq < write.invoked_seq).then_some(value)
 }
 
 fn applied_twice(operations: &mut [Operation]) -> bool {
-    let found = reads(operations).find_map(|place| {
-        let value = seen(&operations[place])?.as_ref()?;
-        let key = operations[place].op.key();
+    let found = reads(operations).find_map(|pos| {
+        let value = seen(&operations[pos])?.as_ref()?;
+        let key = operations[pos].op.key();
         let back = operations.iter().filter(|o| o.op.key() == key).find_map(|o| match &o.op {
             Op::Append { value: back, .. } if value.ends_with(back) => Some(back),
             _ => None,
         })?;
-        Some((place, [value.as_ref(), back.as_ref()].concat()))
+        Some((pos, [value.as_ref(), back.as_ref()].concat()))
     });
-    let Some((place, value)) = found else { return false };
-    answer(&mut operations[place], Output::Value(Some(value.into())));
+    let Some((pos, value)) = found else { return false };
+    answer(&mut operations[pos], Output::Value(Some(value.into())));
     true
 }
 
@@ -377,8 +386,8 @@ fn swapped_twice(operations: &mut [Operation]) -> bool {
         matches!(&o.op, Op::Cas { expect: Some(_), .. })
             && matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true), .. })
     };
-    let found = (0..operations.len()).rev().find_map(|place| {
-        let first = &operations[place];
+    let found = (0..operations.len()).rev().find_map(|pos| {
+        let first = &operations[pos];
         let Op::Cas { expect: Some(expect), .. } = &first.op else { return None };
         let makers = operations.iter().filter(|o| made(o) == Some(expect)).count();
         if !swaps(first) || makers != 1 {

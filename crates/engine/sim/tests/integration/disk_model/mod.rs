@@ -131,7 +131,7 @@ fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseEr
     Ok(())
 }
 
-fn live(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
+fn run_steps(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
     let mut model = Model::default();
     for step in steps {
         match step {
@@ -218,20 +218,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000 * crate::scale()))]
 
     #[test]
-    fn a_disk_shows_and_leaves_what_the_model_says(
+    fn disk_matches_reference_model(
         seed: u64,
         survive in prop::sample::select(vec![0_u32, 300_000, 700_000, 1_000_000]),
         tear in prop::sample::select(vec![0_u32, 500_000, 1_000_000]),
         steps in prop::collection::vec(step(), 0..40),
     ) {
-        live(disk(seed, survive, tear), &steps)?;
+        run_steps(disk(seed, survive, tear), &steps)?;
     }
 }
 
 /// Whether an operation survives must not depend on the kind or the result of the previous
 /// operation.
 #[test]
-fn the_nth_operation_has_its_own_luck() {
+fn survival_is_independent_of_previous_operation() {
     let append = |path: &str| Op::Append(path.to_owned(), b"12345678".to_vec());
     for seed in 0..200 {
         let mut outcomes = Vec::new();
@@ -257,7 +257,7 @@ fn the_nth_operation_has_its_own_luck() {
 
 /// A new file's name and each sector of its content survive independently.
 #[test]
-fn every_remainder_of_a_new_file_is_found() {
+fn new_file_reaches_every_crash_state() {
     let mut found = std::collections::BTreeSet::new();
     for seed in 0..500 {
         let mut disk = disk(seed, 300_000, 500_000);
@@ -273,7 +273,7 @@ fn every_remainder_of_a_new_file_is_found() {
 
 /// For writes of up to two sectors, enumeration and sampling must reach the same set of states.
 #[test]
-fn every_outcome_of_a_loss_of_power_can_be_chosen() {
+fn enumerated_outcomes_match_sampled_outcomes() {
     let after = |cut: &dyn Fn(&mut Disk) -> u64, seed| {
         let mut disk = disk(seed, 300_000, 500_000);
         let ops =
@@ -294,7 +294,7 @@ fn every_outcome_of_a_loss_of_power_can_be_chosen() {
 
 /// The observed frequencies of intact and torn writes must match the options.
 #[test]
-fn losses_of_power_take_their_share() {
+fn survival_and_tear_rates_match_options() {
     let mut disk = disk(1, 300_000, 500_000);
     let [mut whole, mut torn] = [0, 0];
     for _ in 0..20_000 {

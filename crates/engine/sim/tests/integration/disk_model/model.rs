@@ -211,9 +211,9 @@ impl File {
                 }
                 // Each sector of a write survives independently.
                 Change::Write(offset, data) => {
-                    for (piece, part) in pieces(*offset, data, sector) {
+                    for (chunk, part) in sector_chunks(*offset, data, sector) {
                         for mut content in possible.clone() {
-                            write(&mut content, piece, part);
+                            write(&mut content, chunk, part);
                             possible.insert(content);
                         }
                     }
@@ -265,16 +265,16 @@ fn write(content: &mut Vec<u8>, offset: usize, data: &[u8]) {
     content[offset..offset + data.len()].copy_from_slice(data);
 }
 
-fn pieces(offset: usize, data: &[u8], sector: usize) -> Vec<(usize, &[u8])> {
-    let mut pieces = Vec::new();
+fn sector_chunks(offset: usize, data: &[u8], sector: usize) -> Vec<(usize, &[u8])> {
+    let mut sector_chunks = Vec::new();
     let mut rest = data;
     let mut at = offset;
     while !rest.is_empty() {
         let room = sector - at % sector;
-        let (piece, behind) = rest.split_at(room.min(rest.len()));
-        pieces.push((at, piece));
-        at += piece.len();
-        rest = behind;
+        let (chunk, remainder) = rest.split_at(room.min(rest.len()));
+        sector_chunks.push((at, chunk));
+        at += chunk.len();
+        rest = remainder;
     }
-    pieces
+    sector_chunks
 }

@@ -28,7 +28,7 @@ fn words(stream: &mut Stream, count: usize) -> Vec<u64> {
 }
 
 #[test]
-fn every_name_and_every_seed_has_its_own_numbers() {
+fn streams_differ_by_key_and_seed() {
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..20 {
         for name in NAMES {
@@ -38,7 +38,7 @@ fn every_name_and_every_seed_has_its_own_numbers() {
 }
 
 #[test]
-fn drawing_from_one_stream_moves_no_other() {
+fn streams_are_independent() {
     let chance = Chance::new(7);
     let before = words(&mut chance.stream(NAMES[0]), 50);
     let [mut first, mut second] = [chance.stream(NAMES[0]), chance.stream(NAMES[1])];
@@ -52,14 +52,14 @@ fn drawing_from_one_stream_moves_no_other() {
 
 /// Saved seeds reproduce only if the streams stay the same across releases.
 #[test]
-fn the_numbers_are_fixed() {
+fn stream_values_are_stable() {
     let mut stream = Chance::new(42).stream(StreamName::Link { from: 1, to: 2 });
     assert_eq!(words(&mut stream, 2), FIXED);
 }
 const FIXED: [u64; 2] = [7_317_308_419_300_041_517, 15_316_867_266_697_665_809];
 
 #[test]
-fn a_boxed_stream_draws_as_the_stream_does() {
+fn random_trait_matches_inherent_methods() {
     let mut plain = Chance::new(1).stream(NAMES[7]);
     let mut boxed: Box<dyn squall_system::Random> = Box::new(plain.clone());
     for _ in 0..100 {
@@ -69,7 +69,7 @@ fn a_boxed_stream_draws_as_the_stream_does() {
 }
 
 #[test]
-fn chances_come_true_as_often_as_they_say() {
+fn chance_matches_its_probability() {
     let mut stream = Chance::new(3).stream(NAMES[13]);
     for ppm in [1_000, 10_000, 250_000, 500_000, 900_000] {
         let hits = (0..1_000_000).filter(|_| stream.chance(ppm)).count() as u64;
@@ -86,7 +86,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
 
     #[test]
-    fn a_position_holds_the_same_word_however_it_is_reached(
+    fn seek_matches_sequential_reads(
         seed: u64,
         positions in proptest::collection::vec(0_u64..500, 1..20),
     ) {
@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn never_is_never_and_always_is_always(seed: u64) {
+    fn probabilities_zero_and_one_are_exact(seed: u64) {
         let mut stream = Chance::new(seed).stream(NAMES[13]);
         for _ in 0..1000 {
             prop_assert!(!stream.chance(0));
@@ -109,7 +109,7 @@ proptest! {
     }
 
     #[test]
-    fn draws_stay_within_their_bounds(seed: u64, min: u64, max: u64, bound in 1_u64..) {
+    fn samples_stay_within_bounds(seed: u64, min: u64, max: u64, bound in 1_u64..) {
         let mut stream = Chance::new(seed).stream(NAMES[13]);
         let [min, max] = [min.min(max), min.max(max)];
         for _ in 0..20 {

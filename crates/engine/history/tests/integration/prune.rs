@@ -1,7 +1,7 @@
 //! Tests that pruning bounds a history's size and never hides a violation.
 
 use crate::scale;
-use crate::synthetic::{Draw, Mix, Shape, history};
+use crate::synthetic::{Mix, Shape, SplitMix64, history};
 use squall_history::linearizability::{Decision, Limits, decide};
 use squall_history::{History, HistoryBuilder, Outcome};
 use squall_system::Output;
@@ -37,17 +37,17 @@ fn shape(operations: u64, keys: u64, seed: u64) -> Shape {
 }
 
 #[test]
-fn a_long_history_stays_small() {
+fn pruning_bounds_retained_operations() {
     let (rest, most) = folded(&history(&shape(20_000, 5, 1)), 400, 200);
     assert!(passes(&rest));
     assert!(most < 1000, "{most} operations were retained");
 }
 
 #[test]
-fn no_wrong_answer_is_folded_away_whatever_the_indexes_say() {
+fn pruning_hides_no_violation_even_with_wrong_indexes() {
     let (mut wrong, mut confirmed) = (0, 0);
     for seed in 0..1_000 * scale() {
-        let mut draw = Draw::new(seed);
+        let mut draw = SplitMix64::new(seed);
         let mut whole = history(&Shape { values: 3, ..shape(30, 1, seed) });
         let values: Vec<_> = whole.operations.iter().map(|o| o.op.value().cloned()).collect();
         for operation in &mut whole.operations {

@@ -65,7 +65,7 @@ fn read(text: &str) -> Foreign {
 }
 
 fn outcomes(found: &Foreign) -> Vec<String> {
-    let say = |operation: &Operation| match &operation.outcome {
+    let describe = |operation: &Operation| match &operation.outcome {
         Outcome::Ok { output: Output::Value(Some(value)), .. } => {
             format!("{} {}", operation.op.name(), String::from_utf8_lossy(value))
         }
@@ -75,11 +75,11 @@ fn outcomes(found: &Foreign) -> Vec<String> {
         Outcome::Failed(_) => format!("{} failed", operation.op.name()),
         Outcome::Unknown(_) => format!("{} unknown", operation.op.name()),
     };
-    found.history.operations.iter().map(say).collect()
+    found.history.operations.iter().map(describe).collect()
 }
 
 #[test]
-fn each_format_is_told_by_its_content_and_read() {
+fn every_format_is_detected_and_parsed() {
     type Case = (&'static str, Format, Model, Option<&'static str>, &'static [&'static str]);
     let cases: [Case; 7] = [
         (
@@ -105,7 +105,7 @@ fn each_format_is_told_by_its_content_and_read() {
 }
 
 #[test]
-fn keys_stand_in_front_of_independent_values() {
+fn independent_values_are_split_into_key_and_value() {
     let found = read(INDEPENDENT);
     let keys: Vec<&[u8]> = found.history.operations.iter().map(|o| o.op.key().as_ref()).collect();
     assert_eq!(keys, [b"a", b"b"]);
@@ -130,7 +130,7 @@ const UNREAD: &str = "{:process 0, :type :invoke, :f :cas, :value [\"a\" [nil 1]
 {:process 0, :type :ok, :f :cas, :value [\"b\" [1 2]]}\n";
 
 #[test]
-fn one_value_of_nil_and_no_reads_at_all_leave_a_file_keyed() {
+fn keys_are_detected_despite_nil_values_or_missing_reads() {
     let keys = |found: &Foreign| -> Vec<String> {
         let operations = found.history.operations.iter();
         operations.map(|o| String::from_utf8_lossy(o.op.key()).into_owned()).collect()
@@ -148,7 +148,7 @@ fn one_value_of_nil_and_no_reads_at_all_leave_a_file_keyed() {
 }
 
 #[test]
-fn who_knows_whether_there_are_keys_says_so() {
+fn keyed_hint_overrides_inference() {
     let known = |keyed| FormatHints { keyed: Some(keyed), ..FormatHints::default() };
     let found = foreign::read(TIMED_OUT.as_bytes(), &known(false))
         .expect("pairs are valid values of a single register");
@@ -164,7 +164,7 @@ fn who_knows_whether_there_are_keys_says_so() {
 }
 
 #[test]
-fn a_read_of_nil_says_nothing_unless_nil_is_absence() {
+fn nil_read_is_unknown_unless_declared_absent() {
     let text = "{:process 1 :type :invoke :f :read :value nil}
 {:process 1 :type :ok :f :read :value nil}\n";
     assert_eq!(outcomes(&read(text)), ["get unknown"]);
@@ -191,7 +191,7 @@ fn log(front: &str) -> String {
 }
 
 #[test]
-fn the_same_operations_in_history_txt_and_in_each_log_are_the_same_history() {
+fn text_and_log_formats_parse_identically() {
     let txt = read(&FIELDS.map(|fields| format!("{fields}\n")).concat());
     assert_eq!((txt.format, txt.model, txt.keyed), (Format::JepsenText, Model::Kv, true));
     assert_eq!(outcomes(&txt), ["put done", "get 3", "cas unknown", "get failed"]);
@@ -223,7 +223,7 @@ fn the_same_operations_in_history_txt_and_in_each_log_are_the_same_history() {
 }
 
 #[test]
-fn a_line_of_text_that_is_no_operation_is_refused_with_its_line() {
+fn malformed_text_line_is_reported_with_line_number() {
     let entry = "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 3] jepsen.util: ";
     let begin = "0\t:invoke\t:write\t3\n";
     let cases = [
@@ -266,7 +266,7 @@ fn a_line_of_text_that_is_no_operation_is_refused_with_its_line() {
 }
 
 #[test]
-fn text_that_is_cut_anywhere_never_panics() {
+fn truncated_input_never_panics() {
     let entry = "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 3] jepsen.util: ";
     for text in [log(entry), FIELDS.join("\n"), EDN.to_owned(), LOG.to_owned(), JSON.to_owned()] {
         for end in (0..text.len()).filter(|end| text.is_char_boundary(*end)) {
@@ -276,7 +276,7 @@ fn text_that_is_cut_anywhere_never_panics() {
 }
 
 #[test]
-fn of_an_unknown_operation_the_return_means_nothing() {
+fn return_time_is_ignored_for_unknown_outcome() {
     for end in [
         r#""Output":null,"Return":99"#,
         r#""Output":null,"Return":3"#,
@@ -302,14 +302,14 @@ fn of_an_unknown_operation_the_return_means_nothing() {
 }
 
 #[test]
-fn operations_that_touch_overlap() {
+fn touching_intervals_are_concurrent() {
     // Client 2's get returns at time 10, exactly when client 1's put is invoked.
     let operations = read(JSON).history.operations;
     assert!(operations[1].invoked_seq < operations[0].returned_seq);
 }
 
 #[test]
-fn what_is_wrong_is_refused_with_its_line() {
+fn parse_errors_have_line_number_and_reason() {
     let twice = format!("{MUTEX}{MUTEX}").replace(":ok", ":invoke");
     let cases: [(&str, u64, &str); 19] = [
         (
@@ -350,7 +350,7 @@ fn what_is_wrong_is_refused_with_its_line() {
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn exported_histories_round_trip() {
     let history = read(LINES).history;
     let mut text = Vec::new();
     write_history_lines(&history, &mut text).expect("memory");

@@ -8,7 +8,7 @@ struct Workload {
     /// A plural noun for the data that the workload operates on.
     objects: &'static str,
     /// The tool to recommend instead.
-    judge: &'static str,
+    tool: &'static str,
     /// The workload's `:f` values in Jepsen histories.
     operations: &'static [&'static str],
     /// The model names that other checkers use for the workload.
@@ -18,7 +18,7 @@ struct Workload {
 /// Also used for histories whose values look like transactions, whatever their `:f` is.
 const TRANSACTIONS: Workload = Workload {
     objects: "transactions",
-    judge: ELLE,
+    tool: ELLE,
     operations: &["txn"],
     models: &["list-append", "rw-register", "long-fork", "elle", "txn"],
 };
@@ -26,36 +26,31 @@ const TRANSACTIONS: Workload = Workload {
 const ELLE: &str = "elle-cli";
 
 /// The recommendation for workloads that no tool has a built-in model for.
-const OWN_MODEL: &str = "Porcupine with a custom model";
+const CUSTOM_MODEL: &str = "Porcupine with a custom model";
 
 /// No operation or model name may appear in more than one entry.
 const WORKLOADS: [Workload; 6] = [
     TRANSACTIONS,
-    Workload {
-        objects: "bank accounts",
-        judge: ELLE,
-        operations: &["transfer"],
-        models: &["bank"],
-    },
+    Workload { objects: "bank accounts", tool: ELLE, operations: &["transfer"], models: &["bank"] },
     Workload {
         objects: "counters with increments and decrements",
-        judge: OWN_MODEL,
+        tool: CUSTOM_MODEL,
         operations: &["increment", "decrement"],
         models: &[],
     },
     Workload {
         objects: "queues with a final drain",
-        judge: "Jepsen's total-queue checker",
+        tool: "Jepsen's total-queue checker",
         operations: &["drain"],
         models: &["total-queue"],
     },
     Workload {
         objects: "stacks",
-        judge: OWN_MODEL,
+        tool: CUSTOM_MODEL,
         operations: &["push", "pop"],
         models: &["stack"],
     },
-    Workload { objects: "semaphores", judge: OWN_MODEL, operations: &[], models: &["semaphore"] },
+    Workload { objects: "semaphores", tool: CUSTOM_MODEL, operations: &[], models: &["semaphore"] },
 ];
 
 /// Magic numbers of common binary formats, each with a description and advice.
@@ -147,10 +142,10 @@ pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
 pub(super) fn operation(f: &str, value: Option<&Form>) -> Option<String> {
     let named = WORKLOADS.iter().find(|workload| workload.operations.contains(&f));
     let workload = named.or_else(|| is_transaction(value).then_some(&TRANSACTIONS))?;
-    let Workload { objects, judge, .. } = workload;
+    let Workload { objects, tool, .. } = workload;
     Some(format!(
         "`:{f}` is an operation on {objects}, but squall only checks registers, key-value \
-             stores, locks, queues, sets and counters; use {judge}"
+             stores, locks, queues, sets and counters; use {tool}"
     ))
 }
 
@@ -165,8 +160,8 @@ fn is_transaction(value: Option<&Form>) -> bool {
 /// Returns an error message if `name` is a model that only other checkers support.
 pub(super) fn model(name: &str) -> Option<String> {
     let workload = WORKLOADS.iter().find(|workload| workload.models.contains(&name))?;
-    let Workload { objects, judge, .. } = workload;
-    Some(format!("squall does not check {objects}; use {judge}"))
+    let Workload { objects, tool, .. } = workload;
+    Some(format!("squall does not check {objects}; use {tool}"))
 }
 
 /// Returns whether `form` looks like the content of Jepsen's `results.edn`.

@@ -7,34 +7,34 @@ use crate::chance::{Stream, hits, mix, scale};
 /// The four random words of one operation. An unsynced change keeps them until a sync or a power
 /// failure.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OperationDraws {
+pub(super) struct OpRandomness {
     /// Decides whether the change survives a power failure, is torn or is lost.
     pub(super) survive: u64,
     /// Decides which sectors of a torn write survive, and whether an interrupted sync reaches the
     /// change.
     pub(super) sectors: u64,
     /// Decides how far the operation gets if the node crashes during it.
-    pub(super) inside: u64,
+    pub(super) interruption: u64,
     /// Decides which faults fire.
     pub(super) fault: u64,
 }
 
 /// The way in which a disk operation executes.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Fate {
+pub(super) enum OpOutcome {
     /// The operation executes normally.
     Whole,
     /// The node crashes during the operation. The random bits decide how far it gets.
-    Inside(u64),
+    Interrupted(u64),
     /// The operation fails with EIO. The random bits decide whether a write stores a prefix first.
     Fails(u64),
     /// A sync fails, and the data stays dirty.
-    Keeps,
+    SyncKeeps,
     /// A sync fails, and the data is marked clean. With `evicts`, it is also dropped from the
     /// cache.
-    Drops { evicts: bool },
+    SyncDrops { evicts: bool },
     /// A sync reports success without making anything durable.
-    Lies,
+    LyingSync,
     /// A write goes to the wrong location, which the random bits select.
     Misdirected(u64),
 }
@@ -44,14 +44,14 @@ pub(super) enum Fate {
 pub(super) enum Survival {
     Whole,
     Torn(Tear),
-    Vanished,
+    Lost,
 }
 
 /// Selects the sectors of a torn write that survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tear {
     /// Each sector survives with probability one half, decided by these random bits.
-    Drawn(u64),
+    Random(u64),
     /// The first half of the sectors survives.
     Start,
     /// The second half of the sectors survives.
@@ -60,9 +60,9 @@ pub(super) enum Tear {
 
 impl Tear {
     /// Returns whether `sector` survives, in a write that covers the sectors `first..end`.
-    pub(super) fn spares(self, sector: usize, first: usize, end: usize) -> bool {
+    pub(super) fn keeps(self, sector: usize, first: usize, end: usize) -> bool {
         match self {
-            Tear::Drawn(bits) => mix(bits ^ sector as u64) & 1 == 1,
+            Tear::Random(bits) => mix(bits ^ sector as u64) & 1 == 1,
             Tear::Start => sector < first.midpoint(end),
             Tear::End => sector >= first.midpoint(end),
         }
@@ -72,7 +72,7 @@ impl Tear {
 /// The strategy that decides which changes survive a power failure.
 pub(super) enum Survivors<'a> {
     /// Use each change's random words with the probabilities in these options.
-    Drawn(&'a DiskOptions),
+    Random(&'a DiskOptions),
     /// Decode an outcome number as a mixed-radix integer that has one digit per change.
     Chosen {
         /// The digits that haven't been consumed yet.
@@ -92,21 +92,21 @@ impl Survivors<'_> {
     /// random.
     pub(super) fn outcomes(&self) -> u64 {
         match self {
-            Survivors::Drawn(_) => 0,
+            Survivors::Random(_) => 0,
             Survivors::Chosen { outcomes, .. } => *outcomes,
         }
     }
 
     /// Decides whether the next change, which spans `sectors` sectors, survives.
-    pub(super) fn decide(&mut self, draws: OperationDraws, sectors: usize) -> Survival {
+    pub(super) fn decide(&mut self, randomness: OpRandomness, sectors: usize) -> Survival {
         const WAYS: [Survival; 4] = [
-            Survival::Vanished,
+            Survival::Lost,
             Survival::Whole,
             Survival::Torn(Tear::Start),
             Survival::Torn(Tear::End),
         ];
         match self {
-            Survivors::Drawn(options) => draws.survival(options),
+            Survivors::Random(options) => randomness.survival(options),
             Survivors::Chosen { number, outcomes } => {
                 let ways = if sectors > 1 { 4 } else { 2 };
                 let survival = WAYS[(*number % ways) as usize];
@@ -118,41 +118,41 @@ impl Survivors<'_> {
     }
 }
 
-impl OperationDraws {
+impl OpRandomness {
     /// Consumes four words from `stream`.
     #[inline]
     pub(super) fn draw(stream: &mut Stream) -> Self {
         let [survive, sectors] = [stream.next_u64(), stream.next_u64()];
-        let [inside, fault] = [stream.next_u64(), stream.next_u64()];
-        OperationDraws { survive, sectors, inside, fault }
+        let [interruption, fault] = [stream.next_u64(), stream.next_u64()];
+        OpRandomness { survive, sectors, interruption, fault }
     }
 
     /// Derives the words for the directory entry that a write creates, so that name and content
     /// survive independently.
     pub(super) fn of_name(self) -> Self {
-        OperationDraws { survive: mix(self.survive), sectors: mix(self.sectors), ..self }
+        OpRandomness { survive: mix(self.survive), sectors: mix(self.sectors), ..self }
     }
 
     pub(super) fn survival(self, options: &DiskOptions) -> Survival {
         if hits((self.survive >> 32) as u32, options.survive) {
             Survival::Whole
         } else if hits(self.survive as u32, options.tear) {
-            Survival::Torn(Tear::Drawn(self.sectors))
+            Survival::Torn(Tear::Random(self.sectors))
         } else {
-            Survival::Vanished
+            Survival::Lost
         }
     }
 }
 
-impl Fate {
+impl OpOutcome {
     /// Returns how many bytes of a `len`-byte write are stored.
     #[inline]
     pub(super) fn prefix(self, len: usize) -> usize {
         let prefix = match self {
-            Fate::Inside(bits) => scale(bits, len as u64 + 1) as usize,
+            OpOutcome::Interrupted(bits) => scale(bits, len as u64 + 1) as usize,
             // One in four failed writes stores a prefix.
-            Fate::Fails(bits) if bits & 3 == 0 => scale(mix(bits), len as u64) as usize,
-            Fate::Fails(_) => 0,
+            OpOutcome::Fails(bits) if bits & 3 == 0 => scale(mix(bits), len as u64) as usize,
+            OpOutcome::Fails(_) => 0,
             _ => len,
         };
         assert!(prefix <= len, "the prefix of {prefix} bytes exceeds the write of {len}");
@@ -161,10 +161,10 @@ impl Fate {
 
     /// Returns whether an atomic operation, such as a rename, takes effect.
     #[inline]
-    pub(super) fn happens(self) -> bool {
+    pub(super) fn takes_effect(self) -> bool {
         match self {
-            Fate::Inside(bits) => bits & 1 == 1,
-            Fate::Fails(_) => false,
+            OpOutcome::Interrupted(bits) => bits & 1 == 1,
+            OpOutcome::Fails(_) => false,
             _ => true,
         }
     }
