@@ -1,34 +1,39 @@
-//! JSON objects with keys in the order of writing, and their fields when read back.
-
-mod fields;
+//! Helpers for writing JSON objects with a fixed key order, and for reading their fields back.
+//!
+//! Traces and histories share these helpers. Code that serializes an event writes to a
+//! [`FieldSink`], so the same code can produce JSON text with an [`ObjectWriter`] or feed the trace
+//! hash. [`JsonFields`] reads the values back, with errors that name the field.
 
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
+use serde_json::{Map, Value};
 use squall_system::NodeSet;
 
-pub use fields::{Fields, bytes, hash_digits, nodes, wrong};
+use crate::line::parse_tagged;
 
-/// Takes fields: an object of JSON writes them, the hash of a run takes their numbers alone. Items
-/// of a list have no keys.
+/// A consumer of an object's fields, such as a JSON writer or a hasher.
+///
+/// Inside a list, pass an empty string as the key.
 pub trait Sink: Sized {
-    /// A value: `text` is how it is written, and `words` are the numbers that distinguish it from
-    /// others. Without numbers, the value repeats another field for the reader.
+    /// Writes a value in two representations: `text` is its JSON, and `words` identifies it for
+    /// hashing. A field that is derived from other fields passes no words.
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, words: [u64; N]);
 
-    /// A string.
+    /// Writes a string.
     fn text(&mut self, key: &str, value: &str);
 
-    /// Bytes: a string if they are UTF-8, else `{"hex":"..."}`.
+    /// Writes bytes as a string if they are valid UTF-8, and as `{"hex":"..."}` otherwise.
     fn bytes(&mut self, key: &str, value: &[u8]);
 
-    /// Notes that a field is left out.
+    /// Records that an optional field is omitted. This produces no JSON, but lets a hasher tell
+    /// which field is missing.
     fn absent(&mut self);
 
-    /// A nested object.
+    /// Writes a nested object, whose fields are written by `fields`.
     fn object(&mut self, key: &str, fields: impl FnOnce(&mut Self));
 
-    /// A list, of which `item` writes one.
+    /// Writes an array, calling `item` for each element.
     fn list<T>(
         &mut self,
         key: &str,
@@ -36,55 +41,55 @@ pub trait Sink: Sized {
         item: impl FnMut(&mut Self, T),
     );
 
-    /// An unsigned integer.
+    /// Writes an unsigned integer.
     #[inline]
     fn number(&mut self, key: &str, value: u64) {
         self.value(key, value, [value]);
     }
 
-    /// An unsigned integer, left out if it is zero.
+    /// Writes an unsigned integer, or omits the field if it is zero.
     #[inline]
     fn nonzero(&mut self, key: &str, value: u64) {
         if value == 0 { self.absent() } else { self.number(key, value) }
     }
 
-    /// `true` or `false`.
+    /// Writes a boolean.
     #[inline]
     fn flag(&mut self, key: &str, value: bool) {
         self.value(key, value, [value.into()]);
     }
 
-    /// A name that needs no escapes, and the numbers in it.
+    /// Writes `name` as a string without escaping it. `words` identifies the name for hashing.
     #[inline]
     fn name<const N: usize>(&mut self, key: &str, name: impl fmt::Display, words: [u64; N]) {
         self.value(key, format_args!("\"{name}\""), words);
     }
 
-    /// A node: `n1`.
+    /// Writes a node id, such as `"n1"`.
     #[inline]
     fn node(&mut self, key: &str, node: u64) {
         self.name(key, format_args!("n{node}"), [node]);
     }
 
-    /// A fault: `f1`.
+    /// Writes a fault id, such as `"f1"`.
     #[inline]
     fn fault(&mut self, key: &str, fault: u32) {
         self.name(key, format_args!("f{fault}"), [fault.into()]);
     }
 
-    /// A set of nodes, as a list.
+    /// Writes a set of nodes as an array, such as `["n1","n3"]`.
     #[inline]
     fn nodes(&mut self, key: &str, nodes: NodeSet) {
         self.value(key, Names(nodes), [nodes.bits()]);
     }
 
-    /// A hash, as 16 hex digits.
+    /// Writes a number as a string of 16 hex digits.
     #[inline]
     fn hex(&mut self, key: &str, value: u64) {
         self.name(key, format_args!("{value:016x}"), [value]);
     }
 
-    /// Bytes, or `null`.
+    /// Writes bytes, or `null` if `value` is `None`.
     fn optional_bytes(&mut self, key: &str, value: Option<&Bytes>) {
         match value {
             Some(value) => self.bytes(key, value),
@@ -92,13 +97,13 @@ pub trait Sink: Sized {
         }
     }
 
-    /// `null`.
+    /// Writes `null`.
     fn null(&mut self, key: &str) {
         self.value(key, "null", [u64::MAX]);
     }
 }
 
-/// `["n1","n3"]`.
+/// Displays a set of nodes as a JSON array.
 struct Names(NodeSet);
 
 impl fmt::Display for Names {
@@ -111,26 +116,26 @@ impl fmt::Display for Names {
     }
 }
 
-/// An object that is being written at the end of a text.
+/// Appends a JSON object to a string, one field at a time.
 pub struct Object<'a> {
     out: &'a mut String,
     empty: bool,
 }
 
 impl<'a> Object<'a> {
-    /// Opens an object.
+    /// Starts an object at the end of `out`.
     pub fn open(out: &'a mut String) -> Self {
         out.push('{');
         Object { out, empty: true }
     }
 
-    /// Closes the object.
+    /// Writes the closing brace.
     pub fn close(self) {
         self.out.push('}');
     }
 
-    /// Begins a field and returns the text, to which the caller adds the value. In a list the key is
-    /// empty.
+    /// Starts a field and returns the buffer, to which the caller must append the value. An empty
+    /// `key` starts an array element.
     pub fn key(&mut self, key: &str) -> &mut String {
         if !self.empty {
             self.out.push(',');
@@ -154,7 +159,7 @@ impl<'a> Object<'a> {
 
 impl Sink for Object<'_> {
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, _words: [u64; N]) {
-        write!(self.key(key), "{text}").expect("a String takes everything");
+        write!(self.key(key), "{text}").expect("writing to a String cannot fail");
     }
 
     fn text(&mut self, key: &str, value: &str) {
@@ -168,7 +173,7 @@ impl Sink for Object<'_> {
         let out = self.key(key);
         out.push_str("{\"hex\":\"");
         for byte in value {
-            write!(out, "{byte:02x}").expect("a String takes everything");
+            write!(out, "{byte:02x}").expect("writing to a String cannot fail");
         }
         out.push_str("\"}");
     }
@@ -189,7 +194,7 @@ impl Sink for Object<'_> {
     }
 }
 
-/// A string with its quotes.
+/// Appends `text` to `out` as a quoted and escaped JSON string.
 pub fn quote(out: &mut String, text: &str) {
     out.push('"');
     for c in text.chars() {
@@ -200,10 +205,160 @@ pub fn quote(out: &mut String, text: &str) {
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
             c if c < ' ' || c == '\u{7f}' => {
-                write!(out, "\\u{:04x}", u32::from(c)).expect("a String takes everything");
+                write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
             }
             c => out.push(c),
         }
     }
     out.push('"');
+}
+
+/// Parses a number that consists of exactly `digits` lowercase hex digits.
+pub fn hash_digits(text: &str, digits: usize) -> Option<u64> {
+    let plain = text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
+    if text.len() != digits || !plain {
+        return None;
+    }
+    u64::from_str_radix(text, 16).ok()
+}
+
+/// Typed access to the fields of a parsed JSON object.
+///
+/// Methods that return a `Result` fail if the field is missing or has the wrong type. The error is
+/// a message that names the field.
+#[derive(Clone, Copy)]
+pub struct Fields<'a>(pub &'a Map<String, Value>);
+
+impl<'a> Fields<'a> {
+    /// Returns the field `key`, if it is present.
+    pub fn get(self, key: &str) -> Option<&'a Value> {
+        self.0.get(key)
+    }
+
+    /// Returns the field `key`, which must be present.
+    pub fn need(self, key: &str) -> Result<&'a Value, String> {
+        self.get(key).ok_or_else(|| format!("field `{key}` is missing"))
+    }
+
+    /// Reads an unsigned integer.
+    pub fn number(self, key: &str) -> Result<u64, String> {
+        let value = self.need(key)?;
+        value.as_u64().ok_or_else(|| wrong(key, "an unsigned integer", value))
+    }
+
+    /// Reads an unsigned integer, or returns 0 if the field is missing.
+    pub fn number_or_zero(self, key: &str) -> Result<u64, String> {
+        if self.get(key).is_some() { self.number(key) } else { Ok(0) }
+    }
+
+    /// Reads an unsigned integer that fits in 32 bits.
+    pub fn small(self, key: &str) -> Result<u32, String> {
+        let value = self.number(key)?;
+        u32::try_from(value).map_err(|_| format!("field `{key}` must be below 2^32"))
+    }
+
+    /// Reads a boolean.
+    pub fn flag(self, key: &str) -> Result<bool, String> {
+        let value = self.need(key)?;
+        value.as_bool().ok_or_else(|| wrong(key, "true or false", value))
+    }
+
+    /// Reads a string.
+    pub fn text(self, key: &str) -> Result<&'a str, String> {
+        let value = self.need(key)?;
+        value.as_str().ok_or_else(|| wrong(key, "a string", value))
+    }
+
+    /// Reads an array.
+    pub fn list(self, key: &str) -> Result<&'a [Value], String> {
+        let value = self.need(key)?;
+        value.as_array().map(Vec::as_slice).ok_or_else(|| wrong(key, "an array", value))
+    }
+
+    /// Reads an array and converts each element with `parse`. Errors describe the expected value as
+    /// `what`.
+    pub fn each<T>(
+        self,
+        key: &str,
+        what: &str,
+        parse: impl Fn(&'a Value) -> Option<T>,
+    ) -> Result<Vec<T>, String> {
+        let item = |value| parse(value).ok_or_else(|| wrong(key, what, value));
+        self.list(key)?.iter().map(item).collect()
+    }
+
+    /// Reads a string and converts it with `parse`. Errors describe the expected value as `what`.
+    pub fn parsed<T>(
+        self,
+        key: &str,
+        what: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<T, String> {
+        let value = self.need(key)?;
+        value.as_str().and_then(parse).ok_or_else(|| wrong(key, what, value))
+    }
+
+    /// Reads a node id, such as `"n1"`.
+    pub fn node(self, key: &str) -> Result<u64, String> {
+        self.parsed(key, "a node like \"n1\"", |text| parse_tagged(text, 'n'))
+    }
+
+    /// Reads a fault id, such as `"f1"`.
+    pub fn fault(self, key: &str) -> Result<u32, String> {
+        self.parsed(key, "a fault like \"f1\"", |text| {
+            parse_tagged(text, 'f').and_then(|number| u32::try_from(number).ok())
+        })
+    }
+
+    /// Reads an array of node ids.
+    pub fn nodes(self, key: &str) -> Result<NodeSet, String> {
+        let value = self.need(key)?;
+        nodes(value).ok_or_else(|| wrong(key, "an array of node ids from \"n1\" to \"n63\"", value))
+    }
+
+    /// Reads a string of 16 hex digits as a number.
+    pub fn hex(self, key: &str) -> Result<u64, String> {
+        self.parsed(key, "16 hex digits", |text| hash_digits(text, 16))
+    }
+
+    /// Reads bytes in the encoding of [`FieldSink::bytes`].
+    pub fn bytes(self, key: &str) -> Result<Vec<u8>, String> {
+        let value = self.need(key)?;
+        bytes(value).ok_or_else(|| wrong(key, "a string or {\"hex\":\"...\"}", value))
+    }
+}
+
+/// Parses a set of nodes in the encoding of [`FieldSink::nodes`].
+pub fn nodes(value: &Value) -> Option<NodeSet> {
+    let node = |value: &Value| parse_tagged(value.as_str()?, 'n');
+    let ids = value.as_array()?.iter();
+    ids.map(|id| node(id).filter(|id| (1..=NodeSet::MAX).contains(id))).collect()
+}
+
+/// Parses bytes in the encoding of [`FieldSink::bytes`].
+pub fn bytes(value: &Value) -> Option<Vec<u8>> {
+    if let Some(text) = value.as_str() {
+        return Some(text.as_bytes().to_vec());
+    }
+    let digits = value.as_object()?.get("hex")?.as_str()?.as_bytes();
+    if !digits.len().is_multiple_of(2) {
+        return None;
+    }
+    let half = |digit: u8| char::from(digit).to_digit(16);
+    digits
+        .chunks_exact(2)
+        .map(|pair| u8::try_from(half(pair[0])? * 16 + half(pair[1])?).ok())
+        .collect()
+}
+
+/// Formats the error for a field `key` that should be `what` but is `value`. Long values are
+/// truncated.
+pub fn wrong(key: &str, what: &str, value: &Value) -> String {
+    let mut found = value.to_string();
+    if found.len() > 60 {
+        let cut = (0..=57).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);
+        found.truncate(cut);
+        found.push_str("...");
+    }
+    format!("field `{key}` should be {what}, found {found}")
 }

@@ -1,147 +1,198 @@
-//! Where an unsynced write vanishes.
+//! A simulated disk and file system with realistic crash behavior.
 //!
-//! A disk holds what the operating system shows (the page cache) and, for every change that is
-//! not durable yet, how to undo it. A sync forgets the undo information; a loss of power undoes
-//! every change and applies a random part of them again, in their order. A killed process loses
-//! nothing. The model is POSIX at its least generous:
+//! # Crash model
 //!
-//! * the content of a file is durable after a sync of the file, its name after a sync of the
-//!   directory, and neither implies the other;
-//! * unsynced changes reach the disk in any subset, a write perhaps in part, by sectors;
-//! * a gap before a surviving write reads as zeros.
+//! Writes go to a page cache, where reads see them immediately. They survive a process crash, but a
+//! power failure may lose them unless they have been synced. The model makes very few guarantees,
+//! so that code which is correct here doesn't depend on a particular file system (Pillai et al.,
+//! "All File Systems Are Not Created Equal", 2014):
 //!
-//! [`fault`] lists what else a disk does wrong; `Disk::decide` (`operations`) decides when.
+//! * Syncing a file makes its content durable. Syncing a directory makes the creations, renames and
+//!   removals in it durable. Neither implies the other.
+//! * Any subset of the unsynced changes may survive a power failure. A later write can survive
+//!   while an earlier one is lost.
+//! * A write may be *torn*, so that only some of its sectors survive. A single sector is atomic,
+//!   and so is a rename.
+//! * A gap in front of a surviving write reads as zeros.
+//!
+//! Unless a fault is injected, content that was synced under a name that was synced always
+//! survives. [`fault`] lists the faults.
+//!
+//! For example, with 4-byte sectors, suppose that a durable file holds `old.` and `AAAABBBB` is
+//! appended without a sync. A power failure can leave four results:
+//!
+//! | Surviving sectors | Content |
+//! |---|---|
+//! | none | `old.` |
+//! | first | `old.AAAA` |
+//! | second | `old.\0\0\0\0BBBB` |
+//! | both | `old.AAAABBBB` |
+//!
+//! # Implementation
+//!
+//! The disk stores only the cached state of each file, plus an undo record for every unsynced
+//! change. A sync discards the undo records. A power failure undoes all changes from newest to
+//! oldest, which recovers the durable state, and then reapplies the survivors in their original
+//! order. The extra memory and the work per file are proportional to the unsynced data.
+//!
+//! Whether a change will survive is determined by random words that are sampled when the change is
+//! made. Every operation consumes the same number of words, so the outcome of one never shifts the
+//! randomness of the next. [`Disk::power_loss_with`] enumerates outcomes instead of sampling them.
 
 mod calls;
-mod change;
-mod copy;
-mod damage;
-mod fate;
 pub mod fault;
-mod files;
 mod inode;
 mod names;
-mod operations;
 mod options;
-mod readings;
+mod outcome;
 mod shared;
 
+use std::ops::Range;
+
+use squall_system::files::copy_range;
 use squall_system::options::SECOND;
 use squall_system::{DiskError, Effect, FilePath, Nanos, NodeId};
 
-use crate::chance::{Chance, MILLION, Stream, StreamName, mix};
+use crate::chance::{Chance, MILLION, Stream, StreamName, mix, scale};
 use calls::Calls;
-pub use copy::DiskCopy;
-use damage::ActiveFault;
-pub use damage::Trouble;
-use fate::Survivors;
-pub use fault::{DiskFault, InjectedFault, Rates};
-pub use files::PathPrefix;
+use fault::OperationKind;
 use inode::Inode;
-use names::{InodeId, Names};
+use names::{InodeId, Namespace};
+use outcome::{OpOutcome, OpRandomness, Survivors};
+
+pub use fault::{DiskFault, InjectedFault, PathPrefix, Rates, Trouble};
 pub use options::{DiskOptions, Loss};
 pub use shared::SharedDisk;
 
-/// The largest file, in bytes. A write beyond it returns [`DiskError::Full`].
+/// The maximum size of a file, in bytes. A write beyond it fails with [`DiskError::Full`].
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Where in a disk's stream the words for latencies begin. Those for fates begin at 0.
+/// The position in a disk's random stream at which the words for latencies start. The words for
+/// operation outcomes start at 0.
 const LATENCIES: u64 = 1 << 40;
 
-/// And those for readings.
-const READINGS: u64 = 1 << 41;
+/// The position in a disk's random stream at which the words for read errors start.
+const READS: u64 = 1 << 41;
 
-/// The disk of one node.
-///
-/// * Every operation takes the same number of words from the disk's stream, whatever its fate.
-/// * What was synced, under a name that was synced, is there after a loss of power.
+/// A fault that has been set and not yet cleared.
+#[derive(Clone, Debug)]
+struct ActiveFault {
+    number: u32,
+    trouble: Trouble,
+    /// Whether the fault has been reported as slowing an operation. It is reported only once.
+    has_slowed: bool,
+    /// The disk's capacity while the fault is active, in bytes.
+    limit: Option<u64>,
+}
+
+impl ActiveFault {
+    /// Returns whether the fault applies to the file or directory at `path`.
+    fn applies_to(&self, path: &str) -> bool {
+        self.trouble.files.as_ref().is_none_or(|files| files.matches(path))
+    }
+}
+
+/// A point-in-time copy of all files on a disk, used to simulate restoring a backup or cloning
+/// another node's data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskCopy(Vec<(FilePath, Vec<u8>)>);
+
+/// The disk of one node. The [module documentation](self) describes its crash model.
 #[derive(Clone, Debug)]
 pub struct Disk {
     options: DiskOptions,
-    names: Names,
+    names: Namespace,
     inodes: Vec<Option<Inode>>,
     free: Vec<InodeId>,
     dirty_bytes: u64,
-    /// Bytes of all files.
+    /// The total size of all files, in bytes.
     used: u64,
-    /// What goes wrong when no fault is on.
-    own_rates: Rates,
-    /// The faults that are on.
+    /// The baseline fault rates from `options`.
+    base_rates: Rates,
     faults: Vec<ActiveFault>,
-    /// What goes wrong now: the disk's own rates and those of the faults.
+    /// The maximum of the baseline rates and those of all active faults.
     rates: Rates,
-    /// Bytes that all files may hold now.
+    /// The current capacity, in bytes.
     limit: u64,
-    /// The faults since the last [`Disk::take_injected`].
+    /// The faults that have fired since the last call to [`Disk::take_injected`].
     injected: Vec<InjectedFault>,
     lost_silently: bool,
-    /// The file that the last operation was about: most are about the same one.
+    /// The most recently used file, cached because consecutive operations usually share a path.
     recent: Option<(FilePath, InodeId)>,
     latencies: Stream,
-    fates: Stream,
-    readings: Stream,
-    /// What the node was answered before it happens.
+    outcomes: Stream,
+    reads: Stream,
+    /// Synchronous calls whose results the node already has, but which haven't been performed yet.
     calls: Calls,
 }
 
 impl Disk {
-    /// An empty disk.
+    /// Creates an empty disk for `node`.
     ///
     /// # Panics
     ///
-    /// If an option is out of its range.
+    /// Panics if the sector size is 0 or a probability exceeds one million.
     #[must_use]
     pub fn new(options: DiskOptions, node: NodeId, chance: &Chance) -> Self {
-        assert!(options.sector_bytes > 0, "a sector of no bytes");
-        assert!(options.survive <= MILLION && options.tear <= MILLION, "a chance above a million");
-        assert!(options.stall <= MILLION, "a stall in {} of a million operations", options.stall);
+        assert!(options.sector_bytes > 0, "the sector size must be positive");
+        assert!(
+            options.survive <= MILLION && options.tear <= MILLION,
+            "a probability exceeds one million ppm"
+        );
+        assert!(
+            options.stall <= MILLION,
+            "a stall probability of {} ppm exceeds one million",
+            options.stall
+        );
         options.rates().assert_valid();
-        let fates = chance.stream(StreamName::Disk(node));
-        let [mut latencies, mut readings] = [fates.clone(), fates.clone()];
+        let outcomes = chance.stream(StreamName::Disk(node));
+        let [mut latencies, mut reads] = [outcomes.clone(), outcomes.clone()];
         latencies.seek(LATENCIES);
-        readings.seek(READINGS);
+        reads.seek(READS);
         Disk {
             options,
             used: 0,
             faults: Vec::new(),
-            own_rates: options.rates(),
+            base_rates: options.rates(),
             rates: options.rates(),
             limit: options.capacity.unwrap_or(u64::MAX),
             injected: Vec::new(),
             lost_silently: false,
-            names: Names::default(),
+            names: Namespace::default(),
             inodes: Vec::new(),
             free: Vec::new(),
             dirty_bytes: 0,
             recent: None,
             latencies,
-            fates,
-            readings,
+            outcomes,
+            reads,
             calls: Calls::default(),
         }
     }
 
-    /// How long an operation takes, in nanoseconds. Asked once per operation.
+    /// Samples the duration of a file operation, in nanoseconds. Call this exactly once per
+    /// operation, because it consumes a random word.
     ///
     /// # Panics
     ///
-    /// If the effect is about no file.
+    /// Panics if `effect` is not a file operation.
     pub fn latency<M>(&mut self, effect: &Effect<M>) -> Nanos {
-        assert!(effect.is_disk(), "{} is not about a file", effect.name());
+        assert!(effect.is_disk(), "{} is not a file operation", effect.name());
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
         let word = self.latencies.next_u64();
         let mut latency = delay.draw(word) + self.transfer(effect);
         if !self.faults.is_empty() {
             latency = self.slowed(effect, latency);
         }
-        if !fault::strikes(word, DiskFault::Stall, self.options.stall) {
+        if !fault::fires(word, DiskFault::Stall, self.options.stall) {
             return latency;
         }
         self.record_fault(DiskFault::Stall, String::new().into(), 0);
         latency + self.options.stall_for.draw(mix(word))
     }
 
-    /// How long a sync takes for the bytes that it makes durable.
+    /// Returns the time that a sync needs to write out the file's dirty bytes at the configured
+    /// bandwidth.
     #[inline]
     fn transfer<M>(&self, effect: &Effect<M>) -> Nanos {
         match self.options.bandwidth {
@@ -154,44 +205,50 @@ impl Disk {
         }
     }
 
-    /// Performs a file effect. Returns the bytes that it wrote or made durable.
+    /// Performs a file operation, and returns the number of bytes that it wrote or synced.
     ///
     /// # Errors
     ///
-    /// [`DiskError::NotFound`] if the file to be cut, renamed or synced is not there;
-    /// [`DiskError::Full`] beyond [`FILE_BYTES_MAX`] and where the disk is full, what fits being
-    /// written; [`DiskError::Io`] if a fault strikes.
+    /// * [`DiskError::NotFound`] if the file to truncate, rename or sync doesn't exist.
+    /// * [`DiskError::Full`] if the disk is full, in which case the part that fits is written, or
+    ///   if the file would exceed [`FILE_BYTES_MAX`].
+    /// * [`DiskError::Io`] if an injected fault fires.
     ///
     /// # Panics
     ///
-    /// If the effect is about no file, or renames from one directory to another.
+    /// Panics if `effect` is not a file operation, or is a rename across directories.
     #[inline]
     pub fn perform<M>(&mut self, effect: &Effect<M>) -> Result<u64, DiskError> {
         self.operate(effect, false)
     }
 
-    /// Performs a random part of a file effect, because the node crashes inside it: a write puts a
-    /// prefix into the cache, a sync makes some changes durable, everything else happens or not.
-    /// Returns the bytes written or made durable. To be followed by [`Disk::power_loss`], unless
-    /// the crash is a kill.
+    /// Performs part of a file operation, as if the node crashed in the middle of it. Returns the
+    /// number of bytes written or synced.
+    ///
+    /// A write puts a random prefix into the cache, a sync makes a random subset of the changes
+    /// durable, and any other operation either happens or doesn't. To simulate a power failure
+    /// instead of a killed process, call [`Disk::power_loss`] afterward.
     ///
     /// # Panics
     ///
-    /// As [`Disk::perform`].
+    /// Panics in the same cases as [`Disk::perform`].
     pub fn perform_inside<M>(&mut self, effect: &Effect<M>) -> u64 {
-        // An operation that would have failed has not done anything.
+        // The node never sees the error, and the failed operation had no effect.
         self.operate(effect, true).unwrap_or(0)
     }
 
-    /// Cuts the power: each change that is not durable survives, is torn or vanishes.
+    /// Simulates a power failure, in which each unsynced change randomly survives, is torn or is
+    /// lost.
     pub fn power_loss(&mut self) -> Loss {
         let options = self.options;
-        self.lose_power(Survivors::Drawn(&options))
+        self.lose_power(Survivors::Random(&options))
     }
 
-    /// Cuts the power with one of the outcomes that it can have, counted from 0. [`Loss::outcomes`] says
-    /// how many there are: each change survives or vanishes; of a write to several sectors, the first or
-    /// the second half may also survive alone.
+    /// Simulates a power failure with a chosen outcome, so that callers can enumerate the outcomes.
+    ///
+    /// Each unsynced change either survives or is lost. A write that spans several sectors may also
+    /// keep only its first or second half. In outcome 0 nothing survives, and
+    /// [`PowerLossReport::outcomes`] gives the number of outcomes.
     pub fn power_loss_with(&mut self, outcome: u64) -> Loss {
         self.lose_power(Survivors::outcome(outcome))
     }
@@ -200,9 +257,10 @@ impl Disk {
         let mut loss = Loss::default();
         let sector = self.options.sector_bytes as usize;
         self.forget_calls();
-        self.lose_copy();
+        self.discard_lookahead();
         self.names.power_loss(&mut survivors, &mut loss);
-        // The file of the last operation comes last, so that its newest change decides last.
+        // Process the most recently used file last, so that its newest change is the most
+        // significant digit of the outcome number.
         let recent = self.recent.as_ref().map_or(usize::MAX, |(_, id)| *id as usize);
         let (last, others): (Vec<_>, Vec<_>) =
             self.inodes.iter_mut().enumerate().partition(|(id, _)| *id == recent);
@@ -217,20 +275,20 @@ impl Disk {
         }
         self.count_used();
         self.lost_silently |= loss.broken_promises > 0;
-        self.assert_files();
+        self.assert_consistent();
         loss
     }
 
-    /// Gives the disk the random words of another seed, from its next operation on.
+    /// Switches to the random streams of another seed for all future operations.
     pub fn reseed(&mut self, node: NodeId, chance: &Chance) {
-        let fates = chance.stream(StreamName::Disk(node));
-        (self.latencies, self.readings) = (fates.clone(), fates.clone());
+        let outcomes = chance.stream(StreamName::Disk(node));
+        (self.latencies, self.reads) = (outcomes.clone(), outcomes.clone());
         self.latencies.seek(LATENCIES);
-        self.readings.seek(READINGS);
-        self.fates = fates;
+        self.reads.seek(READS);
+        self.outcomes = outcomes;
     }
 
-    /// Bytes that were written and are not known to be durable.
+    /// Returns the number of bytes that have been written but not synced.
     #[must_use]
     pub fn dirty_bytes(&self) -> u64 {
         self.dirty_bytes
@@ -241,7 +299,11 @@ impl Disk {
         if let Some((recent, id)) = &self.recent
             && (FilePath::ptr_eq(recent, path) || recent == path)
         {
-            debug_assert_eq!(self.names.find(path), Some(*id), "{path} is another file by now");
+            debug_assert_eq!(
+                self.names.find(path),
+                Some(*id),
+                "the cached inode of {path} is stale"
+            );
             return Some(*id);
         }
         let id = self.names.find(path)?;
@@ -249,42 +311,699 @@ impl Disk {
         Some(id)
     }
 
-    /// Names, files and sums fit together. Takes time in proportion to the files.
-    fn assert_files(&self) {
+    /// Asserts that names, inodes and byte counts are consistent. This scans every file.
+    fn assert_consistent(&self) {
         let files = || self.inodes.iter().flatten();
         let used: u64 = files().map(|inode| inode.content().len() as u64).sum();
-        assert!(self.used == used, "the files hold {used} bytes, the disk counts {}", self.used);
+        assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
         let dirty: u64 = files().map(Inode::dirty_bytes).sum();
         assert!(
             self.dirty_bytes == dirty,
-            "{dirty} bytes are dirty, the disk counts {}",
+            "files have {dirty} dirty bytes, but the counter says {}",
             self.dirty_bytes
         );
         let [live, free, all] = [files().count(), self.free.len(), self.inodes.len()];
-        assert!(live + free == all, "{live} inodes are in use, {free} of {all} are free");
+        assert!(live + free == all, "{live} used and {free} free inodes do not add up to {all}");
         for (path, id) in self.names.iter() {
-            assert!(self.inodes[id as usize].is_some(), "{path} leads to the free inode {id}");
+            assert!(self.inodes[id as usize].is_some(), "{path} refers to free inode {id}");
         }
-        self.names.assert_single();
+        self.names.assert_no_hard_links();
         let mut is_named = vec![false; all];
-        self.names.referred().for_each(|id| is_named[id as usize] = true);
+        self.names.referenced().for_each(|id| is_named[id as usize] = true);
         for (id, inode) in self.inodes.iter().enumerate() {
             let Some(inode) = inode else { continue };
-            inode.assert_counted();
-            assert!(is_named[id], "inode {id} is in use, but no name leads to it");
+            inode.assert_dirty_count();
+            assert!(is_named[id], "inode {id} is in use but has no name");
         }
         if let Some((path, id)) = &self.recent {
-            assert!(self.names.find(path) == Some(*id), "{path} is no longer inode {id}");
+            assert!(self.names.find(path) == Some(*id), "the cached inode {id} of {path} is stale");
         }
     }
 
     #[inline]
     fn inode(&self, id: InodeId) -> &Inode {
-        self.inodes[id as usize].as_ref().expect("a name leads to an inode")
+        self.inodes[id as usize].as_ref().expect("the inode is in use")
     }
 
     #[inline]
     fn inode_mut(&mut self, id: InodeId) -> &mut Inode {
-        self.inodes[id as usize].as_mut().expect("a name leads to an inode")
+        self.inodes[id as usize].as_mut().expect("the inode is in use")
+    }
+
+    #[inline]
+    fn operate<M>(&mut self, effect: &Effect<M>, crashes: bool) -> Result<u64, DiskError> {
+        if let Effect::Called(called) = effect {
+            return self.perform_called(called, crashes);
+        }
+        let randomness = OpRandomness::draw(&mut self.outcomes);
+        let outcome = self.decide(randomness, OperationKind::of(effect), effect.path(), crashes);
+        self.apply_to_lookahead(effect, randomness, outcome);
+        self.execute(effect, randomness, outcome)
+    }
+
+    /// Executes an operation whose outcome has been decided. The result depends only on the
+    /// arguments, the files and the capacity, which is what lets the lookahead copy predict it.
+    #[inline]
+    fn execute<M>(
+        &mut self,
+        effect: &Effect<M>,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        match effect {
+            Effect::Append { path, data } => self.write(path, None, data, randomness, outcome),
+            Effect::Write { path, offset, data } => {
+                self.write(path, Some(*offset), data, randomness, outcome)
+            }
+            Effect::Sync { path } => self.sync(path, outcome),
+            Effect::SyncDir { dir } => self.sync_dir(dir, outcome),
+            other => self.change(other, other.path(), randomness, outcome),
+        }
+    }
+
+    fn change<M>(
+        &mut self,
+        effect: &Effect<M>,
+        path: &FilePath,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        if let OpOutcome::Fails(_) = outcome {
+            return Err(self.fail_with(DiskFault::IoError, path, 0));
+        }
+        match effect {
+            Effect::Truncate { path, len } => self.truncate(path, *len, randomness, outcome),
+            Effect::Rename { from, to } => self.rename(from, to, randomness, outcome),
+            _ => Ok(self.remove(path, randomness, outcome)),
+        }
+    }
+
+    /// Decides an operation's outcome from its random words and the active faults.
+    #[inline]
+    fn decide(
+        &self,
+        randomness: OpRandomness,
+        execute: OperationKind,
+        path: &FilePath,
+        crashes: bool,
+    ) -> OpOutcome {
+        if crashes {
+            OpOutcome::Interrupted(randomness.interruption)
+        } else if self.rates == Rates::default() {
+            OpOutcome::Whole
+        } else {
+            self.rates_on(path).outcome(randomness.fault, execute)
+        }
+    }
+
+    fn write(
+        &mut self,
+        path: &FilePath,
+        offset: Option<u64>,
+        data: &[u8],
+        randomness: OpRandomness,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        let known = self.find(path);
+        let end = known.map_or(0, |id| self.inode(id).content().len() as u64);
+        let offset = offset.unwrap_or(end);
+        if offset.saturating_add(data.len() as u64) > FILE_BYTES_MAX {
+            return Err(DiskError::Full);
+        }
+        // Only the bytes that extend the file need free space.
+        let room = (end + self.limit.saturating_sub(self.used)).saturating_sub(offset);
+        let fits = data.len().min(usize::try_from(room).unwrap_or(usize::MAX));
+        let wanted = outcome.prefix(data.len());
+        let written = wanted.min(fits);
+        // A node that crashes during the write never sees an error.
+        let is_full = written < wanted && !matches!(outcome, OpOutcome::Interrupted(_));
+        let id = match known {
+            Some(id) => id,
+            None if written > 0 || outcome.takes_effect() && !is_full => {
+                self.create(path, randomness)
+            }
+            None if is_full => return Err(self.fail_with(DiskFault::Full, path, 0)),
+            None if matches!(outcome, OpOutcome::Fails(_)) => {
+                return Err(self.fail_with(DiskFault::IoError, path, 0));
+            }
+            None => return Ok(0),
+        };
+        let used = self.used;
+        if let OpOutcome::Misdirected(bits) = outcome {
+            self.misdirect(path, id, offset, &data[..written], randomness, bits);
+        } else {
+            self.put(id, offset, &data[..written], randomness);
+        }
+        assert!(
+            self.used <= self.limit.max(used),
+            "a write increased usage from {used} to {} bytes, beyond the limit of {}",
+            self.used,
+            self.limit
+        );
+        let bytes = written as u64;
+        match outcome {
+            OpOutcome::Fails(_) => Err(self.fail_with(DiskFault::IoError, path, bytes)),
+            _ if is_full => Err(self.fail_with(DiskFault::Full, path, bytes)),
+            _ => Ok(bytes),
+        }
+    }
+
+    /// Writes `data` to a file's cache, and updates the disk's byte counts.
+    #[inline]
+    fn put(&mut self, id: InodeId, offset: u64, data: &[u8], randomness: OpRandomness) {
+        let sector = self.options.sector_bytes as usize;
+        let inode = self.inode_mut(id);
+        let before = inode.content().len();
+        inode.write(offset, data, randomness);
+        inode.remap(offset as usize, data.len(), sector);
+        let [after, end] = [inode.content().len(), offset as usize + data.len()];
+        let expected = if data.is_empty() { before } else { before.max(end) };
+        assert!(
+            after == expected,
+            "a file of {before} bytes has {after} after a write up to offset {end}"
+        );
+        let grown = inode.content().len() - before;
+        self.used += grown as u64;
+        self.dirty_bytes += data.len() as u64;
+    }
+
+    fn truncate(
+        &mut self,
+        path: &FilePath,
+        len: u64,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        let id = self.find(path).ok_or(DiskError::NotFound)?;
+        if outcome.takes_effect() {
+            let before = self.inode(id).content().len() as u64;
+            self.inode_mut(id).truncate(len, randomness);
+            let after = self.inode(id).content().len() as u64;
+            assert!(
+                after == before.min(len),
+                "a file of {before} bytes has {after} after truncation to {len}"
+            );
+            self.used -= before.saturating_sub(len);
+        }
+        Ok(0)
+    }
+
+    fn sync(&mut self, path: &FilePath, outcome: OpOutcome) -> Result<u64, DiskError> {
+        let id = self.find(path).ok_or(DiskError::NotFound)?;
+        let dirty = self.inode(id).dirty_bytes();
+        let all = self.dirty_bytes;
+        assert!(dirty <= all, "{path} has {dirty} dirty bytes, but the disk total is {all}");
+        match outcome {
+            OpOutcome::Interrupted(bits) => return Ok(self.inode_mut(id).sync_some(bits)),
+            OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, path, dirty)),
+            OpOutcome::SyncKeeps => return Err(self.fail_with(DiskFault::SyncKeeps, path, dirty)),
+            OpOutcome::SyncDrops { evicts } => {
+                self.drop_dirty(id, evicts);
+                return Err(self.fail_with(DiskFault::SyncDrops, path, dirty));
+            }
+            OpOutcome::LyingSync => {
+                self.inode_mut(id).pretend_sync();
+                self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
+            }
+            OpOutcome::Whole | OpOutcome::Misdirected(_) => {
+                self.dirty_bytes -= self.inode_mut(id).sync();
+                let left = all - self.dirty_bytes;
+                assert!(left == dirty, "a sync of {dirty} dirty bytes made {left} durable");
+            }
+        }
+        Ok(dirty)
+    }
+
+    fn rename(
+        &mut self,
+        from: &FilePath,
+        to: &FilePath,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        self.find(from).ok_or(DiskError::NotFound)?;
+        if outcome.takes_effect() && from != to {
+            self.names.rename(from, to, randomness);
+            self.recent = None;
+            self.names.assert_no_hard_links();
+        }
+        Ok(0)
+    }
+
+    fn remove(&mut self, path: &FilePath, randomness: OpRandomness, outcome: OpOutcome) -> u64 {
+        if outcome.takes_effect() {
+            self.names.remove(path, randomness);
+            self.recent = None;
+        }
+        0
+    }
+
+    fn sync_dir(&mut self, dir: &FilePath, outcome: OpOutcome) -> Result<u64, DiskError> {
+        match outcome {
+            OpOutcome::Interrupted(bits) => self.names.sync_some(dir, bits),
+            OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, dir, 0)),
+            OpOutcome::SyncKeeps | OpOutcome::SyncDrops { .. } => {
+                return Err(self.fail_with(DiskFault::SyncKeeps, dir, 0));
+            }
+            OpOutcome::LyingSync => {
+                self.names.pretend_sync(dir);
+                self.record_fault(DiskFault::LyingSync, dir.clone(), 0);
+            }
+            OpOutcome::Whole | OpOutcome::Misdirected(_) => {
+                for id in self.names.sync(dir) {
+                    self.release(id);
+                }
+                self.assert_consistent();
+            }
+        }
+        Ok(0)
+    }
+
+    fn create(&mut self, path: &FilePath, randomness: OpRandomness) -> InodeId {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.inodes.push(None);
+            (self.inodes.len() - 1) as InodeId
+        });
+        let slot = &mut self.inodes[id as usize];
+        assert!(slot.is_none(), "inode {id} is already in use");
+        *slot = Some(Inode::default());
+        self.names.create(path, id, randomness.of_name());
+        self.recent = Some((path.clone(), id));
+        id
+    }
+
+    /// Frees an inode, unless it has a name or could regain one in a power failure.
+    fn release(&mut self, id: InodeId) {
+        let slot = &mut self.inodes[id as usize];
+        if slot.is_some() && !self.names.refers_to(id) {
+            let inode = slot.take().expect("the inode is in use");
+            let (dirty, all) = (inode.dirty_bytes(), self.dirty_bytes);
+            assert!(
+                dirty <= all,
+                "inode {id} has {dirty} dirty bytes, but the disk total is {all}"
+            );
+            assert!(!self.free.contains(&id), "inode {id} is already free");
+            self.dirty_bytes -= inode.dirty_bytes();
+            self.used = self.used.saturating_sub(inode.content().len() as u64);
+            self.free.push(id);
+        }
+    }
+
+    /// Reads a whole file, including unsynced changes. Returns `None` if it doesn't exist.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`DiskError::Io`] if one of the file's sectors is unreadable or an I/O error is
+    /// injected.
+    pub fn read(&mut self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
+        self.read_with(path, 0..usize::MAX, <[u8]>::to_vec)
+    }
+
+    /// Reads from `offset` into `buffer`, and returns the number of bytes read, or `None` if the
+    /// file doesn't exist. The buffer is filled unless the file ends first.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`DiskError::Io`] if a sector in the range is unreadable or an I/O error is
+    /// injected.
+    pub fn read_at(
+        &mut self,
+        path: &str,
+        offset: u64,
+        buffer: &mut [u8],
+    ) -> Result<Option<usize>, DiskError> {
+        let start = usize::try_from(offset).unwrap_or(usize::MAX);
+        let range = start..start.saturating_add(buffer.len());
+        self.read_with(path, range, |content| copy_range(content, offset, buffer))
+    }
+
+    fn read_with<T>(
+        &mut self,
+        path: &str,
+        range: Range<usize>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, DiskError> {
+        let word = self.reads.next_u64();
+        let rates = if self.faults.is_empty() { self.rates } else { self.rates_on(path) };
+        let visible = self.visible();
+        let Some(id) = visible.names.find(path) else { return Ok(None) };
+        let inode = visible.inode(id);
+        let readable = inode.is_readable(range, self.options.sector_bytes as usize);
+        if readable && !fault::fires(word, DiskFault::IoError, rates.io_error) {
+            return Ok(Some(read(inode.content())));
+        }
+        let what = if readable { DiskFault::IoError } else { DiskFault::Unreadable };
+        self.record_fault(what, path.into(), 0);
+        Err(DiskError::Io)
+    }
+
+    /// Returns the length of a file in bytes, or `None` if it doesn't exist.
+    #[must_use]
+    pub fn len(&self, path: &str) -> Option<u64> {
+        let visible = self.visible();
+        visible.names.find(path).map(|id| visible.inode(id).content().len() as u64)
+    }
+
+    /// Returns the full paths of the files directly in `dir`, in ascending order.
+    ///
+    /// # Errors
+    ///
+    /// Never fails, because the model keeps directories in memory.
+    pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
+        Ok(self.visible().names.list(dir))
+    }
+
+    /// Activates a fault under the id `number`. If several faults are active, the worst value of
+    /// each setting applies.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `number` is 0 or a rate exceeds one million.
+    pub fn set_fault(&mut self, number: u32, trouble: Trouble) {
+        assert!(number > 0, "fault number 0 is reserved for the disk's own options");
+        let limit = trouble.room.map(|room| self.used.saturating_add(room));
+        self.faults.push(ActiveFault { number, trouble, has_slowed: false, limit });
+        self.update_effective_faults();
+    }
+
+    /// Deactivates the fault `number`. Any damage that it caused remains.
+    pub fn clear_fault(&mut self, number: u32) {
+        self.faults.retain(|fault| fault.number != number);
+        self.update_effective_faults();
+    }
+
+    /// Deactivates all faults, including the fault rates, stalls and capacity limit from the disk's
+    /// options.
+    pub fn heal(&mut self) {
+        self.faults.clear();
+        self.base_rates = Rates::default();
+        self.options.stall = 0;
+        self.options.capacity = None;
+        self.update_effective_faults();
+        let is_healthy = self.rates == Rates::default() && self.limit == u64::MAX;
+        assert!(
+            is_healthy,
+            "a healed disk still has {:?} and a limit of {} bytes",
+            self.rates, self.limit
+        );
+    }
+
+    /// Returns whether any fault from [`Disk::set_fault`] is active.
+    #[must_use]
+    pub fn is_faulty(&self) -> bool {
+        !self.faults.is_empty()
+    }
+
+    /// Returns the faults that have fired since the previous call, oldest first.
+    pub fn take_injected(&mut self) -> Vec<InjectedFault> {
+        std::mem::take(&mut self.injected)
+    }
+
+    /// Returns `true` if no fault has fired since the last call to [`Disk::take_injected`].
+    #[inline]
+    #[must_use]
+    pub fn is_quiet(&self) -> bool {
+        self.injected.is_empty()
+    }
+
+    /// Returns whether the disk has lost durable data in a way that the node may be unable to
+    /// detect: through a lying sync, a misdirected write or a restored image.
+    #[must_use]
+    pub fn has_lost_silently(&self) -> bool {
+        self.lost_silently
+    }
+
+    /// Returns the total size of all files, in bytes.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        self.used
+    }
+
+    fn update_effective_faults(&mut self) {
+        let rates = self.faults.iter().map(|fault| fault.trouble.rates);
+        self.rates = rates.fold(self.base_rates, Rates::max);
+        let limits = self.faults.iter().filter_map(|fault| fault.limit);
+        self.limit = limits.chain(self.options.capacity).min().unwrap_or(u64::MAX);
+        self.rates.assert_valid();
+    }
+
+    /// Returns the effective fault rates for the file at `path`.
+    fn rates_on(&self, path: &str) -> Rates {
+        let here = self.faults.iter().filter(|fault| fault.applies_to(path));
+        here.map(|fault| fault.trouble.rates).fold(self.base_rates, Rates::max)
+    }
+
+    /// Applies the slowest active fault to an operation whose normal latency is `usual`.
+    fn slowed<M>(&mut self, effect: &Effect<M>, usual: Nanos) -> Nanos {
+        let path = effect.path();
+        let time = |trouble: &Trouble| {
+            let least = if effect.is_sync() { trouble.sync } else { 0 };
+            least.max(usual * u64::from(trouble.times))
+        };
+        let here = self.faults.iter_mut().filter(|fault| fault.applies_to(path));
+        let Some(worst) = here.max_by_key(|fault| time(&fault.trouble)) else { return usual };
+        let slowed = time(&worst.trouble);
+        if slowed > usual && !std::mem::replace(&mut worst.has_slowed, true) {
+            let fault = worst.number;
+            let (what, path) = (DiskFault::Slow, path.clone());
+            self.injected.push(InjectedFault { what, fault, path, bytes: 0 });
+        }
+        slowed
+    }
+
+    /// Records that a fault fired, and attributes it to the newest active fault that can have
+    /// caused it.
+    fn record_fault(&mut self, what: DiskFault, path: FilePath, bytes: u64) {
+        let owner = self.faults.iter().rev().find(|fault| {
+            let rates = &fault.trouble.rates;
+            match what {
+                DiskFault::Full => fault.limit == Some(self.limit),
+                // On a directory, `sync_drops` also shows up as `SyncKeeps`.
+                DiskFault::SyncKeeps => {
+                    rates.sync_keeps.max(rates.sync_drops) > 0 && fault.applies_to(&path)
+                }
+                _ => rates.of(what) > 0 && fault.applies_to(&path),
+            }
+        });
+        let fault = owner.map_or(0, |fault| fault.number);
+        self.injected.push(InjectedFault { what, fault, path, bytes });
+    }
+
+    /// Records that a fault fired, and returns the error that the operation reports.
+    fn fail_with(&mut self, what: DiskFault, path: &FilePath, bytes: u64) -> DiskError {
+        self.record_fault(what, path.clone(), bytes);
+        if what == DiskFault::Full { DiskError::Full } else { DiskError::Io }
+    }
+
+    /// Flips `count` random bits in the files that match `files`, or in any file if that is `None`.
+    ///
+    /// Each flip picks a non-empty file first and then a byte in it, so a small metadata file is
+    /// hit as often as a large log.
+    pub fn rot(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
+        self.discard_lookahead();
+        for _ in 0..count {
+            let bits = stream.next_u64();
+            if let Some((path, id, byte)) = self.pick_file_then_byte(stream.next_u64(), files) {
+                self.inode_mut(id).rot(byte, (bits & 7) as u32);
+                self.record_fault(DiskFault::BitRot, path, 1);
+            }
+        }
+    }
+
+    /// Makes `count` random sectors unreadable until they are overwritten. Sectors are chosen in
+    /// the same way as bytes in [`Disk::flip_bits`].
+    pub fn lose_sectors(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
+        self.discard_lookahead();
+        let sector = self.options.sector_bytes as usize;
+        for _ in 0..count {
+            if let Some((path, id, byte)) = self.pick_file_then_byte(stream.next_u64(), files) {
+                self.inode_mut(id).lose_sector(byte / sector, sector);
+                self.record_fault(DiskFault::Unreadable, path, sector as u64);
+            }
+        }
+    }
+
+    /// Deletes all files, as if the disk had been replaced.
+    pub fn wipe(&mut self) {
+        let used = self.used;
+        self.clear();
+        // An operator who replaces a disk knows that its data is gone.
+        self.lost_silently = false;
+        self.assert_consistent();
+        self.record_fault(DiskFault::Wipe, String::new().into(), used);
+    }
+
+    /// Removes all files without recording a fault.
+    fn clear(&mut self) {
+        self.discard_lookahead();
+        self.names = Namespace::default();
+        self.inodes.clear();
+        self.free.clear();
+        self.recent = None;
+        [self.used, self.dirty_bytes] = [0, 0];
+    }
+
+    /// Performs a misdirected write. The data overwrites a random sector of some file, or is lost
+    /// entirely. The intended range keeps its old content, and reads as zeros where it extends the
+    /// file.
+    fn misdirect(
+        &mut self,
+        path: &FilePath,
+        id: InodeId,
+        offset: u64,
+        data: &[u8],
+        randomness: OpRandomness,
+        bits: u64,
+    ) {
+        let len = self.inode(id).content().len() as u64;
+        let end = offset + data.len() as u64;
+        if end > len {
+            let start = offset.max(len);
+            self.put(id, start, &vec![0; (end - start) as usize], randomness);
+        }
+        let sector = self.options.sector_bytes as usize;
+        if bits & 7 != 0
+            && let Some((_, victim, byte)) = self.pick_byte(mix(bits))
+            && (victim != id || byte / sector != offset as usize / sector)
+        {
+            self.inode_mut(victim).overwrite(byte / sector * sector, data);
+        }
+        let (now, grown) = (self.inode(id).content().len() as u64, len.max(end));
+        assert!(data.is_empty() || now == grown, "{path} has {now} bytes, expected {grown}");
+        self.lost_silently = true;
+        self.record_fault(DiskFault::Misdirect, path.clone(), data.len() as u64);
+    }
+
+    /// Marks a file's dirty data clean after a failed sync. With `evicts`, the cache is also
+    /// reloaded from the disk, so any loss becomes visible immediately.
+    fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
+        let dirty = self.inode(id).dirty_bytes();
+        let all = self.dirty_bytes;
+        assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, but the disk total is {all}");
+        if evicts {
+            let options = self.options;
+            let mut loss = Loss::default();
+            self.inode_mut(id).evict(&options, &mut loss);
+            self.count_used();
+            self.lost_silently |= loss.broken_promises > 0;
+        } else {
+            self.inode_mut(id).drop_dirty();
+        }
+        self.dirty_bytes -= dirty;
+        self.assert_consistent();
+    }
+
+    fn count_used(&mut self) {
+        let lengths = self.inodes.iter().flatten().map(|inode| inode.content().len() as u64);
+        self.used = lengths.sum();
+    }
+
+    /// Picks a non-empty file uniformly, and then an offset in it.
+    fn pick_file_then_byte(
+        &self,
+        bits: u64,
+        pattern: Option<&PathPrefix>,
+    ) -> Option<(FilePath, InodeId, usize)> {
+        let is_match = |path: &str| pattern.is_none_or(|files| files.matches(path));
+        let has_bytes = |id| !self.inode(id).content().is_empty();
+        let files = || self.names.iter().filter(|(path, id)| has_bytes(*id) && is_match(path));
+        let count = files().count() as u64;
+        let (path, id) = files().nth((count > 0).then(|| scale(bits, count))? as usize)?;
+        let len = self.inode(id).content().len() as u64;
+        Some((path.clone(), id, scale(mix(bits), len) as usize))
+    }
+
+    /// Picks a byte uniformly among the bytes of all files, and returns its file and offset.
+    fn pick_byte(&self, bits: u64) -> Option<(FilePath, InodeId, usize)> {
+        let files = || {
+            self.names.iter().map(|(path, id)| {
+                let content: &Inode = self.inode(id);
+                (path, id, content.content().len() as u64)
+            })
+        };
+        let total: u64 = files().map(|(_, _, len)| len).sum();
+        if total == 0 {
+            return None;
+        }
+        let mut at = scale(bits, total);
+        assert!(at < total, "byte {at} is out of range for {total} bytes");
+        for (path, id, len) in files() {
+            if at < len {
+                return Some((path.clone(), id, at as usize));
+            }
+            at -= len;
+        }
+        panic!("the files hold fewer than {total} bytes")
+    }
+
+    /// Copies all files, including their unsynced content.
+    #[must_use]
+    pub fn copy(&self) -> DiskCopy {
+        let file = |(path, id): (&FilePath, _)| (path.clone(), self.inode(id).content().to_vec());
+        DiskCopy(self.names.iter().map(file).collect())
+    }
+
+    /// Durably replaces all files with those in the image. If that changes anything, it counts as
+    /// [silent data loss](Disk::has_lost_silently).
+    pub fn restore(&mut self, copy: &DiskCopy) {
+        self.lost_silently |= self.copy() != *copy;
+        self.clear();
+        for (id, (path, data)) in (0..).zip(&copy.0) {
+            let id: InodeId = id;
+            self.inodes.push(Some(Inode::durable(data.clone())));
+            self.names.insert_durable(path, id);
+        }
+        self.count_used();
+        self.assert_consistent();
+        assert!(self.dirty_bytes == 0, "{} bytes are dirty after a restore", self.dirty_bytes);
+        self.record_fault(DiskFault::Restore, String::new().into(), self.used);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Chance, DiskOptions};
+    use squall_system::Effect;
+    use squall_system::options::Delay;
+
+    type TestEffect = Effect<()>;
+
+    fn write(disk: &mut Disk, path: &str, data: &[u8]) {
+        let (path, data) = (FilePath::from(path), data.to_vec());
+        for execute in [TestEffect::Append { path: path.clone(), data }, TestEffect::Sync { path }]
+        {
+            disk.perform(&execute).expect("no fault is active");
+        }
+    }
+
+    #[test]
+    fn restore_is_durable_and_discards_later_writes() {
+        let options = DiskOptions { survive: 0, tear: 0, ..DiskOptions::default() };
+        let mut disk = Disk::new(options, 1, &Chance::new(1));
+        write(&mut disk, "wal", b"old");
+        let copy = disk.copy();
+        disk.restore(&copy);
+        assert!(!disk.has_lost_silently(), "restoring identical files loses nothing");
+        write(&mut disk, "wal", b", new");
+        write(&mut disk, "snap/1", b"state");
+        disk.restore(&copy);
+        assert!(disk.has_lost_silently());
+        disk.power_loss();
+        assert_eq!((disk.copy(), disk.used_bytes()), (copy, 3));
+    }
+
+    #[test]
+    fn sync_latency_includes_transfer_time() {
+        let (write, sync) = (Delay::Fixed(1), Delay::Fixed(5));
+        let options =
+            DiskOptions { write, sync, bandwidth: Some(1_000_000), ..DiskOptions::default() };
+        let mut disk = Disk::new(options, 1, &Chance::new(1));
+        let (path, data) = (FilePath::from("wal"), vec![7; 2_000]);
+        disk.perform(&TestEffect::Append { path: path.clone(), data }).expect("no fault is active");
+        let sync = TestEffect::Sync { path };
+        assert_eq!(disk.latency(&sync), 2_000_005);
+        disk.perform(&sync).expect("no fault is active");
+        assert_eq!(disk.latency(&sync), 5, "no dirty bytes remain");
     }
 }

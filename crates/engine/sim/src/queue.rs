@@ -1,25 +1,29 @@
-//! Where time comes from: a queue of what is due, and a clock that shows the time of the last item
-//! taken.
+//! The event queue and virtual clock of a simulation.
 //!
-//! The order is total: by time, then by the number of the push. Small keys are ordered, and the
-//! payloads stay where they are. Most keys fit into a wheel; a heap has the others.
-
-mod wheel;
+//! Virtual time advances only when an event is popped, and jumps straight to that event's time.
+//! Events with equal times are popped in the order in which they were pushed, so the order is
+//! deterministic.
+//!
+//! Payloads stay in a slab, and only 128-bit keys are sorted. Most events are due soon and go into
+//! a timing wheel, which inserts and removes them in constant time. The rest go into a binary heap,
+//! and `pop` takes the earlier of the two minimums.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use squall_system::Nanos;
 
-use wheel::Wheel;
-
-/// Bits of a key that name a slot.
+/// The number of bits in a [`Key`] that hold the slab index.
 const SLOT_BITS: u32 = 26;
 
-/// What is due, by virtual time.
-///
-/// * Time never goes back: an item is pushed at [`Queue::now`] or later.
-/// * The order of items does not depend on their payload.
+/// Each wheel bucket spans 2^16 ns (about 66 µs), so the wheel covers about 60 ms.
+const BUCKET_BITS: u32 = 16;
+
+const WORDS: usize = 16;
+
+const BUCKETS: usize = 64 * WORDS;
+
+/// A priority queue of events ordered by virtual time, with ties broken by insertion order.
 #[derive(Clone, Debug)]
 pub struct Queue<T> {
     wheel: Wheel,
@@ -30,15 +34,15 @@ pub struct Queue<T> {
     pushed: u64,
 }
 
-/// Time, number of the push and slot of an item, from the highest bits down: one comparison orders two
-/// items.
+/// An event's time, insertion number and slab index, packed from high to low bits so that one
+/// integer comparison orders two events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key(u128);
 
 impl Key {
     #[inline]
     fn new(at: Nanos, number: u64, slot: u32) -> Self {
-        assert!(number >> (64 - SLOT_BITS) == 0, "more than 2^38 items were pushed");
+        assert!(number >> (64 - SLOT_BITS) == 0, "more than 2^38 events were pushed");
         Key(u128::from(at) << 64 | u128::from(number << SLOT_BITS | u64::from(slot)))
     }
 
@@ -51,7 +55,7 @@ impl Key {
     }
 }
 
-/// An empty queue at time 0.
+/// Creates an empty queue with the clock at 0.
 impl<T> Default for Queue<T> {
     fn default() -> Self {
         Queue {
@@ -66,23 +70,28 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Adds an item that is due at `at`.
+    /// Schedules `item` for time `at`, in nanoseconds.
     ///
     /// # Panics
     ///
-    /// If `at` is before [`Queue::now`], 2^26 items wait, or 2^38 were pushed.
+    /// Panics if `at` is earlier than [`EventQueue::now`], if 2^26 events are pending, or after
+    /// 2^38 pushes.
     #[inline]
     pub fn push(&mut self, at: Nanos, item: T) {
-        assert!(at >= self.now, "due at {at}, but it is {} already", self.now);
+        assert!(
+            at >= self.now,
+            "cannot schedule an event at {at}: the time is already {}",
+            self.now
+        );
         let slot = match self.free.pop() {
             Some(slot) => {
-                assert!(self.slots[slot as usize].is_none(), "an item still waits in slot {slot}");
+                assert!(self.slots[slot as usize].is_none(), "slot {slot} is still occupied");
                 self.slots[slot as usize] = Some(item);
                 slot
             }
             None => {
                 let slot = self.slots.len() as u32;
-                assert!(slot >> SLOT_BITS == 0, "more than 2^26 items wait");
+                assert!(slot >> SLOT_BITS == 0, "more than 2^26 events are pending");
                 self.slots.push(Some(item));
                 self.wheel.add_slot();
                 slot
@@ -95,7 +104,7 @@ impl<T> Queue<T> {
         self.pushed += 1;
     }
 
-    /// Takes the next item and moves the clock to its time.
+    /// Removes the earliest event, advances the clock to its time, and returns both.
     #[inline]
     pub fn pop(&mut self) -> Option<(Nanos, T)> {
         let key = match self.wheel.first(self.now) {
@@ -105,22 +114,23 @@ impl<T> Queue<T> {
             }
             _ => self.heap.pop()?.0,
         };
-        assert!(key.at() >= self.now, "time went from {} back to {}", self.now, key.at());
+        assert!(key.at() >= self.now, "time went backward from {} to {}", self.now, key.at());
         self.now = key.at();
         self.free.push(key.slot());
-        let item = self.slots[key.slot() as usize].take().expect("a key has a payload");
+        let item = self.slots[key.slot() as usize].take().expect("every key has a payload");
         self.assert_slots();
         Some((key.at(), item))
     }
 
-    /// The time of the last item taken; 0 at first. Nanoseconds.
+    /// Returns the current virtual time in nanoseconds: the time of the last event popped, or 0
+    /// initially.
     #[inline]
     #[must_use]
     pub fn now(&self) -> Nanos {
         self.now
     }
 
-    /// When the next item is due.
+    /// Returns the time of the earliest pending event.
     #[inline]
     #[must_use]
     pub fn peek_at(&self) -> Option<Nanos> {
@@ -128,22 +138,116 @@ impl<T> Queue<T> {
         self.wheel.first(self.now).into_iter().chain(far).min().map(Key::at)
     }
 
-    /// Each slot of the slab is free, or one key leads to it.
+    /// Asserts that the pending events and the free slots add up to the size of the slab.
     #[inline]
     fn assert_slots(&self) {
         let [keys, free, slots] = [self.len(), self.free.len(), self.slots.len()];
-        assert!(keys + free == slots, "{keys} items wait, {free} of {slots} slots are free");
+        assert!(
+            keys + free == slots,
+            "{keys} pending events and {free} free slots do not add up to {slots}"
+        );
     }
 
-    /// How many items wait.
+    /// Returns the number of pending events.
     #[must_use]
     pub fn len(&self) -> usize {
         self.wheel.len() + self.heap.len()
     }
 
-    /// Whether nothing waits.
+    /// Returns `true` if no events are pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+/// A timing wheel for events that are due soon (Varghese and Lauck, "Hashed and Hierarchical Timing
+/// Wheels", 1987).
+///
+/// Each bucket is a linked list of ascending keys. The wheel only appends to these lists, and
+/// rejects keys that would need sorting. It also leaves 64 buckets unused, so that a word of `used`
+/// never mixes two revolutions, and its lowest set bit is always its earliest bucket.
+#[derive(Clone, Debug)]
+struct Wheel {
+    /// A bitmap of the non-empty buckets.
+    used: [u64; WORDS],
+    /// The first and last key of each non-empty bucket.
+    buckets: Box<[(Key, Key); BUCKETS]>,
+    /// The next key in the same bucket, indexed by a key's slot.
+    next: Vec<Key>,
+    len: usize,
+}
+
+impl Default for Wheel {
+    fn default() -> Self {
+        let buckets = Box::new([(Key(0), Key(0)); BUCKETS]);
+        Wheel { used: [0; WORDS], buckets, next: Vec::new(), len: 0 }
+    }
+}
+
+impl Wheel {
+    /// Appends `key` to its bucket. Returns `false` if it is too far in the future or precedes the
+    /// bucket's last key.
+    #[inline(always)]
+    fn push(&mut self, now: Nanos, key: Key) -> bool {
+        if (key.at() >> BUCKET_BITS) - (now >> BUCKET_BITS) >= BUCKETS as u64 - 64 {
+            return false;
+        }
+        let bucket = bucket(key.at());
+        let (word, bit) = (&mut self.used[bucket / 64], 1 << (bucket % 64));
+        let (first, last) = &mut self.buckets[bucket];
+        if *word & bit == 0 {
+            *word |= bit;
+            *first = key;
+        } else if *last < key {
+            self.next[last.slot() as usize] = key;
+        } else {
+            return false;
+        }
+        *last = key;
+        self.len += 1;
+        true
+    }
+
+    /// Grows the link table to match a new slot in the slab.
+    fn add_slot(&mut self) {
+        self.next.push(Key(0));
+    }
+
+    /// Returns the smallest key. No key may be earlier than `now`.
+    #[inline(always)]
+    fn first(&self, now: Nanos) -> Option<Key> {
+        if self.len == 0 {
+            return None;
+        }
+        let mut word = bucket(now) / 64;
+        while self.used[word] == 0 {
+            word = (word + 1) % WORDS;
+        }
+        Some(self.buckets[64 * word + self.used[word].trailing_zeros() as usize].0)
+    }
+
+    /// Removes `key`, which must be the result of [`Wheel::first`].
+    #[inline(always)]
+    fn remove(&mut self, key: Key) {
+        let bucket = bucket(key.at());
+        let (first, last) = &mut self.buckets[bucket];
+        assert!(first.slot() == key.slot(), "only the first key of a bucket can be removed");
+        if last.slot() == key.slot() {
+            self.used[bucket / 64] &= !(1 << (bucket % 64));
+        } else {
+            *first = self.next[key.slot() as usize];
+        }
+        self.len -= 1;
+    }
+
+    #[inline]
+    fn len(&self) -> usize {
+        self.len
+    }
+}
+
+#[inline]
+fn bucket(at: Nanos) -> usize {
+    ((at >> BUCKET_BITS) % BUCKETS as u64) as usize
 }

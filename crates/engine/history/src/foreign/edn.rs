@@ -1,38 +1,38 @@
-//! EDN, as far as histories need it: what is where, with its line.
+//! A parser for the subset of EDN (Clojure's data notation) that Jepsen histories use.
 
 use std::fmt;
 
 use super::HistoryProblem;
 
-/// How deep forms may lie within each other.
+/// The nesting limit, which keeps malformed input from overflowing the stack.
 const DEPTH_MAX: usize = 64;
 
-/// A form. Tags are dropped: `#inst "..."` is its string.
+/// An EDN value. Tags are discarded, so `#inst "..."` parses as a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// `nil`.
     Nil,
     /// A string.
     Text(String),
-    /// A keyword, without its colon.
+    /// A keyword, without the leading colon.
     Keyword(String),
-    /// Numbers, booleans, symbols and characters, as they are written.
+    /// A number, boolean, symbol or character, kept as source text.
     Word(String),
-    /// A vector, a list or a set.
+    /// A vector, list or set.
     List(Vec<Form>),
-    /// A map.
+    /// A map, with its entries in source order.
     Map(Vec<(Form, Form)>),
 }
 
 impl Form {
-    /// The value of a keyword in a map.
+    /// Looks up the keyword `key`. Returns `None` if it is missing or `self` isn't a map.
     pub(super) fn get(&self, key: &str) -> Option<&Form> {
         let Form::Map(pairs) = self else { return None };
-        let is_it = |(name, _): &&(Form, Form)| matches!(name, Form::Keyword(name) if name == key);
-        pairs.iter().find(is_it).map(|(_, value)| value)
+        let has_key =
+            |(name, _): &&(Form, Form)| matches!(name, Form::Keyword(name) if name == key);
+        pairs.iter().find(has_key).map(|(_, value)| value)
     }
 
-    /// The form as text, cut off where it is long.
+    /// Formats the value for an error message, truncated to 60 characters.
     pub(super) fn short(&self) -> String {
         let text = self.to_string();
         match text.char_indices().nth(60) {
@@ -51,15 +51,15 @@ impl fmt::Display for Form {
             Form::Word(word) => f.write_str(word),
             Form::List(items) => {
                 f.write_str("[")?;
-                for (place, item) in items.iter().enumerate() {
-                    write!(f, "{}{item}", if place > 0 { " " } else { "" })?;
+                for (pos, item) in items.iter().enumerate() {
+                    write!(f, "{}{item}", if pos > 0 { " " } else { "" })?;
                 }
                 f.write_str("]")
             }
             Form::Map(pairs) => {
                 f.write_str("{")?;
-                for (place, (key, value)) in pairs.iter().enumerate() {
-                    write!(f, "{}{key} {value}", if place > 0 { ", " } else { "" })?;
+                for (pos, (key, value)) in pairs.iter().enumerate() {
+                    write!(f, "{}{key} {value}", if pos > 0 { ", " } else { "" })?;
                 }
                 f.write_str("}")
             }
@@ -67,7 +67,8 @@ impl fmt::Display for Form {
     }
 }
 
-/// The maps of a history, each with its line: in one vector or list, or one after another.
+/// Parses a sequence of maps, optionally enclosed in a vector or list. Returns each map with its
+/// line number.
 pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
     let mut reader = Reader::new(text);
     let end = match reader.peek()? {
@@ -76,7 +77,7 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
         _ => None,
     };
     if let Some(end) = end {
-        reader.passes(if end == ']' { '[' } else { '(' })?;
+        reader.consume(if end == ']' { '[' } else { '(' })?;
     }
     let mut forms = Vec::new();
     loop {
@@ -92,17 +93,23 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryProblem> {
         forms.push((line, form));
     }
     if let Some(end) = end
-        && !reader.passes(end)?
+        && !reader.consume(end)?
     {
-        return Err(HistoryProblem::new(reader.line(), format!("`{end}` is missing at the end")));
+        return Err(HistoryProblem::new(
+            reader.line(),
+            format!("missing `{end}` at the end of the file"),
+        ));
     }
     match reader.peek()? {
         None => Ok(forms),
-        Some(c) => Err(HistoryProblem::new(reader.line(), format!("`{c}` is after the end"))),
+        Some(c) => Err(HistoryProblem::new(
+            reader.line(),
+            format!("unexpected `{c}` after the end of the history"),
+        )),
     }
 }
 
-/// Reads forms one by one.
+/// A cursor that parses one EDN value at a time.
 pub(super) struct Reader<'a> {
     rest: &'a str,
     line: u64,
@@ -110,26 +117,25 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the beginning of a text.
     pub(super) fn new(text: &'a str) -> Self {
         Reader { rest: text, line: 1, depth: 0 }
     }
 
-    /// The line at which the reader is.
+    /// Returns the current line number, starting at 1.
     pub(super) fn line(&self) -> u64 {
         self.line
     }
 
-    /// What is not read yet.
+    /// Returns the unparsed input.
     pub(super) fn rest(&self) -> &'a str {
         self.rest
     }
 
-    fn wrong<T>(&self, message: impl Into<String>) -> Result<T, HistoryProblem> {
+    fn error<T>(&self, message: impl Into<String>) -> Result<T, HistoryProblem> {
         Err(HistoryProblem::new(self.line, message))
     }
 
-    fn step(&mut self) -> Option<char> {
+    fn next_char(&mut self) -> Option<char> {
         let mut chars = self.rest.chars();
         let next = chars.next()?;
         self.rest = chars.as_str();
@@ -137,18 +143,19 @@ impl<'a> Reader<'a> {
         Some(next)
     }
 
-    /// Passes over what has no meaning, and looks at what comes.
+    /// Skips whitespace, commas, comments and `#_` forms, and returns the next character without
+    /// consuming it.
     pub(super) fn peek(&mut self) -> Result<Option<char>, HistoryProblem> {
         loop {
             match self.rest.chars().next() {
                 Some(c) if c.is_whitespace() || c == ',' => {
-                    self.step();
+                    self.next_char();
                 }
-                Some(';') => while self.step().is_some_and(|c| c != '\n') {},
+                Some(';') => while self.next_char().is_some_and(|c| c != '\n') {},
                 Some('#') if self.rest.starts_with("#_") => {
                     self.rest = &self.rest[2..];
                     if self.form()?.is_none() {
-                        return self.wrong("`#_` is before nothing");
+                        return self.error("expected a value after `#_`");
                     }
                 }
                 other => return Ok(other),
@@ -156,23 +163,23 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over a bracket, if it comes next.
-    pub(super) fn passes(&mut self, bracket: char) -> Result<bool, HistoryProblem> {
-        let comes = self.peek()? == Some(bracket);
-        if comes {
-            self.step();
+    /// Consumes `bracket` if it comes next, and returns whether it did.
+    pub(super) fn consume(&mut self, bracket: char) -> Result<bool, HistoryProblem> {
+        let is_next = self.peek()? == Some(bracket);
+        if is_next {
+            self.next_char();
         }
-        Ok(comes)
+        Ok(is_next)
     }
 
-    /// The next form; `None` at the end and before a closing bracket.
+    /// Parses the next value. Returns `None` at a closing bracket or the end of the input.
     pub(super) fn form(&mut self) -> Result<Option<Form>, HistoryProblem> {
         let Some(next) = self.peek()? else { return Ok(None) };
         if matches!(next, ')' | ']' | '}') {
             return Ok(None);
         }
         if self.depth == DEPTH_MAX {
-            return self.wrong(format!("forms lie more than {DEPTH_MAX} deep within each other"));
+            return self.error(format!("values are nested more than {DEPTH_MAX} levels deep"));
         }
         self.depth += 1;
         let form = self.nested(next);
@@ -188,19 +195,19 @@ impl<'a> Reader<'a> {
             '{' => self.map(),
             '#' => self.tagged(),
             '\\' => {
-                self.step();
-                let first = self.step().map(String::from).unwrap_or_default();
+                self.next_char();
+                let first = self.next_char().map(String::from).unwrap_or_default();
                 Ok(Form::Word(first + self.word()))
             }
             ':' => {
-                self.step();
+                self.next_char();
                 match self.word() {
-                    "" => self.wrong("a keyword has a name"),
+                    "" => self.error("expected a keyword name after `:`"),
                     word => Ok(Form::Keyword(word.to_owned())),
                 }
             }
             _ => match self.word() {
-                "" => self.wrong(format!("`{next}` begins nothing that EDN has")),
+                "" => self.error(format!("unexpected character `{next}`")),
                 "nil" => Ok(Form::Nil),
                 word => Ok(Form::Word(word.to_owned())),
             },
@@ -216,14 +223,15 @@ impl<'a> Reader<'a> {
     }
 
     fn items(&mut self, end: char) -> Result<Vec<Form>, HistoryProblem> {
-        let began = self.line;
-        self.step();
+        let start_line = self.line;
+        self.next_char();
         let mut items = Vec::new();
         while let Some(form) = self.form()? {
             items.push(form);
         }
-        if !self.passes(end)? {
-            return self.wrong(format!("`{end}` is missing for the bracket of line {began}"));
+        if !self.consume(end)? {
+            return self
+                .error(format!("missing `{end}` to close the bracket on line {start_line}"));
         }
         Ok(items)
     }
@@ -231,13 +239,13 @@ impl<'a> Reader<'a> {
     fn map(&mut self) -> Result<Form, HistoryProblem> {
         let mut items = self.items('}')?;
         if !items.len().is_multiple_of(2) {
-            return self.wrong("a map has a value for each key");
+            return self.error("the map has a key without a value");
         }
         let mut pairs = Vec::with_capacity(items.len() / 2);
         let mut items = items.drain(..);
         while let (Some(key), Some(value)) = (items.next(), items.next()) {
             if pairs.iter().any(|(other, _)| *other == key) {
-                return self.wrong(format!("`{key}` is twice in a map"));
+                return self.error(format!("duplicate map key `{key}`"));
             }
             pairs.push((key, value));
         }
@@ -245,27 +253,27 @@ impl<'a> Reader<'a> {
     }
 
     fn tagged(&mut self) -> Result<Form, HistoryProblem> {
-        self.step();
+        self.next_char();
         if self.rest.starts_with('{') {
             return self.items('}').map(Form::List);
         }
         if self.word().is_empty() {
-            return self.wrong("`#` is before a tag or a set");
+            return self.error("expected a tag or a set after `#`");
         }
         match self.form()? {
             Some(form) => Ok(form),
-            None => self.wrong("a tag is before nothing"),
+            None => self.error("expected a value after the tag"),
         }
     }
 
     fn text(&mut self) -> Result<Form, HistoryProblem> {
-        let began = self.line;
-        self.step();
+        let start_line = self.line;
+        self.next_char();
         let mut text = String::new();
         loop {
-            match self.step() {
+            match self.next_char() {
                 Some('"') => return Ok(Form::Text(text)),
-                Some('\\') => match self.step() {
+                Some('\\') => match self.next_char() {
                     Some('n') => text.push('\n'),
                     Some('t') => text.push('\t'),
                     Some('r') => text.push('\r'),
@@ -273,11 +281,13 @@ impl<'a> Reader<'a> {
                     Some(c @ ('"' | '\\')) => text.push(c),
                     other => {
                         let found = other.map(String::from).unwrap_or_default();
-                        return self.wrong(format!("a string has no escape `\\{found}`"));
+                        return self.error(format!("unknown escape sequence `\\{found}`"));
                     }
                 },
                 Some(c) => text.push(c),
-                None => return self.wrong(format!("the string of line {began} has no end")),
+                None => {
+                    return self.error(format!("unterminated string starting on line {start_line}"));
+                }
             }
         }
     }
@@ -290,7 +300,7 @@ impl<'a> Reader<'a> {
                 self.rest = &self.rest[4..];
                 Ok(c)
             }
-            None => self.wrong(format!("`\\u{digits}` is not a character")),
+            None => self.error(format!("invalid Unicode escape `\\u{digits}`")),
         }
     }
 }

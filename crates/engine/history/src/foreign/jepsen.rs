@@ -1,11 +1,11 @@
-//! Jepsen's histories in EDN: maps with `:process`, `:type`, `:f` and `:value`.
+//! Reads Jepsen histories, which consist of EDN maps with `:process`, `:type`, `:f` and `:value`.
 //!
-//! * Keys are in `:key`, or in front of each value as Jepsen's independent checker has it:
-//!   `:value [key value]`; see [`super::keys`] for how the whole file is decided.
-//! * `:fail` did not happen. `:info`, and what never returns, may have.
-//! * A read of `nil` says nothing, as in Knossos, unless the file says that `nil` is absence: see
+//! * A key is given either in `:key` or as `:value [key value]`. [`super::keys`] decides which.
+//! * `:fail` means that the operation didn't take effect. After `:info`, or without a completion,
+//!   the outcome is unknown.
+//! * As in Knossos, a read that returns `nil` matches any value, unless the file starts with
 //!   [`NIL_IS_ABSENCE`].
-//! * A lock is a value that `acquire` and `release` compare and set.
+//! * `:acquire` and `:release` are translated to compare-and-swap operations.
 
 use std::collections::BTreeSet;
 
@@ -15,25 +15,24 @@ use squall_system::{Answer, Key, Op, OpKind, Output, Value};
 use super::edn::{Form, forms};
 use super::events::{EventKind, Events};
 use super::keys::{self, Keys};
-use super::{Foreign, Format, FormatHints, HistoryProblem, Model, lock, objects, other};
+use super::{Foreign, Format, FormatHints, HistoryProblem, Model, lock, objects, unsupported};
 
-/// A comment by which an exported file says that a read of `nil` found nothing.
+/// The comment that marks a file in which a read of `nil` means that the key was absent.
 pub(super) const NIL_IS_ABSENCE: &str = "; squall: nil is absence";
 
-/// How the values of a file are meant.
-struct Meaning {
-    /// Whether a read of `nil` says that the key is absent.
+/// Translates the maps of one file into events.
+struct Translator {
+    /// Whether a read of `nil` means that the key is absent.
     nil_is_absence: bool,
     keys: Keys,
     model: Option<Model>,
-    /// The model of the objects that are called, if the operations are calls.
+    /// The object's model, if the operations are calls on objects.
     object: Option<&'static dyn squall_system::Model>,
-    /// What was asked, for the guess of the model.
-    asked: BTreeSet<OpKind>,
+    /// The kinds of operation seen so far, from which the model is inferred.
+    kinds: BTreeSet<OpKind>,
     has_locks: bool,
 }
 
-/// Reads a history.
 pub(super) fn read(
     text: &str,
     hints: &FormatHints,
@@ -43,7 +42,7 @@ pub(super) fn read(
     history(&forms(text)?, hints, format, nil_is_absence)
 }
 
-/// The history of maps, each with its line.
+/// Builds a history from parsed maps and their line numbers.
 pub(super) fn history(
     forms: &[(u64, Form)],
     hints: &FormatHints,
@@ -56,23 +55,23 @@ pub(super) fn history(
         None => objects::guess(forms),
     };
     named(forms, object)?;
-    let mut meaning = Meaning {
+    let mut translator = Translator {
         nil_is_absence,
         keys: keys::decide(forms, hints.keyed)?,
         model: hints.model,
         object,
-        asked: BTreeSet::new(),
+        kinds: BTreeSet::new(),
         has_locks: false,
     };
     let mut events = Events::default();
     for (line, form) in forms {
-        let wrong = |message: String| HistoryProblem::new(*line, message);
-        let Some(process) = process(form).map_err(wrong)? else { continue };
-        let at = time(form).map_err(wrong)?;
-        let kind = meaning.event(form, events.open(process)).map_err(wrong)?;
+        let error_at = |message: String| HistoryProblem::new(*line, message);
+        let Some(process) = process(form).map_err(error_at)? else { continue };
+        let at = time(form).map_err(error_at)?;
+        let kind = translator.event(form, events.open(process)).map_err(error_at)?;
         events.take(*line, process, at, kind)?;
     }
-    let model = meaning.model();
+    let model = translator.model();
     let initial = match (&hints.initial, format) {
         (Some(initial), _) => Some(Bytes::from(initial.clone())),
         (None, _) if model == Model::Mutex => Some(Bytes::from_static(lock::FREE)),
@@ -81,21 +80,22 @@ pub(super) fn history(
     };
     let (history, timed) = events.finish(initial);
     if history.operations.is_empty() && hints.model.is_none() {
-        return Err(HistoryProblem::new(0, "there is no operation of a client in this history"));
+        return Err(HistoryProblem::new(0, "the history contains no operations by clients"));
     }
-    Ok(Foreign { history, format, model, timed, keyed: meaning.keys != Keys::One })
+    Ok(Foreign { history, format, model, timed, keyed: translator.keys != Keys::One })
 }
 
-/// Errs if the forms are of something else that has a name.
+/// Returns a specific error if the maps are a Jepsen results file or belong to an unsupported
+/// workload.
 fn named(
     forms: &[(u64, Form)],
     object: Option<&dyn squall_system::Model>,
 ) -> Result<(), HistoryProblem> {
     let is_call = |f: &str| object.is_some_and(|o| o.calls().iter().any(|call| call.name == f));
     for (line, form) in forms {
-        if other::is_results(form) {
-            let what = "this is Jepsen's results.edn, a verdict: check the history.edn or \
-                        history.txt next to it";
+        if unsupported::is_results(form) {
+            let what = "this is Jepsen's results.edn, which contains no operations; check history.edn \
+                 or history.txt in the same directory";
             return Err(HistoryProblem::new(*line, what));
         }
         let (Some(Form::Keyword(f)), Some(Form::Word(_))) = (form.get("f"), form.get("process"))
@@ -103,7 +103,7 @@ fn named(
             continue;
         };
         if !is_call(f)
-            && let Some(what) = other::operation(f, form.get("value"))
+            && let Some(what) = unsupported::operation(f, form.get("value"))
         {
             return Err(HistoryProblem::new(*line, what));
         }
@@ -118,7 +118,7 @@ fn number(form: &Form, name: &str) -> Result<u64, String> {
     }
 }
 
-/// The process; `None` for the nemesis and the like.
+/// Returns the process number, or `None` for a named process such as `:nemesis`.
 fn process(form: &Form) -> Result<Option<u64>, String> {
     match form.get("process") {
         Some(Form::Keyword(_)) => Ok(None),
@@ -131,7 +131,7 @@ fn time(form: &Form) -> Result<Option<u64>, String> {
     form.get("time").map(|time| number(time, ":time")).transpose()
 }
 
-/// What a form is as a value; `None` for `nil`.
+/// Converts an EDN value to bytes, or to `None` if it is `nil`.
 fn value(form: &Form) -> Option<Value> {
     match form {
         Form::Nil => None,
@@ -140,14 +140,15 @@ fn value(form: &Form) -> Option<Value> {
     }
 }
 
-/// Whether the value of an answer can be that of its operation; `nil` can be any.
-fn repeats(open: &Op, inner: &Form) -> bool {
+/// Returns whether the value in a completion is consistent with the invocation `open`. `nil` always
+/// is.
+fn matches_invocation(open: &Op, inner: &Form) -> bool {
     if *inner == Form::Nil || lock::is_acquire(open) || lock::is_release(open) {
         return true;
     }
     match (open.expect(), open.value(), inner) {
         (_, None, _) => true,
-        (None, asked, _) => value(inner).as_ref() == asked,
+        (None, kinds, _) => value(inner).as_ref() == kinds,
         (Some(expect), to, Form::List(items)) => {
             matches!(items.as_slice(), [from, into]
                 if value(from).as_ref() == expect && value(into).as_ref() == to)
@@ -156,7 +157,7 @@ fn repeats(open: &Op, inner: &Form) -> bool {
     }
 }
 
-/// Jepsen's name for a kind of operation.
+/// Returns the `:f` that Jepsen uses for a kind of operation.
 pub(super) fn name_of(kind: OpKind) -> &'static str {
     match kind {
         OpKind::Get => "read",
@@ -165,31 +166,32 @@ pub(super) fn name_of(kind: OpKind) -> &'static str {
     }
 }
 
-/// The kind that Jepsen or we call so.
+/// Parses an `:f`, accepting both Jepsen's and Squall's names.
 fn kind_of(f: &str) -> Option<OpKind> {
     OpKind::ALL.into_iter().find(|kind| f == name_of(*kind) || f == kind.name())
 }
 
-impl Meaning {
+impl Translator {
     fn event(&mut self, form: &Form, open: Option<&Op>) -> Result<EventKind, String> {
         let kind = match form.get("type") {
             Some(Form::Keyword(kind)) => kind.as_str(),
-            _ => return Err("`:type` is missing, or no keyword".to_owned()),
+            _ => return Err("`:type` is missing or is not a keyword".to_owned()),
         };
         let f = match form.get("f") {
             Some(Form::Keyword(f)) => f.as_str(),
-            _ => return Err("`:f` is missing, or no keyword".to_owned()),
+            _ => return Err("`:f` is missing or is not a keyword".to_owned()),
         };
         match kind {
             "invoke" => self.invoke(f, form).map(EventKind::Invoke),
             "fail" => Ok(EventKind::Fail),
             "info" => Ok(EventKind::Info),
             "ok" => self.answer(f, form, open),
-            other => Err(format!("`:type` is invoke, ok, fail or info, found :{other}")),
+            other => Err(format!("`:type` should be :invoke, :ok, :fail or :info, found :{other}")),
         }
     }
 
-    /// The key and the value of a form; `open` is the key of the operation that it ends.
+    /// Extracts the key and the value from a map. For a completion, `open` is the key of the
+    /// invocation.
     fn parts<'a>(&self, form: &'a Form, open: Option<&Key>) -> Result<(Key, &'a Form), String> {
         let value = form.get("value").unwrap_or(&Form::Nil);
         match (self.keys, value, open) {
@@ -197,7 +199,7 @@ impl Meaning {
             (Keys::Field, _, _) => match form.get("key").map(self::value) {
                 Some(Some(key)) => Ok((key, value)),
                 Some(None) => Err("`:key` is nil".to_owned()),
-                None => Err("`:key` is missing, and other operations have one".to_owned()),
+                None => Err("`:key` is missing, but other operations have one".to_owned()),
             },
             (Keys::Pair, Form::Nil, Some(open)) => Ok((open.clone(), value)),
             (Keys::Pair, Form::List(items), _) if items.len() == 2 => {
@@ -205,7 +207,7 @@ impl Meaning {
                 Ok((key, &items[1]))
             }
             (Keys::Pair, _, _) => {
-                Err(format!("`:value` is not a pair of key and value: {}", value.short()))
+                Err(format!("`:value` should be a [key value] pair, found {}", value.short()))
             }
         }
     }
@@ -221,20 +223,25 @@ impl Meaning {
             (_, Some(kind)) if kind.takes_expect() => {
                 let items = if let Form::List(items) = inner { items.as_slice() } else { &[] };
                 let [from, to] = items else {
-                    return Err(format!("`:{f}` is of [from to], found {}", inner.short()));
+                    return Err(format!(
+                        "the value of `:{f}` should be [from to], found {}",
+                        inner.short()
+                    ));
                 };
-                let to = value(to).ok_or_else(|| format!("`:{f}` to nil is not known"))?;
+                let to = value(to)
+                    .ok_or_else(|| format!("`:{f}` with a new value of nil is not supported"))?;
                 kind.op(key, value(from), to)
             }
             (_, Some(kind)) if kind.takes_value() => {
-                let value = value(inner).ok_or_else(|| format!("`:{f}` of nil writes nothing"))?;
+                let value =
+                    value(inner).ok_or_else(|| format!("`:{f}` needs a value, found nil"))?;
                 kind.op(key, None, value)
             }
             (_, Some(kind)) => kind.op(key, None, Value::new()),
             (_, None) => {
                 let names = OpKind::ALL.map(name_of).join(", ");
                 return Err(format!(
-                    "there is no operation `:{f}`: expected {names}, acquire or release"
+                    "unknown operation `:{f}`: expected {names}, acquire or release"
                 ));
             }
         };
@@ -243,10 +250,10 @@ impl Meaning {
             other => other.has(&op),
         };
         if let Some(model) = self.model.filter(|model| !has_op(model)) {
-            return Err(format!("model {} has no operation `:{f}`", model.name()));
+            return Err(format!("model `{}` does not support `:{f}`", model.name()));
         }
         self.has_locks |= matches!(f, "acquire" | "release");
-        self.asked.insert(op.kind());
+        self.kinds.insert(op.kind());
         Ok(op)
     }
 
@@ -263,16 +270,18 @@ impl Meaning {
         });
         if !agrees {
             let open = open.map_or("", Op::name);
-            return Err(format!("`:{f}` returns, but what is open is a {open}"));
+            return Err(format!(
+                "found a completion of `:{f}`, but the open operation is `{open}`"
+            ));
         }
         let (key, inner) = self.parts(form, open.map(Op::key))?;
         if let Some(open) = open
             && *open.key() != key
         {
-            return Err("the key is not the one that was asked for".to_owned());
+            return Err("the key differs from the invocation".to_owned());
         }
-        if open.is_some_and(|open| !repeats(open, inner)) {
-            return Err(format!("the value is not the one that was asked for: {}", inner.short()));
+        if open.is_some_and(|open| !matches_invocation(open, inner)) {
+            return Err(format!("the value differs from the invocation: {}", inner.short()));
         }
         Ok(match (open.map(Op::answer), value(inner)) {
             (Some(Answer::Value), None) if !self.nil_is_absence => EventKind::Info,
@@ -286,7 +295,7 @@ impl Meaning {
         if let Some(model) = self.model.or(self.object.map(Model::Object)) {
             return model;
         }
-        let suffices = |model: &Model| self.asked.iter().all(|kind| model.has_kind(*kind));
+        let suffices = |model: &Model| self.kinds.iter().all(|kind| model.has_kind(*kind));
         match (self.has_locks, self.keys) {
             (true, _) => Model::Mutex,
             (_, Keys::One) => {

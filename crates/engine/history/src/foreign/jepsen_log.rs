@@ -1,8 +1,8 @@
-//! Lines of Jepsen's log, as Porcupine's tests of etcd keep them:
-//! `INFO  jepsen.util - PROCESS :TYPE :F VALUE`. Other logs are read by [`super::jepsen_text`].
+//! Reads the old Jepsen log layout that Porcupine's etcd tests use: `INFO  jepsen.util - PROCESS
+//! :TYPE :F VALUE`. Other layouts are passed to [`super::jepsen_text`].
 //!
-//! One register that holds nothing at first. A cas that fails was executed and found another
-//! value; a read that fails, and all that timed out, is unknown.
+//! These logs describe a single register that is initially absent. A `:fail` of a `:cas` means that
+//! the comparison returned false. Any other `:fail`, and any timeout, is an unknown outcome.
 
 use bytes::Bytes;
 use squall_system::{Op, Output};
@@ -12,12 +12,11 @@ use super::{Foreign, Format, FormatHints, HistoryProblem, Model, jepsen_text};
 
 const PREFIX: &str = "jepsen.util - ";
 
-/// Whether a line is one of Jepsen's log.
+/// Returns whether `line` has the old log layout.
 pub(super) fn is_line(line: &str) -> bool {
     line.starts_with("INFO ") && line.contains(PREFIX)
 }
 
-/// Reads a history.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let first = text.lines().find(|line| !line.trim().is_empty());
     if !first.is_some_and(|line| is_line(line.trim())) {
@@ -28,24 +27,27 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
         if line.trim().is_empty() {
             continue;
         }
-        let wrong = |message: String| HistoryProblem::new(number, message);
-        if let Some((process, found)) = event(line, &events).map_err(wrong)? {
+        let error_at = |message: String| HistoryProblem::new(number, message);
+        if let Some((process, found)) = event(line, &events).map_err(error_at)? {
             events.take(number, process, None, found)?;
         }
     }
     let (history, timed) = events.finish(hints.initial.clone().map(Bytes::from));
     if history.operations.is_empty() {
-        return Err(HistoryProblem::new(0, "there is no operation in this history"));
+        return Err(HistoryProblem::new(0, "the history contains no operations"));
     }
     let model = hints.model.unwrap_or(Model::CasRegister);
     if !matches!(model, Model::CasRegister | Model::Register) {
         let name = model.name();
-        return Err(HistoryProblem::new(0, format!("this log is of a cas-register, not a {name}")));
+        return Err(HistoryProblem::new(
+            0,
+            format!("this log describes a cas-register and cannot be checked with model `{name}`"),
+        ));
     }
     Ok(Foreign { history, format: Format::JepsenLog, model, timed, keyed: false })
 }
 
-/// What a process says; `None` for the nemesis.
+/// Parses a line into a process number and an event. Returns `None` for the nemesis.
 fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String> {
     let rest = line.split_once(PREFIX).map(|(_, rest)| rest);
     let rest = rest.ok_or_else(|| format!("expected `INFO  {PREFIX}...`"))?;
@@ -54,7 +56,7 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
     if process.starts_with(':') {
         return Ok(None);
     }
-    let process = process.parse().map_err(|_| format!("`{process}` is not a process"))?;
+    let process = process.parse().map_err(|_| format!("`{process}` is not a process number"))?;
     let kind = words.next().unwrap_or_default();
     let f = words.next().unwrap_or_default();
     let value = words.collect::<Vec<&str>>().join(" ");
@@ -64,7 +66,10 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
         None => matches!(f, ":read" | ":write" | ":cas"),
     };
     if kind != ":invoke" && !is_same {
-        return Err(format!("`{f}` returns, but what is open is a {}", open.map_or("", name)));
+        return Err(format!(
+            "found a completion of `{f}`, but the open operation is `{}`",
+            open.map_or("", name)
+        ));
     }
     let found = match kind {
         ":invoke" => EventKind::Invoke(op(f, &value)?),
@@ -77,12 +82,12 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
         })),
         ":ok" if f == ":cas" => EventKind::Ok(Output::Swapped(true)),
         ":ok" => EventKind::Ok(Output::Done),
-        other => return Err(format!("`{other}` is not :invoke, :ok, :fail or :info")),
+        other => return Err(format!("expected :invoke, :ok, :fail or :info, found `{other}`")),
     };
     if matches!(kind, ":ok" | ":fail") && !matches!(f, ":read") && value != ":timed-out" {
         let repeated = op(f, &value)?;
         if open.is_some_and(|open| *open != repeated) {
-            return Err("the value is not the one that was asked for".to_owned());
+            return Err("the value differs from the invocation".to_owned());
         }
     }
     Ok(Some((process, found)))
@@ -104,10 +109,10 @@ fn op(f: &str, value: &str) -> Result<Op, String> {
         ":cas" => {
             let pair = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
             let pair = pair.and_then(|pair| pair.split_once(' '));
-            let (from, to) = pair.ok_or_else(|| format!("`{value}` is not [from to]"))?;
+            let (from, to) = pair.ok_or_else(|| format!("expected [from to], found `{value}`"))?;
             Op::Cas { key, expect: Some(integer(from)?), value: integer(to)? }
         }
-        other => return Err(format!("there is no operation `{other}`")),
+        other => return Err(format!("unknown operation `{other}`")),
     })
 }
 

@@ -1,52 +1,50 @@
-//! Where the keys of a file of Jepsen's are: decided once, for the whole file.
+//! Decides whether the operations of a Jepsen history have keys, and where.
 //!
-//! A field `:key` is a key. Without it, Jepsen's independent checker puts the key in front of each
-//! value, `[key value]`, and a history of one object may have vectors as values. What clients
-//! invoke and what reads return shows which it is:
+//! A `:key` field is unambiguous. Without one, `:value [0 1]` could be a write of 1 to key 0, as in
+//! `jepsen.independent`, or a write of a vector to a single register. The question is decided once
+//! for the whole file, from the invocations and the results of reads:
 //!
-//! | what | is of a history |
+//! | Event | Evidence for |
 //! |---|---|
-//! | a read, a delete, an acquire or a release of `[key nil]` | with keys |
-//! | a cas of `[key [from to]]` | with keys |
-//! | any other value, also `nil`, that is no pair of something like a key | of one object |
-//! | a write or an append of `[key value]`, an answer of `[key value]` | of either |
+//! | A read, delete, acquire or release invoked with `[key nil]` | keys |
+//! | A cas of `[key [from to]]` | keys |
+//! | A value, including `nil`, that isn't a pair starting with a scalar | a single object |
+//! | A write, append or read result of `[key value]` | either |
 //!
-//! A vector, a map and `nil` are not like a key. A read that returned `nil` shows nothing. Where
-//! all lines are of either, the history has keys: Jepsen writes such pairs, and a register of
-//! nothing but pairs that are never read is linearizable anyway. Where lines contradict each other,
-//! the file is refused.
+//! Reads that return `nil` are ignored. If all evidence is ambiguous, the history is taken to have
+//! keys, because Jepsen commonly writes such pairs, and a register that is only written is
+//! linearizable anyway. Contradictory evidence is an error.
 
 use super::HistoryProblem;
 use super::edn::Form;
 
-/// Where the key of an operation is.
+/// The location of the keys in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keys {
-    /// There is one object.
+    /// There are no keys; all operations apply to one object.
     One,
-    /// In `:key`.
+    /// The key is in the `:key` field.
     Field,
-    /// In front of the value.
+    /// `:value` is a `[key value]` pair.
     Pair,
 }
 
-/// What one form shows.
+/// The evidence that a single event gives about keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum KeyPlace {
+enum KeyEvidence {
     One,
     Pair,
     Either,
 }
 
-/// Where the keys of a history are. `known` is whether there are any, if the caller knows.
+/// Determines where the keys are. `known` overrides the inference of whether there are any.
 pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys, HistoryProblem> {
     let clients = || forms.iter().filter(|(_, form)| !is_nemesis(form));
     if let Some((line, _)) = clients().find(|(_, form)| form.get("key").is_some()) {
         return match known {
-            Some(false) => Err(HistoryProblem::new(
-                *line,
-                "`:key` names a key, so this is not a history of one object: leave out --plain",
-            )),
+            Some(false) => {
+                Err(HistoryProblem::new(*line, "this operation has a `:key`; remove --plain"))
+            }
             _ => Ok(Keys::Field),
         };
     }
@@ -57,10 +55,10 @@ pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys,
     }
     let (mut one, mut pair, mut either) = (None, None, false);
     for (line, form) in clients() {
-        match sign(form) {
-            Some(KeyPlace::One) => one = one.or(Some((*line, form))),
-            Some(KeyPlace::Pair) => pair = pair.or(Some((*line, form))),
-            Some(KeyPlace::Either) => either = true,
+        match evidence(form) {
+            Some(KeyEvidence::One) => one = one.or(Some((*line, form))),
+            Some(KeyEvidence::Pair) => pair = pair.or(Some((*line, form))),
+            Some(KeyEvidence::Either) => either = true,
             None => {}
         }
     }
@@ -75,8 +73,8 @@ pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys,
 fn contradiction(one: (u64, &Form), pair: (u64, &Form)) -> HistoryProblem {
     let value = |form: &Form| form.get("value").unwrap_or(&Form::Nil).short();
     let message = format!(
-        "`:value` {} has no key, but that of line {} does: {}; --keyed or --plain says whether \
-         values have a key in front",
+        "`:value` {} has no key, but the value on line {} has one: {}; pass --keyed or \
+             --plain to specify whether values are [key value] pairs",
         value(one.1),
         pair.0,
         value(pair.1),
@@ -88,7 +86,7 @@ fn is_nemesis(form: &Form) -> bool {
     matches!(form.get("process"), Some(Form::Keyword(_)))
 }
 
-fn sign(form: &Form) -> Option<KeyPlace> {
+fn evidence(form: &Form) -> Option<KeyEvidence> {
     let (Some(Form::Keyword(kind)), Some(Form::Keyword(f))) = (form.get("type"), form.get("f"))
     else {
         return None;
@@ -100,17 +98,17 @@ fn sign(form: &Form) -> Option<KeyPlace> {
         "ok" if is_read && *value != Form::Nil => {}
         _ => return None,
     }
-    let Form::List(items) = value else { return Some(KeyPlace::One) };
+    let Form::List(items) = value else { return Some(KeyEvidence::One) };
     let [Form::Word(_) | Form::Text(_) | Form::Keyword(_), inner] = items.as_slice() else {
-        return Some(KeyPlace::One);
+        return Some(KeyEvidence::One);
     };
     let is_pair = matches!(inner, Form::List(items) if items.len() == 2);
     Some(match (f.as_str(), inner) {
-        ("cas", _) if is_pair => KeyPlace::Pair,
-        ("cas", _) => KeyPlace::One,
-        ("write" | "put" | "append", _) => KeyPlace::Either,
-        (_, Form::Nil) if kind == "invoke" => KeyPlace::Pair,
-        _ => KeyPlace::Either,
+        ("cas", _) if is_pair => KeyEvidence::Pair,
+        ("cas", _) => KeyEvidence::One,
+        ("write" | "put" | "append", _) => KeyEvidence::Either,
+        (_, Form::Nil) if kind == "invoke" => KeyEvidence::Pair,
+        _ => KeyEvidence::Either,
     })
 }
 
@@ -122,7 +120,7 @@ mod tests {
     fn decided(lines: &[&str]) -> Result<Keys, HistoryProblem> {
         let maps = lines.iter().map(|line| {
             let mut words = line.splitn(3, ' ');
-            let mut word = || words.next().expect("three words");
+            let mut word = || words.next().expect("the line has three fields");
             let (kind, f, value) = (word(), word(), word());
             format!("{{:process 1 :type :{kind} :f :{f} :value {value}}}\n")
         });
@@ -130,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_decides_and_not_the_value() {
+    fn key_layout_is_inferred_from_the_whole_file() {
         let cases: [(&[&str], Keys); 14] = [
             (&["invoke read nil", "ok read 3"], Keys::One),
             (&["invoke read nil", "ok read [1 3]", "invoke write [1 3]"], Keys::One),
@@ -153,11 +151,13 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_contradict_each_other_are_refused() {
+    fn contradictory_key_layouts_are_rejected() {
         let problem = decided(&["invoke read [0 nil]", "ok read [0 1]", "invoke read nil"]);
         let problem = problem.expect_err("both");
         assert_eq!(problem.line, 3, "{problem}");
-        assert!(problem.message.contains("nil has no key, but that of line 1 does: [0 nil]"));
+        assert!(
+            problem.message.contains("nil has no key, but the value on line 1 has one: [0 nil]")
+        );
         assert!(decided(&["invoke write 3", "invoke cas [0 [1 2]]"]).is_err());
         assert!(decided(&["invoke read [0 nil]", "ok read 3"]).is_err());
     }

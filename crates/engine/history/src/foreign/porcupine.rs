@@ -1,13 +1,15 @@
-//! Porcupine's operations in JSON, with the names of its own fields:
+//! Reads a JSON array of Porcupine operations.
 //!
 //! ```json
 //! [{"ClientId":1,"Input":{"Op":"put","Key":"x","Value":"7"},"Call":10,"Output":{},"Return":20}]
 //! ```
 //!
-//! `Op` is get, put, delete, cas (with `Expect`, null for absence) or append. `Output` holds the
-//! `Value` that a get found, null for absence, or whether a cas has `Swapped`; an `Output` of null
-//! is an unknown outcome, and `Return` then means nothing. An operation without both never
-//! returned.
+//! `Op` is `get`, `put`, `delete`, `append` or `cas`. A `cas` also has `Expect`, which is null for
+//! an absent key. `Output` holds the `Value` that a `get` returned (null for an absent key), or
+//! `Swapped` for a `cas`.
+//!
+//! If `Output` is null, the outcome is unknown and `Return` is ignored. An operation that has
+//! neither field never returned.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +17,28 @@ use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use squall_system::{Answer, Op, OpKind, Output, ReadPath, Value};
 
-use super::{Foreign, Format, FormatHints, HistoryProblem, Model, other};
+use super::{Foreign, Format, FormatHints, HistoryProblem, Model, unsupported};
 use crate::json::{Fields, bytes as json_bytes};
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
-/// Reads a history.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let array: Vec<Map<String, Json>> = serde_json::from_str(text).map_err(|error| {
-        let message = format!("column {}: this is not an array of operations", error.column());
+        let message = format!("column {}: expected a JSON array of operations", error.column());
         HistoryProblem::new(error.line() as u64, message)
     })?;
     if array.is_empty() {
-        return Err(HistoryProblem::new(0, "there is no operation in this history"));
+        return Err(HistoryProblem::new(0, "the history contains no operations"));
     }
     let mut operations = Vec::with_capacity(array.len());
-    for (place, fields) in array.iter().enumerate() {
+    for (pos, fields) in array.iter().enumerate() {
         if let (Some(Json::String(kind)), false) =
             (fields.get("type"), fields.contains_key("Input"))
         {
-            let what = other::json(kind, |name| fields.contains_key(name));
-            return Err(HistoryProblem::new(line_of(text, place), what));
+            let what = unsupported::json(kind, |name| fields.contains_key(name));
+            return Err(HistoryProblem::new(line_of(text, pos), what));
         }
         operations.push(operation(Fields(fields)).map_err(|message| {
-            HistoryProblem::new(line_of(text, place), format!("operation {place}: {message}"))
+            HistoryProblem::new(line_of(text, pos), format!("operation {pos}: {message}"))
         })?);
     }
     let history =
@@ -46,8 +47,8 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<Foreign, HistoryPr
     Ok(Foreign { history, format: Format::PorcupineJson, model, timed: false, keyed: true })
 }
 
-/// The line on which an item of the outermost array begins.
-fn line_of(text: &str, place: usize) -> u64 {
+/// Returns the line on which element `pos` of the top-level array starts.
+fn line_of(text: &str, pos: usize) -> u64 {
     let (mut line, mut depth, mut items) = (1, 0u32, 0);
     let (mut quoted, mut escaped) = (false, false);
     for byte in text.bytes() {
@@ -58,7 +59,7 @@ fn line_of(text: &str, place: usize) -> u64 {
             b'"' => quoted = !quoted,
             b'{' | b'[' if !quoted => {
                 if depth == 1 {
-                    if items == place {
+                    if items == pos {
                         return line;
                     }
                     items += 1;
@@ -79,7 +80,10 @@ fn operation(fields: Fields<'_>) -> Result<Operation, String> {
     let is_missing = |name| matches!(fields.get(name), None | Some(Json::Null));
     let (outcome, returned) = if is_missing("Output") {
         if fields.get("Output").is_none() && !is_missing("Return") {
-            return Err("it has a `Return`, but no `Output`: null is an unknown one".to_owned());
+            return Err(
+                "found `Return` but no `Output`; use `\"Output\": null` for an unknown outcome"
+                    .to_owned(),
+            );
         }
         (Outcome::Unknown("open".into()), u64::MAX)
     } else {
@@ -87,7 +91,7 @@ fn operation(fields: Fields<'_>) -> Result<Operation, String> {
         (Outcome::Ok { output, path: ReadPath::Log, index: 0 }, fields.number("Return")?)
     };
     if returned < call {
-        return Err(format!("it returns at {returned}, before its call at {call}"));
+        return Err(format!("`Return` ({returned}) is earlier than `Call` ({call})"));
     }
     Ok(Operation {
         id: OpId { client: fields.number("ClientId")?, number: 0 },
@@ -118,8 +122,9 @@ fn text(fields: Fields<'_>, name: &str) -> Result<Option<Value>, String> {
 fn op(input: Fields<'_>) -> Result<Op, String> {
     let key = text(input, "Key")?.ok_or("field `Key` is null")?;
     let name = input.text("Op")?;
-    let kind = OpKind::named(name)
-        .ok_or_else(|| format!("`Op` is one of {}, found `{name}`", OpKind::NAMES.join(", ")))?;
+    let kind = OpKind::named(name).ok_or_else(|| {
+        format!("`Op` should be one of {}, found `{name}`", OpKind::NAMES.join(", "))
+    })?;
     let expect = if kind.takes_expect() { text(input, "Expect")? } else { None };
     let value = match kind.takes_value() {
         true => text(input, "Value")?.ok_or("field `Value` is null")?,
@@ -136,23 +141,24 @@ fn output(op: &Op, output: Fields<'_>) -> Result<Output, String> {
     })
 }
 
-/// Numbers events by their times; of equal times calls come first, for those that touch overlap.
+/// Sorts the operations and assigns sequence numbers and ids. At equal times, invocations precede
+/// returns, so intervals that touch count as concurrent.
 fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations.sort_by_key(|operation| operation.invoked_at);
     let mut endpoints: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);
     let mut numbers: BTreeMap<u64, u64> = BTreeMap::new();
-    for (place, operation) in operations.iter_mut().enumerate() {
+    for (pos, operation) in operations.iter_mut().enumerate() {
         let number = numbers.entry(operation.id.client).or_default();
         *number += 1;
         operation.id.number = *number;
-        endpoints.push((operation.invoked_at, false, place));
+        endpoints.push((operation.invoked_at, false, pos));
         if matches!(operation.outcome, Outcome::Ok { .. }) {
-            endpoints.push((operation.returned_at, true, place));
+            endpoints.push((operation.returned_at, true, pos));
         }
     }
     endpoints.sort_unstable();
-    for (seq, (_, returns, place)) in (0..).zip(endpoints) {
-        let operation = &mut operations[place];
+    for (seq, (_, returns, pos)) in (0..).zip(endpoints) {
+        let operation = &mut operations[pos];
         if returns {
             (operation.returned_seq, operation.returned_at) = (seq, seq | UNTIMED);
         } else {

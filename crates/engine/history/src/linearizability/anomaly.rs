@@ -1,35 +1,46 @@
-//! What a part of a history that cannot be explained is called, and what contradicts its last
-//! answer: without that one the rest could be explained.
+//! Classifies a violation, and finds the operations that contradict the failing response.
 //!
-//! Two operations contradict each other if one saw or left another value before the other was
-//! invoked, and no operation can have made the value of the other in between (see
-//! [`origin::since`]). A claim of two operations is made only if they do: it is a proof of its own,
-//! whatever the part is. That there is no order at all has been found before.
-
-mod unwritten;
+//! The input is a minimized subhistory that is already known to be non-linearizable, so nothing
+//! here affects the verdict. The goal is a [`Claim`] that a reader can verify by hand. For a
+//! response that observed a value `v`, the following explanations are tried in order:
+//!
+//! 1. No operation can have produced `v` in time: it was never written, written too late, or
+//!    written only by a failed operation.
+//! 2. `v` contains a suffix more often than that suffix was appended.
+//! 3. Two compare-and-swaps both replaced the same occurrence of `v`.
+//! 4. An earlier operation wrote or observed a different value, and `v` can't have been written
+//!    again in between (see [`write_bound`]).
+//! 5. A concurrent operation observed a different value, and neither value can have been written
+//!    after the other was observed.
+//!
+//! Locks, and compare-and-swaps that returned false, have their own rules. If no rule applies, the
+//! claim is [`Claim::NoOrder`].
 
 use squall_system::{Change, Output};
-use unwritten::{never_made, repeated};
 
 use super::claim::{Claim, Kind};
-use super::lock;
-use super::model::{expected_by, seen_by};
-use super::origin::{
-    self, Content, LastMade, confirms, failed, is_before, made, observed, rules_out, since,
-    swapped_from, takes,
+use super::describe::Vocabulary;
+use super::effects::{
+    Content, WriteBound, appended, can_be_built, can_replace, confirms, contains, expected_by,
+    failed, fewest_uses, made, observed, overused_suffixes, precedes, rules_out, seen_by,
+    swapped_from, write_bound,
 };
-use super::shrink::{Part, contains};
-use super::words::Vocabulary;
+use super::subhistory::Subhistory;
+use crate::foreign::lock::{is_acquire, is_release};
 use crate::{Operation, Outcome, Violation};
 
-/// How many operations a violation lists: those that the sentence names, and the latest others, if
-/// a part could not be made small.
+/// The maximum number of operations that a violation lists. Witnesses come first, followed by the
+/// most recent other operations.
 const OPS_MAX: usize = 64;
-/// How many operations are suspected of being the origin of a value.
+
+/// The maximum number of candidates to examine for one explanation.
 const SUSPECTS_MAX: usize = 64;
 
-/// The violation that a part of a history shows, by its claim.
-pub(super) fn violation(part: &Part<'_>, claim: &Claim, words: Vocabulary) -> Violation {
+/// The number of recent acquisitions to consider when looking for a lock's holder.
+const HOLDERS_MAX: usize = 64;
+
+/// Builds the violation that reports `claim` about the last response of `part`.
+pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, words: Vocabulary) -> Violation {
     let last = part.last();
     let mut operations: Vec<&Operation> = claim.witnesses();
     operations.push(last);
@@ -38,19 +49,19 @@ pub(super) fn violation(part: &Part<'_>, claim: &Claim, words: Vocabulary) -> Vi
     others.drain(..others.len().saturating_sub(OPS_MAX.saturating_sub(operations.len())));
     operations.extend(others);
     operations.sort_by_key(|operation| operation.invoked_seq);
-    let sentence = claim.sentence(last, words);
-    let mut found = Violation::new(claim.kind(), sentence).with_operations(&operations);
+    let message = claim.message(last, words);
+    let mut found = Violation::new(claim.kind(), message).with_operations(&operations);
     found.core.retain(|&seq| seq <= part.horizon);
     found
 }
 
-/// What contradicts the last answer of a part. `all` are all operations on its key.
-pub(super) fn claim(part: &Part<'_>, all: &[&Operation]) -> Claim {
+/// Determines what contradicts the last response of `part`. `all` holds every operation on the key.
+pub(super) fn claim(part: &Subhistory<'_>, all: &[&Operation]) -> Claim {
     let last = part.last();
     let found = match (Vocabulary::of(part.initial, all), observed(last)) {
-        (_, None) => unchanged(last, part, all),
-        (Vocabulary::Lock, _) => lock::claim(last, &part.operations, all),
-        (Vocabulary::Store, Some(seen)) => of_store(last, seen, part, all),
+        (_, None) => spurious_mismatch(last, part, all),
+        (Vocabulary::Lock, _) => lock_claim(last, &part.operations, all),
+        (Vocabulary::Store, Some(seen)) => store_claim(last, seen, part, all),
     };
     found.unwrap_or_else(|| {
         let others = part.operations.iter().filter(|o| o.id != last.id && !failed(o));
@@ -58,19 +69,20 @@ pub(super) fn claim(part: &Part<'_>, all: &[&Operation]) -> Claim {
     })
 }
 
-/// A cas that found another value, though what it expected was there.
-fn unchanged(last: &Operation, part: &Part<'_>, all: &[&Operation]) -> Option<Claim> {
+/// Diagnoses a compare-and-swap that returned false although the key must have held the expected
+/// value.
+fn spurious_mismatch(last: &Operation, part: &Subhistory<'_>, all: &[&Operation]) -> Option<Claim> {
     let expected = expected_by(&last.op)?;
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
-    let takers = all.iter().filter(in_time).filter(|o| takes(o, expected));
-    let Some(until) = takers.map(|o| o.returned_seq).max() else {
+    let replacers = all.iter().filter(in_time).filter(|o| can_replace(o, expected));
+    let Some(until) = replacers.map(|o| o.returned_seq).max() else {
         let was_there = part.initial == expected;
-        let maker = all.iter().filter(|o| is_before(o, last) && confirms(o, expected));
-        let maker = maker.max_by_key(|o| o.returned_seq).copied().cloned();
-        return (was_there || maker.is_some()).then_some(Claim::Unchanged(maker));
+        let writer = all.iter().filter(|o| precedes(o, last) && confirms(o, expected));
+        let writer = writer.max_by_key(|o| o.returned_seq).copied().cloned();
+        return (was_there || writer.is_some()).then_some(Claim::Unchanged(writer));
     };
     let confirms =
-        |o: &&&Operation| is_before(o, last) && o.invoked_seq > until && confirms(o, expected);
+        |o: &&&Operation| precedes(o, last) && o.invoked_seq > until && confirms(o, expected);
     let latest = |operations: &[&Operation]| {
         operations.iter().filter(confirms).max_by_key(|o| o.returned_seq).copied().cloned()
     };
@@ -78,16 +90,16 @@ fn unchanged(last: &Operation, part: &Part<'_>, all: &[&Operation]) -> Option<Cl
     Some(Claim::Unchanged(Some(by)))
 }
 
-fn of_store(
+fn store_claim(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
 ) -> Option<Claim> {
     let initial = part.initial;
-    never_made(last, seen, initial, all).or_else(|| repeated(last, seen, initial, all)).or_else(
+    never_written(last, seen, initial, all).or_else(|| repeated(last, seen, initial, all)).or_else(
         || {
-            let since = since(last, seen, initial, all);
+            let since = write_bound(last, seen, initial, all);
             both_swapped(last, seen, part, &since)
                 .or_else(|| replaced(last, seen, part, all, &since))
                 .or_else(|| replaced_in_part(last, seen, part, all))
@@ -95,12 +107,13 @@ fn of_store(
     )
 }
 
-/// Two swaps of one value that was there once.
+/// Diagnoses two successful compare-and-swaps of a value that can't have been restored between
+/// them.
 fn both_swapped(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
-    since: &LastMade<'_>,
+    part: &Subhistory<'_>,
+    since: &WriteBound<'_>,
 ) -> Option<Claim> {
     let swaps = |o: &Operation| swapped_from(o) == Some(seen) && made(o) != Some(seen);
     let is_late = |o: &Operation| since.is_once || o.invoked_seq > since.until;
@@ -109,35 +122,36 @@ fn both_swapped(
     }
     let is_other = |o: &&&Operation| o.id != last.id && swaps(o) && is_late(o);
     let other = part.operations.iter().find(is_other)?;
-    let since = since.seer.filter(|_| !since.is_once).cloned();
+    let since = since.observer.filter(|_| !since.is_once).cloned();
     Some(Claim::BothSwapped { other: (*other).clone(), since })
 }
 
-/// A value that was replaced before it was seen.
+/// Diagnoses the observation of an overwritten value, and chooses the most specific kind of anomaly
+/// for it.
 fn replaced(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
-    since: &LastMade<'_>,
+    since: &WriteBound<'_>,
 ) -> Option<Claim> {
     let contradicts =
-        |o: &&&Operation| is_before(o, last) && o.invoked_seq > since.until && rules_out(o, seen);
+        |o: &&&Operation| precedes(o, last) && o.invoked_seq > since.until && rules_out(o, seen);
     let claim = |by: &Operation, kind| {
-        Some(Claim::Replaced { by: by.clone(), since: since.seer.cloned(), kind })
+        Some(Claim::Replaced { by: by.clone(), since: since.observer.cloned(), kind })
     };
-    let looks = |o: &&&Operation| observed(o).is_some_and(|value| value != seen);
+    let observes = |o: &&&Operation| observed(o).is_some_and(|value| value != seen);
     let latest = |operations: &[&'_ Operation], wanted: &dyn Fn(&&&Operation) -> bool| {
         let found = operations.iter().filter(contradicts).filter(wanted);
         found.max_by_key(|o| o.returned_seq).copied().cloned()
     };
     if let Some(witness) =
-        came_back(last, seen, latest(&part.operations, &looks), all, &contradicts)
+        came_back(last, seen, latest(&part.operations, &observes), all, &contradicts)
     {
         return claim(&witness, Kind::ValueCameBack);
     }
-    let mine = all.iter().filter(|o| o.id.client == last.id.client && is_before(o, last));
-    let own = mine.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
+    let same_client = all.iter().filter(|o| o.id.client == last.id.client && precedes(o, last));
+    let own = same_client.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
     if let Some(own) = own.filter(|own| last.op.is_read() && contradicts(own)) {
         return claim(own, Kind::NonMonotonicReads);
     }
@@ -145,36 +159,36 @@ fn replaced(
         let is_swap = matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true), .. });
         is_swap || matches!(o.outcome, Outcome::Ok { output: Output::Done, .. })
     };
-    // What a window contradicts was written before it begins.
+    // A window lacks the writes that precede it, so search the full history.
     let known = if part.start == 0 { &part.operations } else { all };
     let newer = latest(known, &writes);
     if let Some(newer) = newer {
         let is_lost = is_lost(&newer, seen, all);
         return claim(&newer, if is_lost { Kind::LostUpdate } else { Kind::StaleRead });
     }
-    match latest(&part.operations, &looks).or_else(|| latest(all, &|_| true)) {
+    match latest(&part.operations, &observes).or_else(|| latest(all, &|_| true)) {
         Some(witness) => claim(&witness, Kind::StaleRead),
-        None => beside(last, part, all, since),
+        None => conflicting_reads(last, part, all, since),
     }
 }
 
-/// A value that was replaced before it was seen, as far as the part goes: it is a history of its
-/// own that has no order, and others in the whole one may have made the value again.
+/// Like [`replaced`], but considers only the writers in `part`. The subhistory is non-linearizable
+/// by itself, even if other operations in the full history write the value again.
 fn replaced_in_part(
     last: &Operation,
     seen: Content<'_>,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
 ) -> Option<Claim> {
-    let since = since(last, seen, part.initial, &part.operations);
-    // It is not known how often a key held a value before a window begins.
+    let since = write_bound(last, seen, part.initial, &part.operations);
+    // A window doesn't show how often the value was written before it starts.
     let is_once = since.is_once && part.start == 0;
-    if since.seer.is_some() && !is_once {
+    if since.observer.is_some() && !is_once {
         return None;
     }
     let took = |o: &Operation| is_once && swapped_from(o) == Some(seen) && made(o) != Some(seen);
     let contradicts = |o: &&&Operation| {
-        is_before(o, last) && (took(o) || o.invoked_seq > since.until && rules_out(o, seen))
+        precedes(o, last) && (took(o) || o.invoked_seq > since.until && rules_out(o, seen))
     };
     let by = *part.operations.iter().filter(contradicts).max_by_key(|o| o.returned_seq)?;
     let is_update = !by.op.is_read() && rules_out(by, seen) && made(by).is_some();
@@ -184,35 +198,37 @@ fn replaced_in_part(
         (_, true) => Kind::NonMonotonicReads,
         _ => Kind::StaleRead,
     };
-    let seer = since.seer.filter(|_| by.invoked_seq > since.until);
-    Some(Claim::Replaced { by: by.clone(), since: seer.cloned(), kind })
+    let observer = since.observer.filter(|_| by.invoked_seq > since.until);
+    Some(Claim::Replaced { by: by.clone(), since: observer.cloned(), kind })
 }
 
-/// An operation that saw another value at the same time, though no operation made either value
-/// since.
-fn beside(
+/// Diagnoses two operations that observed different values, although all writes of those values had
+/// already taken effect.
+fn conflicting_reads(
     last: &Operation,
-    part: &Part<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
-    since: &LastMade<'_>,
+    since: &WriteBound<'_>,
 ) -> Option<Claim> {
     let seen = observed(last)?;
-    let is_beside = |o: &&&Operation| {
+    let conflicts = |o: &&&Operation| {
         let is_over = o.invoked_seq > since.until && o.returned_seq < last.returned_seq;
         is_over && o.id != last.id && observed(o).is_some_and(|value| value != seen)
     };
-    part.operations.iter().filter(is_beside).take(SUSPECTS_MAX).find_map(|other| {
-        let of_other = origin::since(other, observed(other)?, part.initial, all);
+    part.operations.iter().filter(conflicts).take(SUSPECTS_MAX).find_map(|other| {
+        let of_other = write_bound(other, observed(other)?, part.initial, all);
         (of_other.until < last.invoked_seq).then(|| Claim::Beside {
             other: (*other).clone(),
-            since: since.seer.into_iter().chain(of_other.seer).cloned().collect(),
+            since: since.observer.into_iter().chain(of_other.observer).cloned().collect(),
         })
     })
 }
 
-/// The operation that saw that a value had been replaced, if it is back for good: every operation
-/// that looks after the answer sees it too. `witness` is one of the part; another one does if an
-/// operation looks at all.
+/// Checks whether an overwritten value has returned permanently, meaning that every later
+/// observation sees it too. If so, returns an operation that observed a different value in between.
+///
+/// `witness`, which comes from the subhistory, is preferred. Other operations are considered only
+/// if at least one later observation confirms the value.
 fn came_back(
     last: &Operation,
     seen: Content<'_>,
@@ -226,8 +242,8 @@ fn came_back(
     if !later.all(|value| value == seen) {
         return None;
     }
-    let seers = all.iter().filter(|o| observed(o) == Some(seen));
-    let seen_at = seers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
+    let observers = all.iter().filter(|o| observed(o) == Some(seen));
+    let seen_at = observers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
     let was_there = |witness: &Operation| seen_at < witness.invoked_seq;
     if let Some(witness) = witness.filter(|witness| was_there(witness)) {
         return Some(witness);
@@ -235,8 +251,8 @@ fn came_back(
     if !is_confirmed {
         return None;
     }
-    let makers = all.iter().filter(|o| !failed(o) && made(o) == Some(seen));
-    let made_at = makers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
+    let writers = all.iter().filter(|o| !failed(o) && made(o) == Some(seen));
+    let made_at = writers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
     let was_made = |witness: &Operation| made_at < witness.invoked_seq;
     let others = all.iter().filter(contradicts);
     let others = others.filter(|o| observed(o).is_some_and(|value| value != seen));
@@ -244,8 +260,11 @@ fn came_back(
     latest.copied().cloned()
 }
 
-/// Whether a write that completed has left no trace: no operation sees it, and the first two that
-/// look after it, or the last of several, see what was there before it.
+/// Returns whether the completed write `newer` appears to be lost, as opposed to missed by one
+/// stale read.
+///
+/// No operation may have observed it. Unless it is an append, at least two observations must also
+/// follow it, and either the first two or the last one must have returned the old value `seen`.
 fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if all.iter().any(|o| observed(o).is_some_and(|value| shows(newer, value))) {
         return false;
@@ -253,7 +272,7 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if matches!(newer.op.change(), Change::Append(_)) {
         return true;
     }
-    let later = || all.iter().filter(|o| is_before(newer, o) && observed(o).is_some());
+    let later = || all.iter().filter(|o| precedes(newer, o) && observed(o).is_some());
     if later().count() < 2 {
         return false;
     }
@@ -261,12 +280,12 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if latest.is_some_and(|o| observed(o) == Some(seen)) {
         return true;
     }
-    let mut looks: Vec<&Operation> = later().copied().collect();
-    looks.sort_by_key(|o| o.invoked_seq);
-    looks.iter().take_while(|o| observed(o) == Some(seen)).count() >= 2
+    let mut observes: Vec<&Operation> = later().copied().collect();
+    observes.sort_by_key(|o| o.invoked_seq);
+    observes.iter().take_while(|o| observed(o) == Some(seen)).count() >= 2
 }
 
-/// Whether a value shows that a write took effect.
+/// Returns whether the observed value `seen` is evidence that `write` took effect.
 fn shows(write: &Operation, seen: Content<'_>) -> bool {
     match (write.op.change(), seen) {
         (Change::Append(end), seen) => seen.is_some_and(|bytes| contains(bytes, end)),
@@ -275,4 +294,148 @@ fn shows(write: &Operation, seen: Content<'_>) -> bool {
             (front, seen) => front == seen,
         },
     }
+}
+
+/// Diagnoses a value that no combination of operations can have produced before `last` returned.
+fn never_written<'a>(
+    last: &Operation,
+    seen: Content<'_>,
+    initial: Content<'a>,
+    all: &[&'a Operation],
+) -> Option<Claim> {
+    let Some(bytes) = seen else { return never_deleted(last, initial, all) };
+    let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
+    let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
+    if can_be_built(bytes, initial, happened.clone()) {
+        return None;
+    }
+    let with_failed = all.iter().filter(in_time).copied();
+    if can_be_built(bytes, initial, with_failed.clone()) {
+        let is_needed = |one: &Operation| {
+            let id = one.id;
+            !can_be_built(bytes, initial, with_failed.clone().filter(move |o| o.id != id))
+        };
+        let is_enough =
+            |one: &'a Operation| can_be_built(bytes, initial, happened.clone().chain([one]));
+        let related = |o: &&Operation| match o.op.change() {
+            Change::Append(end) => !end.is_empty() && contains(bytes, end),
+            _ => made(o).flatten().is_some_and(|front| bytes.starts_with(front)),
+        };
+        let suspects = with_failed.clone().filter(|o| failed(o)).filter(related);
+        let mut suspects = suspects.take(SUSPECTS_MAX);
+        if let Some(write) = suspects.find(|o| is_enough(o) || is_needed(o)) {
+            return Some(Claim::Failed(write.clone()));
+        }
+    }
+    let others = all.iter().copied().filter(|o| o.id != last.id && !failed(o));
+    Some(match can_be_built(bytes, initial, others.clone()) {
+        true => Claim::NotYetWritten(first_needed(last, others, &|operations| {
+            can_be_built(bytes, initial, operations.iter().copied())
+        })),
+        false => Claim::NeverWritten,
+    })
+}
+
+/// Diagnoses the observation of an absent key that existed initially and wasn't deleted in time.
+fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> Option<Claim> {
+    initial?;
+    let mut deletes: Vec<&Operation> = all.to_vec();
+    deletes.retain(|o| made(o) == Some(None));
+    let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq;
+    if deletes.iter().any(|o| !failed(o) && o.invoked_seq < last.returned_seq) {
+        return None;
+    }
+    if let Some(write) = deletes.iter().filter(in_time).find(|o| failed(o)) {
+        return Some(Claim::Failed((*write).clone()));
+    }
+    let later = deletes.iter().filter(|o| !failed(o)).min_by_key(|o| o.invoked_seq);
+    Some(later.map_or(Claim::NeverWritten, |later| Claim::NotYetWritten((*later).clone())))
+}
+
+/// Returns the last operation of the shortest prefix of `operations`, in invocation order, that
+/// satisfies `can_make`. The full list must satisfy it, and the operations invoked before `last`
+/// returned must not.
+fn first_needed<'a>(
+    last: &Operation,
+    operations: impl Iterator<Item = &'a Operation>,
+    can_make: &dyn Fn(&[&Operation]) -> bool,
+) -> Operation {
+    let mut operations: Vec<&Operation> = operations.collect();
+    operations.sort_by_key(|o| o.invoked_seq);
+    let mut low = operations.partition_point(|o| o.invoked_seq < last.returned_seq);
+    let mut high = operations.len();
+    while low + 1 < high {
+        let middle = usize::midpoint(low, high);
+        if can_make(&operations[..middle]) {
+            high = middle;
+        } else {
+            low = middle;
+        }
+    }
+    operations[high - 1].clone()
+}
+
+/// Diagnoses a value that contains a suffix more often than it was appended.
+fn repeated(
+    last: &Operation,
+    seen: Content<'_>,
+    initial: Content<'_>,
+    all: &[&Operation],
+) -> Option<Claim> {
+    let bytes = seen?;
+    let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
+    let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
+    let asked = appended(happened.clone());
+    for value in overused_suffixes(bytes, &asked).into_iter().take(SUSPECTS_MAX) {
+        let times = fewest_uses(bytes, initial, happened.clone(), Some(value))?;
+        if times > asked[&value.len()][value] {
+            let appends_it =
+                |o: &&Operation| matches!(o.op.change(), Change::Append(end) if end == value);
+            let appends = happened.filter(appends_it).cloned().collect();
+            return Some(Claim::Repeated { appends, times });
+        }
+    }
+    None
+}
+
+/// Diagnoses an impossible acquire or release of a lock. `known` holds the operations of the
+/// counterexample, and `all` holds every operation on the lock.
+fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Option<Claim> {
+    swapped_from(last)?;
+    let is_same = |o: &&&Operation| {
+        o.id != last.id
+            && o.returned_seq < last.returned_seq
+            && swapped_from(o).is_some()
+            && is_acquire(&o.op) == is_acquire(&last.op)
+    };
+    let changes_back = |o: &&&Operation| !failed(o) && is_acquire(&o.op) != is_acquire(&last.op);
+    // Find the latest return of an opposite operation that could have preceded `last`.
+    let back = all.iter().filter(changes_back).filter(|o| o.invoked_seq < last.returned_seq);
+    let until = back.map(|o| o.returned_seq).max();
+    let is_certain = |other: &&Operation| {
+        let first = other.invoked_seq.min(last.invoked_seq);
+        until.is_none_or(|until| first > until)
+    };
+    let latest = |operations: &[&Operation]| {
+        operations.iter().filter(is_same).max_by_key(|o| o.returned_seq).copied().cloned()
+    };
+    let certain: Vec<&Operation> = all.iter().copied().filter(|o| is_certain(o)).collect();
+    if is_release(&last.op) {
+        return Some(Claim::NotHeld(latest(&certain)));
+    }
+    if let Some(holder) = latest(&certain) {
+        return Some(Claim::Held(holder));
+    }
+    // Fall back to the most recent holder whose own client hasn't tried to release the lock.
+    let keeps = |holder: &&Operation| {
+        let same_client = |o: &&&Operation| o.id.client == holder.id.client && !failed(o);
+        let later = |o: &&&Operation| {
+            o.invoked_seq > holder.invoked_seq && o.invoked_seq < last.returned_seq
+        };
+        !all.iter().filter(same_client).filter(later).any(|o| is_release(&o.op))
+    };
+    let mut holders: Vec<&Operation> = known.iter().filter(is_same).copied().collect();
+    holders.sort_by_key(|o| o.returned_seq);
+    let holder = holders.into_iter().rev().take(HOLDERS_MAX).find(keeps);
+    holder.cloned().map(Claim::Held)
 }

@@ -1,118 +1,141 @@
-//! The search in the depth: one order after another, until one explains every answer or none is
-//! left (*Wing and Gong 1993; Lowe 2017, with the memory of configurations*).
+//! The depth-first search: builds one linearization at a time, and backtracks when it gets stuck.
 //!
-//! It complements the frontier of [`super::search`]: it needs no slot for an open operation, and it
-//! finds an order of a correct history where the frontier has too many beginnings to carry along.
-//! What keeps it short, each without loss of an order:
+//! This is the algorithm of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), with
+//! the memoization of Lowe ("Testing for Linearizability", 2017). At every point the linearized
+//! operations form a valid prefix of a linearization. An operation can extend that prefix if it was
+//! invoked before the earliest return among the remaining completed operations, and if the current
+//! state satisfies its precondition. The search succeeds when no completed operation remains, and
+//! fails only after exhausting all choices.
 //!
-//! * An operation that changes nothing takes effect as soon as the key holds what it needs.
-//! * Of operations that do the same, the one that returns first goes first; unknown ones are
-//!   counted ([`optional`]).
-//! * An operation of unknown outcome takes effect only if the next one sees what it left.
-//! * A configuration is left if one was tried that could do as much ([`visited`]).
+//! # Example
 //!
-//! "No" is said only when every order was tried.
+//! ```text
+//! A: |------ put 1 ------|
+//! B:    |------- put 2 -------|
+//! C:                             |- get 1 -|
+//! ```
+//!
+//! A returns first, so the search tries A and then B. That leaves state 2, which doesn't satisfy C.
+//! It backtracks and tries B and then A, after which C succeeds.
+//!
+//! # Pruning
+//!
+//! None of these rules can eliminate the last valid linearization:
+//!
+//! * Reads and mismatches are linearized as soon as the state satisfies them. They don't change the
+//!   state, so waiting has no benefit.
+//! * Of several operations with the same action, the one with the earliest deadline is used first,
+//!   which leaves the most freedom.
+//! * An optional operation is linearized only if the next operation can observe its result.
+//!   Otherwise, omitting it is just as good.
+//! * A configuration is skipped if a visited one dominates it (see [`visited`]).
+//!
+//! The worst case is exponential in the number of concurrent operations, and memory grows with the
+//! number of configurations visited. Unlike the frontier search, this search has no limit on open
+//! operations and can stop at the first linearization that it finds. It is therefore the better
+//! choice for correct histories with many unknown outcomes.
 
-mod choices;
-mod optional;
-mod pending;
 mod visited;
 
-use optional::Optional;
-use pending::Pending;
+use super::limits::{Bounds, Progress, SearchResult};
+use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
 use visited::Visited;
 
-use super::effort::{SearchResult, Watch};
-use super::model::{Action, Model, State, Step};
-use super::search::Bounds;
-
-/// What a configuration costs beside the operations that are looked at in it.
+/// The fixed cost of visiting a configuration, in addition to one unit per operation examined.
 const CONFIGURATION_COST: u64 = 16;
 
-/// How much is tried between two calls of the watch.
+/// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 20;
 
-/// The operation that is to take effect next.
+/// The largest number of groups for which [`Visited`] compares usage counts. With more groups, the
+/// counts are hashed into the fingerprint, so only identical configurations are skipped.
+const GROUPS_MAX: usize = 64;
+
+/// The sentinel node of the circular list.
+const HEAD: u32 = 0;
+
+/// A candidate for the next operation in the linearization.
 #[derive(Clone, Copy, Debug)]
 enum Choice {
-    /// A completed one: its place among the steps.
+    /// A completed operation, identified by its index in [`KeyModel::steps`].
     Required(u32),
-    /// One of unknown outcome: its group.
+    /// The next unused optional operation in the group with this index.
     Optional(u32),
 }
 
-/// What was before a choice.
+/// The search state before a choice, saved for backtracking.
 #[derive(Clone, Copy, Debug)]
 struct Undo {
-    /// How many completed operations had taken effect.
+    /// The number of completed operations that had been linearized.
     taken: usize,
     state: State,
-    is_owed: bool,
+    must_observe: bool,
     now: u32,
-    key: u128,
-    /// The group of the operation that was chosen.
+    fingerprint: u128,
+    /// The group of the chosen operation, if it was optional.
     group: Option<u32>,
 }
 
-/// A configuration on the way from the beginning to the present one.
+/// A level of the backtracking stack.
 #[derive(Debug)]
 struct Frame {
     before: Undo,
-    /// Where its choices begin.
+    /// The index of this frame's first candidate in [`DepthFirstSearch::choices`].
     choices: usize,
-    /// The choice that is tried next.
+    /// The index of the next candidate to try.
     next: usize,
 }
 
-/// The search through the orders of one key's operations.
+/// A resumable depth-first search over the operations on one key.
 #[derive(Debug)]
-pub(super) struct Depth<'a> {
-    model: &'a Model,
-    pending: Pending,
-    optional: Optional,
-    /// What the key holds.
+pub(super) struct DepthFirstSearch<'a> {
+    model: &'a KeyModel,
+    pending: PendingOps,
+    optional: OptionalOps,
+    /// The key's value after the linearized operations.
     state: State,
-    /// Whether an operation of unknown outcome left that state, and nothing has seen it yet.
-    is_owed: bool,
-    /// The first return that is left.
+    /// Whether an optional operation produced `state` and nothing has observed it yet. While this
+    /// is set, unconditional writes are not tried.
+    must_observe: bool,
+    /// The position of the earliest return among the operations in `pending`.
     now: u32,
-    /// The completed operations that took effect, in order.
+    /// The completed operations that have been linearized, in order.
     taken: Vec<u32>,
-    /// The sum of their keys.
-    key: u128,
+    /// The XOR of the hashes of the operations in `taken`, which doesn't depend on their order.
+    fingerprint: u128,
     frames: Vec<Frame>,
     choices: Vec<Choice>,
     visited: Visited,
     counts: Vec<u16>,
-    /// What was spent on the present slice.
+    /// The work done in the current turn.
     cost: u64,
-    has_begun: bool,
+    has_started: bool,
 }
 
-impl<'a> Depth<'a> {
-    /// A search that has tried nothing.
-    pub(super) fn new(model: &'a Model) -> Depth<'a> {
-        let optional = Optional::new(model);
-        let width = if optional.is_compared { optional.groups.len() } else { 0 };
-        Depth {
+impl<'a> DepthFirstSearch<'a> {
+    pub(super) fn new(model: &'a KeyModel) -> DepthFirstSearch<'a> {
+        let optional = OptionalOps::new(model);
+        let width = if optional.has_dominance { optional.groups.len() } else { 0 };
+        DepthFirstSearch {
             model,
-            pending: Pending::new(model),
+            pending: PendingOps::new(model),
             optional,
             state: model.initial,
-            is_owed: false,
+            must_observe: false,
             now: u32::MAX,
             taken: Vec::new(),
-            key: 0,
+            fingerprint: 0,
             frames: Vec::new(),
             choices: Vec::new(),
             visited: Visited::new(width),
             counts: vec![0; width],
             cost: 0,
-            has_begun: false,
+            has_started: false,
         }
     }
 
-    /// Bytes that it takes, or will take when the next configuration is kept.
+    /// Returns the memory in use, plus any that recording the next configuration would allocate, in
+    /// bytes.
     pub(super) fn bytes(&self) -> u64 {
         let frames = self.frames.capacity() * size_of::<Frame>();
         let rest = self.choices.capacity() * size_of::<Choice>() + self.taken.capacity() * 4;
@@ -120,103 +143,113 @@ impl<'a> Depth<'a> {
         self.visited.bytes() + (frames + rest + list) as u64
     }
 
-    /// Goes on until the bounds are reached. `None` if it can go on from there.
-    pub(super) fn run(&mut self, bounds: Bounds, watch: &mut Watch<'_>) -> Option<SearchResult> {
+    /// Continues the search within `bounds`. Returns `None` if the turn ended without a result.
+    pub(super) fn run(
+        &mut self,
+        bounds: Bounds,
+        progress: &mut Progress<'_>,
+    ) -> Option<SearchResult> {
         self.cost = 0;
         let mut reported = 0;
-        if !self.has_begun {
-            self.has_begun = true;
+        if !self.has_started {
+            self.has_started = true;
             let before = self.before(None);
-            if let Some(answer) = self.arrive(before) {
+            if let Some(answer) = self.enter(before) {
                 return Some(answer);
             }
         }
         let all = self.model.endpoints.len() as u64;
         while let Some(frame) = self.frames.last_mut() {
             if frame.next == self.choices.len() {
-                let frame = self.frames.pop().expect("it is the last one");
+                let frame = self.frames.pop().expect("the stack is not empty");
                 self.choices.truncate(frame.choices);
-                self.back_to(frame.before);
+                self.backtrack(frame.before);
                 continue;
             }
             let choice = self.choices[frame.next];
             frame.next += 1;
             let before = self.choose(choice);
-            if let Some(answer) = self.arrive(before) {
+            if let Some(answer) = self.enter(before) {
                 return Some(answer);
             }
             if self.cost - reported > REPORT_EVERY {
                 reported = self.cost;
-                if !watch(u64::from(self.now.min(all as u32)), all) {
-                    return Some(SearchResult::Stopped);
+                if !progress(u64::from(self.now.min(all as u32)), all) {
+                    return Some(SearchResult::Cancelled);
                 }
             }
             if self.cost >= bounds.cost {
                 return None;
             }
             if self.bytes() > bounds.bytes {
-                return Some(SearchResult::Full);
+                return Some(SearchResult::OutOfMemory);
             }
         }
         Some(SearchResult::No)
     }
 
-    /// What was spent since [`Depth::run`] began.
+    /// Returns the work done by the most recent call to [`DepthFirstSearch::run`].
     pub(super) fn cost(&self) -> u64 {
         self.cost
     }
 
     fn before(&self, group: Option<u32>) -> Undo {
-        let Depth { state, is_owed, now, key, .. } = *self;
-        Undo { taken: self.taken.len(), state, is_owed, now, key, group }
+        let DepthFirstSearch { state, must_observe, now, fingerprint, .. } = *self;
+        Undo { taken: self.taken.len(), state, must_observe, now, fingerprint, group }
     }
 
-    /// Lets an operation take effect.
+    /// Linearizes the chosen operation, and returns the information needed to undo that.
     fn choose(&mut self, choice: Choice) -> Undo {
         match choice {
             Choice::Required(step) => {
                 let before = self.before(None);
                 let action = self.model.steps[step as usize].action;
                 self.take(step);
-                self.state = self.apply(action).expect("only what can take effect is a choice");
-                self.is_owed = false;
+                self.state = self.apply(action).expect("every choice is applicable");
+                self.must_observe = false;
                 before
             }
             Choice::Optional(group) => {
                 let before = self.before(Some(group));
                 let action = self.optional.groups[group as usize].action;
                 self.optional.take(group);
-                self.state = self.apply(action).expect("only what can take effect is a choice");
-                self.is_owed = true;
+                self.state = self.apply(action).expect("every choice is applicable");
+                self.must_observe = true;
                 before
             }
         }
     }
 
-    /// Undoes a choice and what followed from it.
-    fn back_to(&mut self, before: Undo) {
+    /// Undoes a choice, along with the reads and mismatches that were linearized after it.
+    fn backtrack(&mut self, before: Undo) {
         while self.taken.len() > before.taken {
-            let step = self.taken.pop().expect("there are more than before");
+            let step = self.taken.pop().expect("the list is not empty");
             let Step { call, deadline, .. } = self.model.steps[step as usize];
             self.pending.put_back(call, deadline);
         }
         if let Some(group) = before.group {
             self.optional.put_back(group);
         }
-        Undo { state: self.state, is_owed: self.is_owed, now: self.now, key: self.key, .. } =
-            before;
+        Undo {
+            state: self.state,
+            must_observe: self.must_observe,
+            now: self.now,
+            fingerprint: self.fingerprint,
+            ..
+        } = before;
     }
 
     fn take(&mut self, step: u32) {
         let Step { call, deadline, .. } = self.model.steps[step as usize];
         self.pending.take(call, deadline);
         self.taken.push(step);
-        self.key ^= mix(u64::from(step));
+        self.fingerprint ^= mix(u64::from(step));
     }
 
-    /// A configuration was reached. It becomes a frame, or is left at once if it is needless.
-    fn arrive(&mut self, before: Undo) -> Option<SearchResult> {
-        self.settle();
+    /// Enters the configuration that results from a choice. Pushes a frame if it is new, and
+    /// backtracks otherwise. Returns a result only if the linearization is complete.
+    fn enter(&mut self, before: Undo) -> Option<SearchResult> {
+        self.linearize_pure();
         if self.pending.is_empty() {
             return Some(SearchResult::Yes);
         }
@@ -224,57 +257,59 @@ impl<'a> Depth<'a> {
         self.cost += CONFIGURATION_COST;
         if self.is_new() {
             let choices = self.choices.len();
-            self.offer();
+            self.push_choices();
             self.frames.push(Frame { before, choices, next: choices });
         } else {
-            self.back_to(before);
+            self.backtrack(before);
         }
         None
     }
 
-    /// Lets everything take effect that changes nothing, and finds the first return that is left.
-    fn settle(&mut self) {
+    /// Linearizes every eligible read and mismatch that the current state satisfies, and updates
+    /// `now`.
+    fn linearize_pure(&mut self) {
         let mut last = None;
-        while let Some(place) = self.pending.after(last) {
-            let endpoint = self.model.endpoints[place as usize];
+        while let Some(pos) = self.pending.after(last) {
+            let endpoint = self.model.endpoints[pos as usize];
             if endpoint.returns {
-                self.now = place;
+                self.now = pos;
                 return;
             }
             self.cost += 1;
-            let is_right = match self.model.steps[endpoint.step as usize].action {
+            let is_satisfied = match self.model.steps[endpoint.step as usize].action {
                 Action::Read(seen) => seen == self.state,
-                Action::Differ(other) => other != self.state,
+                Action::Mismatch(other) => other != self.state,
                 _ => false,
             };
-            if is_right {
+            if is_satisfied {
                 self.take(endpoint.step);
-                self.is_owed = false;
+                self.must_observe = false;
             } else {
-                last = Some(place);
+                last = Some(pos);
             }
         }
     }
 
-    /// Whether nothing was tried that could do as much as the present configuration.
+    /// Records the current configuration. Returns `false` if a visited one dominates it.
     fn is_new(&mut self) -> bool {
-        let mut key =
-            self.key ^ mix(u64::from(self.state) << 1 | u64::from(self.is_owed) | 1 << 62);
+        let mut fingerprint = self.fingerprint
+            ^ mix(u64::from(self.state) << 1 | u64::from(self.must_observe) | 1 << 62);
         for group in 0..self.optional.groups.len() as u32 {
             let used = self.optional.used(group);
-            if self.optional.is_compared {
+            if self.optional.has_dominance {
                 let action = self.optional.groups[group as usize].action;
-                // What is of no use any more need not be saved.
-                self.counts[group as usize] = if self.is_dead(action) { 0 } else { used as u16 };
+                // The count of an obsolete group must not distinguish configurations.
+                self.counts[group as usize] =
+                    if self.is_obsolete(action) { 0 } else { used as u16 };
             } else {
-                key ^= mix(u64::from(group) << 32 | u64::from(used) | 1 << 63);
+                fingerprint ^= mix(u64::from(group) << 32 | u64::from(used) | 1 << 63);
             }
         }
-        self.visited.insert(key, &self.counts)
+        self.visited.insert(fingerprint, &self.counts)
     }
 }
 
-/// A 128-bit key of a number: two rounds of a bijection of 64 bits (*Steele et al. 2014*).
+/// Hashes a number to 128 bits with two rounds of SplitMix64 (Steele, Lea and Flood, 2014).
 fn mix(number: u64) -> u128 {
     let round = |number: u64| {
         let mut bits = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -284,4 +319,242 @@ fn mix(number: u64) -> u128 {
     };
     let low = round(number);
     u128::from(round(low ^ 0x5851_f42d_4c95_7f2d)) << 64 | u128::from(low)
+}
+
+impl DepthFirstSearch<'_> {
+    /// Pushes the operations that can be linearized next onto `choices`: completed operations in
+    /// order of their deadlines, then optional ones. Of several operations with the same canonical
+    /// action, only the one with the earliest deadline is pushed.
+    fn push_choices(&mut self) {
+        let start = self.choices.len();
+        let mut actions: Vec<(Action, u32, Choice)> = Vec::new();
+        let mut last = None;
+        while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
+            last = Some(pos);
+            let Step { action, deadline, .. } = self.step_at(pos);
+            let is_useless =
+                action.is_pure() || self.must_observe && matches!(action, Action::Write(_));
+            if is_useless || self.apply(action).is_none() {
+                continue;
+            }
+            let action = self.canonical_action(action);
+            let choice = Choice::Required(self.model.endpoints[pos as usize].step);
+            match actions.iter_mut().find(|(same, ..)| *same == action) {
+                Some(known) if known.1 <= deadline => {}
+                Some(known) => *known = (action, deadline, choice),
+                None => actions.push((action, deadline, choice)),
+            }
+        }
+        actions.sort_by_key(|(_, deadline, _)| *deadline);
+        for number in 0..self.optional.groups.len() as u32 {
+            let group = &self.optional.groups[number as usize];
+            let action = self.canonical_action(group.action);
+            if group.is_available(self.now)
+                && self.is_useful(group.action)
+                && actions.iter().all(|(same, ..)| *same != action)
+            {
+                actions.push((action, u32::MAX, Choice::Optional(number)));
+            }
+        }
+        self.cost += actions.len() as u64;
+        self.choices.truncate(start);
+        self.choices.extend(actions.into_iter().map(|(_, _, choice)| choice));
+    }
+
+    fn step_at(&self, pos: u32) -> Step {
+        self.model.steps[self.model.endpoints[pos as usize].step as usize]
+    }
+
+    /// Returns whether it is worth linearizing an optional operation now. It must change the state,
+    /// and some operation that can come next must depend on the new state.
+    fn is_useful(&self, action: Action) -> bool {
+        if self.must_observe && matches!(action, Action::Write(_)) || self.is_obsolete(action) {
+            return false;
+        }
+        self.apply(action).is_some_and(|state| state != self.state && self.is_observable(state))
+    }
+
+    /// Returns whether any operation that can be linearized next could observe `state`.
+    fn is_observable(&self, state: State) -> bool {
+        let sees = |action: Action| match action {
+            Action::Read(seen) | Action::Swap(seen, _) => seen == state,
+            Action::Mismatch(other) => other != state,
+            Action::Append(_) => true,
+            Action::Write(_) => false,
+        };
+        let mut last = None;
+        while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
+            last = Some(pos);
+            if sees(self.step_at(pos).action) {
+                return true;
+            }
+        }
+        let mut groups = self.optional.groups.iter();
+        groups.any(|group| sees(group.action) && group.is_available(self.now))
+    }
+
+    /// Returns whether an optional operation with this action can no longer affect any response.
+    fn is_obsolete(&self, action: Action) -> bool {
+        let is_unobserved = match action {
+            Action::Swap(from, _) if self.canonical(from) == UNOBSERVED => return true,
+            Action::Write(to) | Action::Swap(_, to) => self.canonical(to) == UNOBSERVED,
+            Action::Append(suffix) => self.model.suffix_relevant_until[suffix as usize] < self.now,
+            Action::Read(_) | Action::Mismatch(_) => true,
+        };
+        is_unobserved && self.model.last_mismatch.is_none_or(|until| until < self.now)
+    }
+
+    /// Maps `state` to [`UNOBSERVED`] if no remaining operation depends on it.
+    fn canonical(&self, state: State) -> State {
+        if self.model.relevant_until[state as usize] < self.now { UNOBSERVED } else { state }
+    }
+
+    /// Canonicalizes the state that `action` writes. Operations with equal canonical actions are
+    /// interchangeable for the rest of the search.
+    fn canonical_action(&self, action: Action) -> Action {
+        match action {
+            Action::Write(to) => Action::Write(self.canonical(to)),
+            Action::Swap(from, to) => Action::Swap(from, self.canonical(to)),
+            other => other,
+        }
+    }
+
+    /// Returns the canonical state after `action`, or `None` if the current state doesn't allow it.
+    fn apply(&self, action: Action) -> Option<State> {
+        let state = self.model.apply(action, self.state)?;
+        Some(self.canonical(state))
+    }
+}
+
+/// Optional operations that have the same action.
+///
+/// Members are interchangeable once they have been invoked, so they are always used in invocation
+/// order, and a count is enough to record which ones have been linearized.
+#[derive(Debug)]
+struct Group {
+    action: Action,
+    /// Endpoint positions of the members' invocations, ascending.
+    calls: Vec<u32>,
+    /// The number of members that have been linearized.
+    used: u32,
+}
+
+impl Group {
+    /// Returns whether an unused member was invoked before endpoint `now`.
+    fn is_available(&self, now: u32) -> bool {
+        self.calls.get(self.used as usize).is_some_and(|&call| call < now)
+    }
+}
+
+/// The optional operations of a key, grouped by action.
+#[derive(Debug)]
+struct OptionalOps {
+    groups: Vec<Group>,
+    /// Whether the groups are few and small enough for [`Visited`] to compare their usage counts.
+    has_dominance: bool,
+}
+
+impl OptionalOps {
+    /// Groups the optional operations of `model` that can change an observable state.
+    fn new(model: &KeyModel) -> OptionalOps {
+        let mut calls: Vec<(Action, u32)> = model
+            .steps
+            .iter()
+            .filter(|step| {
+                step.deadline == u32::MAX && !step.unobservable && !step.action.is_pure()
+            })
+            .map(|step| (step.action, step.call))
+            .collect();
+        calls.sort_unstable();
+        let mut groups: Vec<Group> = Vec::new();
+        for (action, call) in calls {
+            match groups.last_mut().filter(|group| group.action == action) {
+                Some(group) => group.calls.push(call),
+                None => groups.push(Group { action, calls: vec![call], used: 0 }),
+            }
+        }
+        let fits_counter = |group: &Group| group.calls.len() <= usize::from(u16::MAX);
+        let has_dominance = groups.len() <= GROUPS_MAX && groups.iter().all(fits_counter);
+        OptionalOps { groups, has_dominance }
+    }
+
+    /// Marks the next member of `group` as linearized.
+    fn take(&mut self, group: u32) {
+        self.groups[group as usize].used += 1;
+    }
+
+    /// Undoes [`OptionalOps::take`].
+    fn put_back(&mut self, group: u32) {
+        self.groups[group as usize].used -= 1;
+    }
+
+    /// Returns the number of members of `group` that have been linearized.
+    fn used(&self, group: u32) -> u32 {
+        self.groups[group as usize].used
+    }
+}
+
+/// The completed operations that have not been linearized yet, as a doubly linked list of their
+/// endpoints in time order. Node `n + 1` represents endpoint `n`.
+///
+/// An operation can be linearized next if its invocation precedes the first return in the list. A
+/// removed node keeps its links, so backtracking can reinsert it in constant time, provided that
+/// nodes are reinserted in reverse order of removal (Knuth's "dancing links").
+#[derive(Debug)]
+struct PendingOps {
+    next: Vec<u32>,
+    previous: Vec<u32>,
+    /// The number of operations in the list.
+    len: u32,
+}
+
+impl PendingOps {
+    /// Creates a list of all completed operations of `model`.
+    fn new(model: &KeyModel) -> PendingOps {
+        let nodes = model.endpoints.len() + 1;
+        let (mut next, mut previous) = (vec![HEAD; nodes], vec![HEAD; nodes]);
+        let (mut last, mut len) = (HEAD, 0);
+        for (pos, endpoint) in model.endpoints.iter().enumerate() {
+            if model.steps[endpoint.step as usize].deadline == u32::MAX {
+                continue;
+            }
+            let node = pos as u32 + 1;
+            next[last as usize] = node;
+            previous[node as usize] = last;
+            last = node;
+            len += u32::from(endpoint.returns);
+        }
+        next[last as usize] = HEAD;
+        previous[HEAD as usize] = last;
+        PendingOps { next, previous, len }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Returns the endpoint that follows `endpoint`, or the first one if `endpoint` is `None`.
+    fn after(&self, endpoint: Option<u32>) -> Option<u32> {
+        self.next[endpoint.map_or(HEAD, |pos| pos + 1) as usize].checked_sub(1)
+    }
+
+    /// Unlinks the operation with the given invocation and return endpoints.
+    fn take(&mut self, call: u32, deadline: u32) {
+        for node in [call + 1, deadline + 1] {
+            let (before, after) = (self.previous[node as usize], self.next[node as usize]);
+            self.next[before as usize] = after;
+            self.previous[after as usize] = before;
+        }
+        self.len -= 1;
+    }
+
+    /// Reinserts the most recently removed operation.
+    fn put_back(&mut self, call: u32, deadline: u32) {
+        for node in [deadline + 1, call + 1] {
+            let (before, after) = (self.previous[node as usize], self.next[node as usize]);
+            self.next[before as usize] = node;
+            self.previous[after as usize] = node;
+        }
+        self.len += 1;
+    }
 }

@@ -1,77 +1,101 @@
-//! Whether the clients saw one store (*Herlihy and Wing 1990*).
+//! Checks histories for linearizability, and explains violations.
 //!
-//! A history is linearizable if its operations can be put into one order that respects which
-//! returned before which was invoked, and in which each answer is right. Keys are judged one by
-//! one: linearizability is local (*theorem 1*).
+//! A history is *linearizable* if its operations can be arranged in a sequence, called a
+//! *linearization*, such that
 //!
-//! * [`model`]: what an order can depend on. [`search`] and [`depth`]: whether there is one;
-//!   [`effort`] shares the budget between them.
-//! * [`objects`]: the same for keys that name an object which clients call.
-//! * [`shrink`], [`window`]: a small part of the history for which there is none. [`anomaly`],
-//!   [`lock`]: what contradicts its last answer. [`claim`], [`words`]: the sentence about it.
+//! 1. an operation that returned before another was invoked comes first, and
+//! 2. executing the sequence on a single copy of the data produces the recorded responses.
 //!
-//! An operation of unknown outcome may take effect at any time after its invocation, or never. A
-//! failed one did not happen.
+//! A failed operation is ignored. An operation with an unknown outcome is *optional*: it may take
+//! effect at any time after its invocation, or never. Linearizability is compositional, so each key
+//! is checked separately (Herlihy and Wing, "Linearizability: A Correctness Condition for
+//! Concurrent Objects", 1990, Theorem 1).
+//!
+//! [`decide`] returns only the verdict. [`linearizable`] adds a [`Violation`] that names the
+//! anomaly, and [`explain`] returns the full [`Counterexample`]. The problem is NP-complete, so all
+//! three take a budget, and report an unknown result if it runs out. The [crate
+//! documentation](crate) has an example.
+//!
+//! # Implementation
+//!
+//! The private modules form four layers. A module imports only from earlier rows of this table, and
+//! each one documents its own algorithm.
+//!
+//! | Layer | Module | Purpose |
+//! |---|---|---|
+//! | Basics | `limits`, `intern`, `effects` | Budgets; value ids; what one operation reads and writes |
+//! | | `model` | Reduces a key's operations to integer states and actions |
+//! | Algorithms | `zones` | Decides in O(n log n) if each observed value has one writer |
+//! | | `frontier` | Tracks all viable partial linearizations in one pass |
+//! | | `depth` | Backtracking search with memoization |
+//! | | `log_order` | Tries the order of the Raft log as a linearization |
+//! | | `objects` | Backtracking search for queues, sets and other objects |
+//! | | `solver` | Decides one key with the zone test and both searches |
+//! | Explanation | `describe` | Formats operations for messages |
+//! | | `claim` | The kinds of contradiction, and their messages |
+//! | | `subhistory` | Prefixes and windows of a history |
+//! | | `anomaly` | Finds the operations that contradict a response |
+//! | | `shrink` | Minimizes a non-linearizable history |
+//! | | `counterexample` | Assembles the report |
+//! | API | this module | Splits a history by key and combines the results |
 
 mod anomaly;
-mod appends;
 mod claim;
+mod counterexample;
 mod depth;
-mod effort;
+mod describe;
+mod effects;
 mod frontier;
 mod intern;
 mod limits;
-mod lock;
+mod log_order;
 mod model;
 mod objects;
-mod open;
-mod origin;
-mod proof;
-mod search;
 mod shrink;
-mod window;
-mod witness;
-mod words;
+mod solver;
+mod subhistory;
 mod zones;
 
 use std::collections::BTreeMap;
 
 use crate::{History, Operation, Violation};
-
-pub use claim::{Claim, Kind};
-use effort::{Budget, SearchResult, Watch};
-pub use limits::{BYTES_MAX, Limits, Method};
-use model::Model;
-pub use proof::{Explained, Placed, Proof};
-pub use words::Vocabulary;
+use limits::{Budget, Progress, SearchResult};
+use model::KeyModel;
 use zones::KeyDecision;
 
-/// The answer of [`linearizable`].
+pub use claim::{Claim, Kind};
+pub use counterexample::{Explained, Placed, Proof};
+pub use describe::Vocabulary;
+pub use limits::{BYTES_MAX, Limits, Method};
+
+/// The verdict of [`linearizable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Linearizable {
-    /// There is an order of the operations that explains every answer.
+    /// The history is linearizable.
     Yes,
-    /// There is none; a small part of the history shows it.
+    /// The history is not linearizable. The violation lists a small set of operations that proves
+    /// it.
     No(Violation),
-    /// It was not decided; says why.
+    /// The check reached a resource limit. The string names the key and the limit.
     Unknown(String),
 }
 
-/// The answer of [`decide`]: [`Linearizable`] without a proof.
+/// The verdict of [`decide`], which carries no counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// There is an order.
+    /// The history is linearizable.
     Yes,
-    /// There is none, for this key at least.
+    /// The operations on this key are not linearizable. Other keys may have violations too.
     No(Vec<u8>),
-    /// It was not decided; says why.
+    /// The check reached a resource limit. The string names the key and the limit.
     Unknown(String),
 }
 
-/// Judges a history, key by key, trying at most `configurations_max` configurations.
+/// Checks whether `history` is linearizable, exploring at most `configurations_max` search
+/// configurations.
 ///
-/// A violation on any key outweighs keys that were not decided. Of several keys, the one whose
-/// history goes wrong first is shown.
+/// A violation on one key is reported even if other keys remain undecided. If several keys have
+/// violations, the earliest one is reported.
 #[must_use]
 pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable {
     let limits = Limits::new(configurations_max);
@@ -82,19 +106,23 @@ pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable 
     }
 }
 
-/// As [`linearizable`], with all that can be shown. `watch` is called with how many events of the
-/// key that is searched are explained, of how many; if it returns false, the answer is unknown.
+/// Checks whether `history` is linearizable, and returns a detailed counterexample if it isn't.
+///
+/// During a search, `progress` is called periodically with the number of events processed on the
+/// current key and that key's total. If it returns `false`, the check stops, and the result is
+/// unknown unless a violation has already been found. Minimizing the counterexample has its own
+/// fixed budget and can't be cancelled.
 #[must_use]
 pub fn explain(
     history: &History,
     limits: Limits,
-    watch: &mut dyn FnMut(u64, u64) -> bool,
+    progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> Explained {
-    let (broken, unknown) = judge_keys(history, limits, false, watch);
+    let (failed_keys, unknown) = check_keys(history, limits, false, progress);
     let initial = history.initial.as_deref();
-    let shown = broken.iter().map(|Broken { operations, longest }| match longest {
-        Some(longest) => objects::proof(initial, operations, longest),
-        None => proof::of(&shrink::counterexample(initial, operations), operations),
+    let shown = failed_keys.iter().map(|FailedKey { operations, longest }| match longest {
+        Some(longest) => counterexample::of_object(initial, operations, longest),
+        None => counterexample::of(&shrink::counterexample(initial, operations), operations),
     });
     let first = shown.min_by_key(|proof| proof.violation.core.last().copied());
     match (first, unknown) {
@@ -104,59 +132,60 @@ pub fn explain(
     }
 }
 
-/// As [`linearizable`], but quicker, because it does not say why: the first key that is found to
-/// be broken ends it.
+/// Checks whether `history` is linearizable, without building a counterexample.
+///
+/// This is faster than [`explain`] on histories with violations, because it stops at the first key
+/// that has one.
 #[must_use]
 pub fn decide(history: &History, limits: Limits) -> Decision {
-    let (broken, unknown) = judge_keys(history, limits, true, &mut |_, _| true);
-    match (broken.first().and_then(|broken| broken.operations.first()), unknown) {
+    let (failed_keys, unknown) = check_keys(history, limits, true, &mut |_, _| true);
+    match (failed_keys.first().and_then(|failed_keys| failed_keys.operations.first()), unknown) {
         (Some(operation), _) => Decision::No(operation.op.key().to_vec()),
         (None, Some(reason)) => Decision::Unknown(reason),
         (None, None) => Decision::Yes,
     }
 }
 
-/// Whether operations on one key, in the order of their invocations, cannot be explained. What
-/// cannot be decided within `configurations_max` is no objection.
+/// Returns whether the operations on a single, initially absent key are provably not linearizable.
+///
+/// `operations` must be in invocation order. Returns `false` if the check needs more than
+/// `configurations_max` configurations.
 #[must_use]
 pub fn is_broken(operations: &[&Operation], configurations_max: u64) -> bool {
-    let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
     if objects::is_object(operations) {
-        let (answer, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
-        return answer == SearchResult::No;
+        let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
+        let (result, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
+        return result == SearchResult::No;
     }
-    match zones::of_key(None, operations, u64::MAX) {
-        KeyDecision::Yes => false,
-        KeyDecision::No(..) => true,
-        KeyDecision::Hard => {
-            let model = Model::new(None, operations, u64::MAX);
-            decide_model(&model, &mut budget, Method::Both, &mut |_, _| true) == SearchResult::No
-        }
-    }
+    solver::is_broken(None, operations, u64::MAX, configurations_max)
 }
 
-/// A key that is not linearizable.
-struct Broken<'a> {
-    /// Its operations, in the order of their invocations.
+/// A key whose operations are not linearizable.
+struct FailedKey<'a> {
+    /// The key's operations, in invocation order.
     operations: Vec<&'a Operation>,
-    /// The longest order of the calls of an object; `None` for a pair of a store.
-    longest: Option<objects::Longest>,
+    /// The longest partial linearization if the key is an object, or `None` if it holds a plain
+    /// value.
+    longest: Option<objects::LongestOrder>,
 }
 
-/// The operations of each key that is not linearizable, and why another key was not decided. With
-/// `first_only`, one operation of one key is enough.
-fn judge_keys<'a>(
+/// Checks every key. Returns the keys that have violations and, if any key remained undecided, the
+/// reason.
+///
+/// With `first_only`, it stops at the first violation and may return just one operation of that
+/// key.
+fn check_keys<'a>(
     history: &'a History,
     limits: Limits,
     first_only: bool,
-    watch: &mut Watch<'_>,
-) -> (Vec<Broken<'a>>, Option<String>) {
+    progress: &mut Progress<'_>,
+) -> (Vec<FailedKey<'a>>, Option<String>) {
     let decisions = if limits.method.has_zones() { zones::by_key(history) } else { None };
     if let (true, Some(decisions)) = (first_only, &decisions)
         && let Some(number) = decisions.iter().position(|d| matches!(d, KeyDecision::No(..)))
         && let Some(operation) = zones::first_of(history, number)
     {
-        return (vec![Broken { operations: vec![operation], longest: None }], None);
+        return (vec![FailedKey { operations: vec![operation], longest: None }], None);
     }
     let is_yes = |decision: &KeyDecision| *decision == KeyDecision::Yes;
     if decisions.as_ref().is_some_and(|decisions| decisions.iter().all(is_yes)) {
@@ -164,55 +193,62 @@ fn judge_keys<'a>(
     }
     let initial = history.initial.as_deref();
     let mut budget = Budget { configurations: limits.configurations_max, bytes: limits.bytes_max };
-    let mut broken = Vec::new();
+    let mut failed_keys = Vec::new();
     let mut unknown = None;
     for (number, operations) in by_key(history, decisions.as_deref()) {
-        let decision = decisions.as_ref().map_or(KeyDecision::Hard, |decisions| decisions[number]);
+        let decision =
+            decisions.as_ref().map_or(KeyDecision::Undecided, |decisions| decisions[number]);
         let mut longest = None;
-        let answer = match decision {
+        let result = match decision {
             _ if objects::is_object(&operations) => {
-                let (answer, order) = objects::search(initial, &operations, &mut budget, watch);
+                let (result, order) = objects::search(initial, &operations, &mut budget, progress);
                 longest = Some(order);
-                answer
+                result
             }
             KeyDecision::Yes => continue,
             KeyDecision::No(..) => SearchResult::No,
-            KeyDecision::Hard if limits.witness && witness::confirms(initial, &operations) => {
+            KeyDecision::Undecided
+                if limits.witness && log_order::confirms(initial, &operations) =>
+            {
                 continue;
             }
-            KeyDecision::Hard => {
-                let model = Model::new(initial, &operations, u64::MAX);
-                decide_model(&model, &mut budget, limits.method, watch)
+            KeyDecision::Undecided => {
+                let model = KeyModel::new(initial, &operations, u64::MAX);
+                solver::decide_model(&model, &mut budget, limits.method, progress)
             }
         };
         let key = || String::from_utf8_lossy(operations[0].op.key()).into_owned();
-        match answer {
+        match result {
             SearchResult::Yes => {}
             SearchResult::No => {
-                broken.push(Broken { operations, longest });
+                failed_keys.push(FailedKey { operations, longest });
                 if first_only {
                     break;
                 }
             }
-            SearchResult::Spent => {
+            SearchResult::OutOfBudget => {
                 let spent = limits.configurations_max;
-                unknown = Some(format!("key {}: not decided within {spent} configurations", key()));
+                unknown = Some(format!(
+                    "key {}: undecided after exploring {spent} configurations",
+                    key()
+                ));
             }
-            SearchResult::Stopped => {
-                unknown = Some(format!("key {}: not decided within the time limit", key()));
+            SearchResult::Cancelled => {
+                unknown = Some(format!("key {}: undecided at the time limit", key()));
                 break;
             }
-            SearchResult::Full | SearchResult::TooOpen => {
+            SearchResult::OutOfMemory | SearchResult::OutOfSlots => {
                 let mib = limits.bytes_max >> 20;
-                unknown = Some(format!("key {}: not decided within {mib} MiB of memory", key()));
+                unknown =
+                    Some(format!("key {}: undecided at the limit of {mib} MiB of memory", key()));
             }
         }
     }
-    (broken, unknown)
+    (failed_keys, unknown)
 }
 
-/// The operations of each key that is not decided with a yes, in the order of their invocations,
-/// with the key's number.
+/// Groups operations by key, skipping the keys that the zone test has accepted. Groups are sorted
+/// by key, and their operations by invocation. Each group comes with its index in `decisions`.
 fn by_key<'a>(
     history: &'a History,
     decisions: Option<&[KeyDecision]>,
@@ -237,19 +273,4 @@ fn by_key<'a>(
         }
     }
     keys
-}
-
-/// Decides one key by its model, first by its zones.
-fn decide_model(
-    model: &Model,
-    budget: &mut Budget,
-    method: Method,
-    watch: &mut Watch<'_>,
-) -> SearchResult {
-    let by_zones = if method.has_zones() { zones::of_model(model) } else { KeyDecision::Hard };
-    match by_zones {
-        KeyDecision::Yes => SearchResult::Yes,
-        KeyDecision::No(..) => SearchResult::No,
-        KeyDecision::Hard => effort::search(model, budget, method, watch),
-    }
 }

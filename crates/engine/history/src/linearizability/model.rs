@@ -1,133 +1,155 @@
-//! The operations on one key, reduced to what an order of them can depend on.
+//! Reduces the operations on one key to a compact model for the zone test and the searches.
 //!
-//! * Values become numbers. A value that no answer distinguishes from others becomes [`JUNK`].
-//! * An answer that fixes what was there is a [`Action::Read`], one that excludes a value is a
-//!   [`Action::Differ`]; both leave the key as it is.
-//! * Operations that did not happen are left out; so are unknown ones that no operation can notice.
-//! * Appending is a relation between the values that matter, found backwards from what was seen.
+//! Only the values that some operation reads or compares against can affect linearizability. Each
+//! of them is assigned an integer [`State`], and all other values collapse into [`UNOBSERVED`].
+//! Each operation becomes an [`Action`] on states. Failed operations and reads without a response
+//! are dropped. Time is reduced to positions in the sorted list of *endpoints*, which are the
+//! invocations and returns.
+//!
+//! | Operation | Action |
+//! |---|---|
+//! | `get` that returned `a` | `Read(a)` |
+//! | `put a` | `Write(a)` |
+//! | `put z`, where nothing reads `z` | `Write(UNOBSERVED)` |
+//! | `cas a b` that succeeded or timed out | `Swap(a, b)` |
+//! | `cas a b` that returned false | `Mismatch(a)` |
+//! | `append s` | `Append(s)` |
+//!
+//! # Appends
+//!
+//! `n` appends can produce `n!` values, but few of these are ever observed. The model therefore
+//! works backward from the observed values. If a read returned `"ab"` and some operation appends
+//! `"b"`, then `"a"` also becomes a state, with an edge from `"a"` to `"ab"`. Appending along no
+//! edge leads to [`UNOBSERVED`]. If that edge is the only way to produce `"ab"` and the only use of
+//! `"b"`, the append is rewritten as `Swap("a", "ab")`. With unique suffixes this usually
+//! eliminates every append, so the zone test applies.
+//!
+//! # Lifetimes
+//!
+//! The model also records the last endpoint at which each state matters. After that point the
+//! searches treat the state as [`UNOBSERVED`], which merges configurations that differ only in
+//! obsolete values.
 
-mod needs;
+use squall_system::{Change, Output};
 
-use squall_system::{Change, Op, Output};
-
-use super::appends::{settle_appends, trace_appends};
+use super::effects::{Content, expected_by, seen_by};
 use super::intern::Interner;
 use crate::{Operation, Outcome};
 
-/// A value of the key, as a number.
+/// The integer id of a value that the key can hold.
 pub(super) type State = u32;
 
-/// Every value that no operation ever sees or expects again.
-pub(super) const JUNK: State = 0;
+/// The state that stands for every value that no remaining operation reads or compares against.
+pub(super) const UNOBSERVED: State = 0;
 
-/// What an operation does, and what it demands.
+/// The precondition and effect of an operation on the key's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Action {
-    /// Changes nothing; the key must hold this.
+    /// Requires this state, and leaves it unchanged.
     Read(State),
-    /// Changes nothing; the key must not hold this.
-    Differ(State),
-    /// The key holds this afterwards.
+    /// Requires any state but this one, and leaves it unchanged. Models a compare-and-swap that
+    /// returned false.
+    Mismatch(State),
+    /// Sets the state unconditionally.
     Write(State),
-    /// The key must hold the first, and holds the second afterwards.
+    /// Requires the first state, and replaces it with the second.
     Swap(State, State),
-    /// Appends the suffix of this number.
+    /// Appends the suffix with this id.
     Append(u32),
 }
 
 impl Action {
-    /// Whether it changes nothing.
+    /// Returns whether the action only observes the state.
     pub(super) fn is_pure(self) -> bool {
-        matches!(self, Action::Read(_) | Action::Differ(_))
+        matches!(self, Action::Read(_) | Action::Mismatch(_))
     }
 }
 
-/// An operation.
+/// An operation, reduced to its action and its interval.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
-    /// What it does.
     pub(super) action: Action,
-    /// The place of its invocation among the endpoints.
+    /// The position of the invocation in [`KeyModel::endpoints`].
     pub(super) call: u32,
-    /// The place of its return among the endpoints; `u32::MAX` if it need not happen at all.
+    /// The position of the return in [`KeyModel::endpoints`], or `u32::MAX` if the operation is
+    /// optional.
     pub(super) deadline: u32,
-    /// Whether it need not happen, and no answer would show it.
-    pub(super) unnoticed: bool,
+    /// Whether the operation is optional and can't affect any response, so the searches may skip
+    /// it.
+    pub(super) unobservable: bool,
 }
 
-/// An end of an operation: its invocation or its return.
+/// The invocation or the return of an operation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Endpoint {
-    /// The operation: a place in [`Model::steps`].
+    /// The operation's index in [`KeyModel::steps`].
     pub(super) step: u32,
-    /// Whether it returns.
+    /// `true` for a return, `false` for an invocation.
     pub(super) returns: bool,
 }
 
-/// Everything about one key.
+/// The reduced history of one key, with lookup tables for the searches.
 #[derive(Debug, Default)]
-pub(super) struct Model {
-    /// The operations.
+pub(super) struct KeyModel {
+    /// The operations, in invocation order.
     pub(super) steps: Vec<Step>,
-    /// Invocations and returns, in order.
+    /// All invocations and returns, in time order.
     pub(super) endpoints: Vec<Endpoint>,
-    /// What the key holds at first.
     pub(super) initial: State,
-    /// For each state, the last endpoint in which it matters whether the key holds it.
-    pub(super) needed: Vec<u32>,
-    /// For each state, what appending makes of it: suffix and result.
+    /// For each state, the last endpoint at which a response can depend on it.
+    pub(super) relevant_until: Vec<u32>,
+    /// For each state, the outgoing append edges as `(suffix, result)`.
     pub(super) appended: Vec<Vec<(u32, State)>>,
-    /// For each state, the suffixes whose appending can produce it.
+    /// For each state, the suffixes of its incoming append edges.
     pub(super) made_by: Vec<Vec<u32>>,
-    /// For each suffix, the last endpoint in which it matters whether it was appended to what.
-    pub(super) suffix_needed: Vec<u32>,
-    /// The last endpoint in which an answer can depend on a value's absence.
-    pub(super) differ_until: Option<u32>,
-    /// For each state, the last endpoint in which an operation is invoked that may need it to have
-    /// been held until then, or what is made of it without a write in between.
+    /// For each suffix, the last endpoint at which a response can depend on a result of appending
+    /// it.
+    pub(super) suffix_relevant_until: Vec<u32>,
+    /// The return of the last [`Action::Mismatch`], if there is one.
+    pub(super) last_mismatch: Option<u32>,
+    /// For each state, the last invocation of an operation that may need this state, or one derived
+    /// from it through swaps and appends.
     pub(super) held_until: Vec<u32>,
-    /// For each state, the last endpoint in which an operation is invoked that needs its absence.
-    pub(super) absent_at: Vec<u32>,
-    /// For each endpoint, the first return of a write that is invoked after it.
-    pub(super) overwritten: Vec<u32>,
+    /// For each state, the last invocation of an [`Action::Mismatch`] on it.
+    pub(super) last_mismatch_call: Vec<u32>,
+    /// For each endpoint, the earliest return of any write that is invoked after it. A value that
+    /// is current at the endpoint has been overwritten by then.
+    pub(super) next_overwrite: Vec<u32>,
 }
 
-/// `None` is the absent key.
-type Content<'a> = Option<&'a [u8]>;
-
-/// The space of values, and that of suffixes.
+/// The only interner namespace that the model needs.
 const VALUES: u32 = 0;
 
-/// The values that answers distinguish, and what is appended.
+/// The ids of observed values and of appended suffixes.
 #[derive(Debug, Default)]
-pub(super) struct Values<'a> {
-    pub(super) states: Interner<'a>,
-    pub(super) suffixes: Interner<'a>,
+struct Values<'a> {
+    states: Interner<'a>,
+    suffixes: Interner<'a>,
 }
 
 impl<'a> Values<'a> {
-    pub(super) fn add(&mut self, value: Content<'a>) -> State {
+    fn add(&mut self, value: Content<'a>) -> State {
         self.states.add(VALUES, value) + 1
     }
 
     fn state(&self, value: Content<'_>) -> State {
-        self.states.find(VALUES, value).map_or(JUNK, |number| number + 1)
+        self.states.find(VALUES, value).map_or(UNOBSERVED, |number| number + 1)
     }
 
     fn suffix(&self, value: &[u8]) -> u32 {
-        self.suffixes.find(VALUES, Some(value)).expect("every suffix is known")
+        self.suffixes.find(VALUES, Some(value)).expect("every suffix was interned")
     }
 }
 
-/// What is known of an operation within a horizon.
+/// The outcome of an operation, as known at the horizon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
-    /// It says nothing and need not have happened.
+    /// There is no response, so the operation is optional.
     Open,
-    /// It happened; for a cas: it swapped.
+    /// The operation completed. For a compare-and-swap, the comparison succeeded.
     Done,
-    /// A cas that found another value.
-    Differed,
+    /// The operation is a compare-and-swap that returned false.
+    Mismatched,
 }
 
 fn answer(operation: &Operation, horizon: u64) -> Option<Status> {
@@ -135,28 +157,17 @@ fn answer(operation: &Operation, horizon: u64) -> Option<Status> {
         Outcome::Failed(_) => None,
         Outcome::Unknown(_) => Some(Status::Open),
         Outcome::Ok { .. } if operation.returned_seq > horizon => Some(Status::Open),
-        Outcome::Ok { output: Output::Swapped(false), .. } => Some(Status::Differed),
+        Outcome::Ok { output: Output::Swapped(false), .. } => Some(Status::Mismatched),
         Outcome::Ok { .. } => Some(Status::Done),
     }
 }
 
-/// What a completed read saw.
-pub(super) fn seen_by(operation: &Operation) -> Option<Content<'_>> {
-    match &operation.outcome {
-        Outcome::Ok { output: Output::Value(value), .. } => Some(value.as_deref()),
-        _ => None,
-    }
-}
-
-/// What the key must hold for an operation to change it; `None` if that does not matter.
-pub(super) fn expected_by(op: &Op) -> Option<Content<'_>> {
-    op.expect().map(|expect| expect.map(|value| &value[..]))
-}
-
-impl Model {
-    /// Reduces operations on one key, in the order of their invocations. The key holds `initial`
-    /// at first. What returned after `horizon` is taken as still open.
-    pub(super) fn new(initial: Content<'_>, operations: &[&Operation], horizon: u64) -> Model {
+impl KeyModel {
+    /// Builds the model of one key from its `initial` value and its operations in invocation order.
+    ///
+    /// The history is cut off at sequence number `horizon`: operations invoked later are ignored,
+    /// and operations that returned later are optional.
+    pub(super) fn new(initial: Content<'_>, operations: &[&Operation], horizon: u64) -> KeyModel {
         let known: Vec<(&Operation, Status)> = operations
             .iter()
             .filter(|operation| operation.invoked_seq <= horizon)
@@ -173,27 +184,27 @@ impl Model {
             }
         }
         let mut edges = trace_appends(&mut values);
-        let mut model = Model { initial: values.state(initial), ..Model::default() };
+        let mut model = KeyModel { initial: values.state(initial), ..KeyModel::default() };
         model.build_steps(&known, &values);
         let (states, suffixes) = (values.states.len() + 1, values.suffixes.len());
-        settle_appends(&mut model, &mut edges, states, suffixes);
-        model.suffix_needed = vec![0; suffixes];
-        model.build_needs(states, &edges);
-        model.build_held(&edges);
-        model.mark_unnoticed();
+        rewrite_appends(&mut model, &mut edges, states, suffixes);
+        model.suffix_relevant_until = vec![0; suffixes];
+        model.compute_lifetimes(states, &edges);
+        model.compute_hold_bounds(&edges);
+        model.mark_unobservable();
         model
     }
 
-    /// What the key holds after an operation; `None` if it cannot take effect.
+    /// Returns the state after `action`, or `None` if `state` violates its precondition.
     pub(super) fn apply(&self, action: Action, state: State) -> Option<State> {
         match action {
             Action::Read(seen) => (seen == state).then_some(state),
-            Action::Differ(other) => (other != state).then_some(state),
+            Action::Mismatch(other) => (other != state).then_some(state),
             Action::Write(to) => Some(to),
             Action::Swap(from, to) => (from == state).then_some(to),
             Action::Append(suffix) => {
                 let results = &self.appended[state as usize];
-                Some(results.iter().find(|(by, _)| *by == suffix).map_or(JUNK, |(_, to)| *to))
+                Some(results.iter().find(|(by, _)| *by == suffix).map_or(UNOBSERVED, |(_, to)| *to))
             }
         }
     }
@@ -207,13 +218,145 @@ impl Model {
             if answer != Status::Open {
                 order.push((operation.returned_seq, Endpoint { step, returns: true }));
             }
-            self.steps.push(Step { action, call: 0, deadline: u32::MAX, unnoticed: false });
+            self.steps.push(Step { action, call: 0, deadline: u32::MAX, unobservable: false });
         }
         order.sort_by_key(|(seq, endpoint)| (*seq, endpoint.returns));
         self.endpoints = order.into_iter().map(|(_, endpoint)| endpoint).collect();
-        for (place, endpoint) in self.endpoints.iter().enumerate() {
+        for (pos, endpoint) in self.endpoints.iter().enumerate() {
             let step = &mut self.steps[endpoint.step as usize];
-            *if endpoint.returns { &mut step.deadline } else { &mut step.call } = place as u32;
+            *if endpoint.returns { &mut step.deadline } else { &mut step.call } = pos as u32;
+        }
+    }
+
+    fn compute_lifetimes(&mut self, states: usize, edges: &[Edge]) {
+        self.relevant_until = vec![0; states];
+        self.appended = vec![Vec::new(); states];
+        self.made_by = vec![Vec::new(); states];
+        for &(from, suffix, to) in edges {
+            self.appended[from as usize].push((suffix, to));
+            self.made_by[to as usize].push(suffix);
+        }
+        for step in &self.steps {
+            let (state, until) = match step.action {
+                Action::Read(state) => (state, step.deadline),
+                Action::Mismatch(state) => {
+                    self.last_mismatch = self.last_mismatch.max(Some(step.deadline));
+                    (state, step.deadline)
+                }
+                Action::Swap(state, _) if step.deadline != u32::MAX => (state, step.deadline),
+                _ => continue,
+            };
+            self.relevant_until[state as usize] = self.relevant_until[state as usize].max(until);
+        }
+        self.propagate_lifetimes(edges);
+    }
+
+    /// Propagates lifetimes backward: a state matters as long as any state that an append or an
+    /// optional swap can derive from it.
+    fn propagate_lifetimes(&mut self, edges: &[Edge]) {
+        let open_swaps: Vec<(State, State)> = self
+            .steps
+            .iter()
+            .filter(|step| step.deadline == u32::MAX)
+            .filter_map(|step| match step.action {
+                Action::Swap(from, to) => Some((from, to)),
+                _ => None,
+            })
+            .collect();
+        let mut spread = true;
+        while spread {
+            spread = false;
+            let appends = edges.iter().map(|&(from, _, to)| (from, to));
+            for (from, to) in appends.chain(open_swaps.iter().copied()) {
+                let until = self.relevant_until[to as usize];
+                if to != UNOBSERVED && self.relevant_until[from as usize] < until {
+                    self.relevant_until[from as usize] = until;
+                    spread = true;
+                }
+            }
+        }
+        for &(_, suffix, to) in edges {
+            let until = &mut self.suffix_relevant_until[suffix as usize];
+            *until = (*until).max(self.relevant_until[to as usize]);
+        }
+    }
+
+    /// Computes `held_until`, `last_mismatch_call` and `next_overwrite`.
+    fn compute_hold_bounds(&mut self, edges: &[Edge]) {
+        let states = self.relevant_until.len();
+        self.held_until = vec![0; states];
+        self.last_mismatch_call = vec![0; states];
+        self.next_overwrite = vec![u32::MAX; self.endpoints.len()];
+        let mut made_of: Vec<Vec<State>> = vec![Vec::new(); states];
+        let mut appended_at = vec![0; self.suffix_relevant_until.len()];
+        for step in &self.steps {
+            let held = &mut self.held_until;
+            let mut hold = |state: State| {
+                held[state as usize] = held[state as usize].max(step.call);
+            };
+            match step.action {
+                Action::Read(state) => hold(state),
+                Action::Swap(from, to) => {
+                    hold(from);
+                    made_of[to as usize].push(from);
+                }
+                Action::Append(suffix) => appended_at[suffix as usize] = step.call,
+                Action::Mismatch(state) => {
+                    let at = &mut self.last_mismatch_call[state as usize];
+                    *at = (*at).max(step.call);
+                }
+                Action::Write(_) => {}
+            }
+        }
+        for &(from, suffix, to) in edges {
+            let held = &mut self.held_until[from as usize];
+            *held = (*held).max(appended_at[suffix as usize]);
+            made_of[to as usize].push(from);
+        }
+        self.propagate_held_until(&made_of);
+        let mut first = u32::MAX;
+        for pos in (0..self.endpoints.len()).rev() {
+            self.next_overwrite[pos] = first;
+            let endpoint = self.endpoints[pos];
+            let step = self.steps[endpoint.step as usize];
+            if !endpoint.returns && matches!(step.action, Action::Write(_)) {
+                first = first.min(step.deadline);
+            }
+        }
+    }
+
+    /// Propagates `held_until` from each state to the states that it can be derived from.
+    fn propagate_held_until(&mut self, made_of: &[Vec<State>]) {
+        let mut order: Vec<State> = (0..self.held_until.len() as State).collect();
+        order.sort_by_key(|&state| std::cmp::Reverse(self.held_until[state as usize]));
+        let mut visited = vec![false; order.len()];
+        let mut work = Vec::new();
+        for state in order {
+            let until = self.held_until[state as usize];
+            work.push(state);
+            while let Some(state) = work.pop() {
+                if state == UNOBSERVED || std::mem::replace(&mut visited[state as usize], true) {
+                    continue;
+                }
+                self.held_until[state as usize] = until;
+                work.extend(&made_of[state as usize]);
+            }
+        }
+    }
+
+    /// Marks the optional operations that can't affect any response. If the history contains a
+    /// mismatch, none qualify, because any write might be what caused it.
+    fn mark_unobservable(&mut self) {
+        if self.last_mismatch.is_some() {
+            return;
+        }
+        for step in &mut self.steps {
+            step.unobservable = step.deadline == u32::MAX
+                && match step.action {
+                    Action::Read(_) | Action::Mismatch(_) => true,
+                    Action::Write(to) | Action::Swap(_, to) => to == UNOBSERVED,
+                    Action::Append(suffix) => self.suffix_relevant_until[suffix as usize] == 0,
+                };
         }
     }
 }
@@ -230,9 +373,150 @@ fn action(operation: &Operation, answer: Status, values: &Values<'_>) -> Option<
     };
     let Some(from) = expected else { return Some(Action::Write(values.state(to))) };
     match answer {
-        Status::Differed => Some(Action::Differ(values.state(from))),
+        Status::Mismatched => Some(Action::Mismatch(values.state(from))),
         Status::Done if from == to => Some(Action::Read(values.state(from))),
         Status::Open if from == to => None,
         _ => Some(Action::Swap(values.state(from), values.state(to))),
     }
+}
+
+/// An append transition, as `(state before, suffix, state after)`.
+type Edge = (State, u32, State);
+
+/// Finds the append edges by stripping known suffixes from observed values, and interns the
+/// resulting prefixes as further states. Edges with the longest results come first.
+fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
+    let count = values.suffixes.len() as u32;
+    let mut lengths: Vec<usize> =
+        (0..count).map(|suffix| values.suffixes.get(suffix).map_or(0, <[u8]>::len)).collect();
+    lengths.sort_unstable();
+    lengths.dedup();
+    let mut edges = Vec::new();
+    let mut pos = 0;
+    while !lengths.is_empty() && pos < values.states.len() {
+        let result = pos as State + 1;
+        let seen = values.states.get(pos as u32);
+        pos += 1;
+        let Some(bytes) = seen else { continue };
+        for &length in lengths.iter().take_while(|&&length| length <= bytes.len()) {
+            let (front, back) = bytes.split_at(bytes.len() - length);
+            let Some(suffix) = values.suffixes.find(0, Some(back)) else { continue };
+            edges.push((values.add(Some(front)), suffix, result));
+            if front.is_empty() {
+                edges.push((values.add(None), suffix, result));
+            }
+        }
+    }
+    edges.sort_by_key(|&(from, suffix, to)| {
+        let length = values.states.get(to - 1).map_or(0, <[u8]>::len);
+        (std::cmp::Reverse(length), to, from, suffix)
+    });
+    edges
+}
+
+/// The ways in which a state can be reached.
+#[derive(Clone, Debug, Default)]
+struct Origin {
+    /// The number of writes and swaps that produce the state, plus one if it is the initial state.
+    direct: u32,
+    /// Indexes of the append edges that lead to the state.
+    edges: Vec<u32>,
+}
+
+/// Removes unreachable edges, and rewrites the appends that have only one possible effect:
+///
+/// * An append without any edge becomes a write of [`UNOBSERVED`].
+/// * An append becomes a swap if its suffix is unique and has a single edge, and that edge is the
+///   only way to reach a state that the key must have held.
+fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, suffixes: usize) {
+    if suffixes == 0 {
+        return;
+    }
+    let origins = drop_unreachable(model, edges, states);
+    let mut asked = vec![0u32; suffixes];
+    let mut edge_count = vec![0u32; suffixes];
+    let mut edge_of = vec![0u32; suffixes];
+    for step in &model.steps {
+        if let Action::Append(suffix) = step.action {
+            asked[suffix as usize] += 1;
+        }
+    }
+    for (pos, &(_, suffix, _)) in edges.iter().enumerate() {
+        edge_count[suffix as usize] += 1;
+        edge_of[suffix as usize] = pos as u32;
+    }
+    let seen = required_states(model, edges, &origins);
+    let is_rewritable = |suffix: u32| {
+        let to = edges.get(edge_of[suffix as usize] as usize).map_or(UNOBSERVED, |edge| edge.2);
+        let origin = &origins[to as usize];
+        asked[suffix as usize] == 1
+            && edge_count[suffix as usize] == 1
+            && origin.direct == 0
+            && origin.edges.len() == 1
+            && seen[to as usize]
+    };
+    for step in &mut model.steps {
+        let Action::Append(suffix) = step.action else { continue };
+        if edge_count[suffix as usize] == 0 {
+            step.action = Action::Write(UNOBSERVED);
+        } else if is_rewritable(suffix) {
+            let (from, _, to) = edges[edge_of[suffix as usize] as usize];
+            step.action = if from == to { Action::Read(from) } else { Action::Swap(from, to) };
+        }
+    }
+    let settled: Vec<bool> = (0..suffixes as u32).map(is_rewritable).collect();
+    edges.retain(|&(_, suffix, _)| !settled[suffix as usize]);
+}
+
+/// Removes the edges whose source state is unreachable, and returns the origins of every state.
+fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin> {
+    let mut origins = vec![Origin::default(); states];
+    origins[model.initial as usize].direct += 1;
+    for step in &model.steps {
+        if let Action::Write(to) | Action::Swap(_, to) = step.action {
+            origins[to as usize].direct += 1;
+        }
+    }
+    let mut leaving: Vec<Vec<State>> = vec![Vec::new(); states];
+    for &(from, _, to) in &*edges {
+        leaving[from as usize].push(to);
+    }
+    let mut alive: Vec<bool> = origins.iter().map(|origin| origin.direct > 0).collect();
+    let mut work: Vec<State> = (0..states as State).filter(|&s| alive[s as usize]).collect();
+    while let Some(state) = work.pop() {
+        for &to in &leaving[state as usize] {
+            if !std::mem::replace(&mut alive[to as usize], true) {
+                work.push(to);
+            }
+        }
+    }
+    edges.retain(|&(from, _, _)| alive[from as usize]);
+    for (pos, &(_, _, to)) in edges.iter().enumerate() {
+        origins[to as usize].edges.push(pos as u32);
+    }
+    origins
+}
+
+/// Marks the states that the key must have held: those that completed operations observed or
+/// swapped, and those on the only path to such a state.
+fn required_states(model: &KeyModel, edges: &[Edge], origins: &[Origin]) -> Vec<bool> {
+    let mut seen = vec![false; origins.len()];
+    let mut work: Vec<State> = Vec::new();
+    for step in &model.steps {
+        match step.action {
+            Action::Read(state) => work.push(state),
+            Action::Swap(from, to) if step.deadline != u32::MAX => work.extend([from, to]),
+            _ => {}
+        }
+    }
+    while let Some(state) = work.pop() {
+        if std::mem::replace(&mut seen[state as usize], true) {
+            continue;
+        }
+        let origin = &origins[state as usize];
+        if let (0, [edge]) = (origin.direct, origin.edges.as_slice()) {
+            work.push(edges[*edge as usize].0);
+        }
+    }
+    seen
 }

@@ -1,171 +1,132 @@
-//! A small part of a history that is still not linearizable.
+//! Minimizes a non-linearizable history of one key.
 //!
-//! Only what cannot be missed may be left out: operations that change nothing, and writes of which
-//! no operation that remains can have seen the value, because no operation saw it at all, or
-//! because another write had hidden it for good before. Then the rest of a linearizable history is
-//! linearizable too, and a part that is not convicts the whole.
+//! Operations can't be removed arbitrarily. Without its write, a correct read looks like a
+//! violation, and the result would prove nothing about the original history. The shrinker therefore
+//! removes only
+//!
+//! * operations that don't change the value, and
+//! * writes that no remaining operation can have observed, either because none saw that value or
+//!   because it had definitely been overwritten by then.
+//!
+//! These removals keep a linearizable history linearizable. So if the result is not linearizable,
+//! neither is the original.
+//!
+//! Shrinking has four stages:
+//!
+//! 1. Binary search finds the shortest prefix that is not linearizable.
+//! 2. A guess tries the last response, one other operation, and the writes that the two depend on.
+//!    If no guess works, the conflict that the zone test found is used.
+//! 3. Delta debugging removes chunks of operations, halving the chunk size down to one (Zeller and
+//!    Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
+//! 4. If the result is still large, a window at the end of the prefix is minimized as an
+//!    alternative.
+//!
+//! For example, `put 3; get 3; put 7; get 3; get 7; put 8` is first cut off after the second
+//! `get 3`. The first `get 3` is then removed. `put 3` has to stay, because the remaining read
+//! observed it, which leaves `put 3; put 7; get 3`.
 
-mod answers;
+use std::collections::{BTreeMap, BTreeSet};
 
-use std::collections::BTreeSet;
-
-use squall_system::{Change, Value};
+use squall_system::{Change, Output};
 
 use super::claim::Claim;
-use super::effort::{Budget, SearchResult};
-use super::model::Model;
-use super::zones::{self, KeyDecision};
-use super::{BYTES_MAX, Method, anomaly, decide_model, window};
+use super::effects::{contains, expected_by, made};
+use super::subhistory::{self, Subhistory};
+use super::{anomaly, zones};
 use crate::{Operation, Outcome};
-use answers::{Answers, Observation, noticed_by};
 
-/// What one look may cost, in configurations; one that costs more keeps what it tried to leave out.
-const LOOK_MAX: u64 = 4_000_000;
-/// How many operations may be looked at, all looks together.
-const LOOKED_AT_MAX: usize = 2_000_000;
-/// A part that is larger is no quick guess any more.
+/// Limits the total size of all candidates that shrinking checks, in operations.
+const SHRINK_BUDGET: usize = 2_000_000;
+
+/// The maximum number of operations in a guessed counterexample.
 const GUESS_MAX: usize = 12;
-/// For a part that is not larger, nothing looks for a better one.
+
+/// A counterexample of at most this size is accepted without trying a window.
 const SMALL: usize = 4;
 
-/// A part of a history of one key.
-#[derive(Clone, Debug)]
-pub(super) struct Part<'a> {
-    /// The operations, in the order of their invocations.
-    pub(super) operations: Vec<&'a Operation>,
-    /// What returned later counts as still open.
-    pub(super) horizon: u64,
-    /// What the key holds at first.
-    pub(super) initial: Option<&'a [u8]>,
-    /// If this is a window, it begins after this place, whatever the key holds there; 0 for a
-    /// part that begins with the history.
-    pub(super) start: u64,
-}
+/// With more distinct observed values than this, appends are kept without searching the values for
+/// their suffixes.
+const DISTINCT_VALUES_MAX: usize = 200;
 
-impl<'a> Part<'a> {
-    /// The operation whose answer completes the part.
-    pub(super) fn last(&self) -> &'a Operation {
-        let returned = self.operations.iter().filter(|o| o.returned_seq <= self.horizon);
-        returned
-            .filter(|o| matches!(o.outcome, Outcome::Ok { .. }))
-            .max_by_key(|o| o.returned_seq)
-            .expect("a history without answers is linearizable")
-    }
-
-    /// Whether the operation is in it.
-    pub(super) fn contains(&self, operation: &Operation) -> bool {
-        self.operations.iter().any(|other| other.id == operation.id)
-    }
-
-    /// Leaves out what can be left out of some operations, if the rest still cannot be explained.
-    fn leave_out(&mut self, places: &[usize]) -> bool {
-        let smaller = without(self, places);
-        let is_shorter = smaller.operations.len() < self.operations.len();
-        let leaves_out = is_shorter && smaller.is_broken();
-        if leaves_out {
-            *self = smaller;
-        }
-        leaves_out
-    }
-
-    /// Whether it cannot be explained.
-    pub(super) fn is_broken(&self) -> bool {
-        if self.start == 0 {
-            return is_broken(self.initial, &self.operations, self.horizon);
-        }
-        let operations = window::operations(self);
-        let Some(beginnings) = window::beginnings(&operations) else { return false };
-        let operations: Vec<&Operation> = operations.iter().collect();
-        let is_broken_from =
-            |initial: &Option<Value>| is_broken(initial.as_deref(), &operations, self.horizon);
-        beginnings.iter().all(is_broken_from)
-    }
-}
-
-fn is_broken(initial: Option<&[u8]>, operations: &[&Operation], horizon: u64) -> bool {
-    match zones::of_key(initial, operations, horizon) {
-        KeyDecision::Yes => false,
-        KeyDecision::No(..) => true,
-        KeyDecision::Hard => {
-            let model = Model::new(initial, operations, horizon);
-            let mut budget = Budget { configurations: LOOK_MAX, bytes: BYTES_MAX };
-            decide_model(&model, &mut budget, Method::Both, &mut |_, _| true) == SearchResult::No
-        }
-    }
-}
-
-/// The smallest part that can be found. `operations` are not linearizable, and in order.
+/// Returns a small non-linearizable subhistory of `operations`, which must be non-linearizable and
+/// in invocation order.
 pub(super) fn counterexample<'a>(
     initial: Option<&'a [u8]>,
     operations: &[&'a Operation],
-) -> Part<'a> {
-    let mut part = Part { operations: operations.to_vec(), horizon: u64::MAX, initial, start: 0 };
-    cut_the_end(&mut part);
+) -> Subhistory<'a> {
+    let mut part =
+        Subhistory { operations: operations.to_vec(), horizon: u64::MAX, initial, start: 0 };
+    truncate_to_first_failure(&mut part);
     let whole = part.clone();
     if let Some(guess) = guess(&part) {
         part = guess;
     } else if let Some(operations) = zones::conflict(initial, &part.operations, part.horizon) {
-        let smaller = Part { operations, ..part.clone() };
+        let smaller = Subhistory { operations, ..part.clone() };
         if smaller.is_broken() {
             part = smaller;
         }
     }
-    leave_out(&mut part);
+    minimize(&mut part);
     if part.operations.len() > SMALL
-        && let Some(mut window) = window::narrow(&whole)
+        && let Some(mut window) = subhistory::shortest_window(&whole)
     {
-        leave_out(&mut window);
-        let kind = |part: &Part<'a>| anomaly::claim(part, operations).kind();
+        minimize(&mut window);
+        let kind = |part: &Subhistory<'a>| anomaly::claim(part, operations).kind();
         let is_smaller = window.operations.len() < part.operations.len();
         if is_smaller && (part.operations.len() > GUESS_MAX || kind(&window) == kind(&part)) {
             part = window;
         }
     }
-    around(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
+    with_witnesses(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
 }
 
-/// A part that shows the same with the operations that the sentence about it names, if some of
-/// them are not in it.
-fn around<'a>(part: &Part<'a>, claim: &Claim, operations: &[&'a Operation]) -> Option<Part<'a>> {
-    let holds_all = |part: &Part<'_>| {
+/// Looks for an equivalent counterexample that contains all witnesses of `claim`. Returns `None` if
+/// `part` already contains them or none is found.
+fn with_witnesses<'a>(
+    part: &Subhistory<'a>,
+    claim: &Claim,
+    operations: &[&'a Operation],
+) -> Option<Subhistory<'a>> {
+    let holds_all = |part: &Subhistory<'_>| {
         let mut witnesses = claim.witnesses().into_iter();
         witnesses.all(|o| matches!(o.outcome, Outcome::Failed(_)) || part.contains(o))
     };
     if holds_all(part) {
         return None;
     }
-    let mut whole = Part { operations: operations.to_vec(), start: 0, ..*part };
+    let mut whole = Subhistory { operations: operations.to_vec(), start: 0, ..*part };
     whole.operations.retain(|operation| operation.invoked_seq <= part.horizon);
     let witnesses = claim.witnesses();
     let named = |o: &&&Operation| witnesses.iter().any(|witness| witness.id == o.id);
     let seed = whole.operations.iter().filter(named).copied().chain([part.last()]).collect();
-    let around = noticed_together(&whole, seed)?;
-    let mut other = Part { operations: around, ..whole };
+    let with_witnesses = with_dependencies(&whole, seed)?;
+    let mut other = Subhistory { operations: with_witnesses, ..whole };
     if !other.is_broken() {
         return None;
     }
-    leave_out(&mut other);
+    minimize(&mut other);
     let is_same = anomaly::claim(&other, operations).kind() == claim.kind();
     (is_same && holds_all(&other)).then_some(other)
 }
 
-/// Leaves out what can be left out, half of it first, then less and less.
-fn leave_out(part: &mut Part<'_>) {
-    let mut looked_at = 0;
+/// Removes operations by delta debugging, until no single one can be removed or the budget runs
+/// out.
+fn minimize(part: &mut Subhistory<'_>) {
+    let mut work_done = 0;
     let mut chunk = part.operations.len().div_ceil(2);
-    while chunk > 0 && looked_at < LOOKED_AT_MAX {
+    while chunk > 0 && work_done < SHRINK_BUDGET {
         let mut shrunk = false;
         let mut end = part.operations.len();
-        while end > 0 && looked_at < LOOKED_AT_MAX {
+        while end > 0 && work_done < SHRINK_BUDGET {
             let start = end.saturating_sub(chunk);
-            looked_at += part.operations.len();
-            let places: Vec<usize> = (start..end).collect();
-            if part.leave_out(&places) {
+            work_done += part.operations.len();
+            let positions: Vec<usize> = (start..end).collect();
+            if try_remove(part, &positions) {
                 shrunk = true;
             } else if chunk == 1 {
-                looked_at += part.operations.len();
-                let places = with_what_rests_on(part, start);
-                shrunk |= places.len() > 1 && part.leave_out(&places);
+                work_done += part.operations.len();
+                let positions = with_dependents(part, start);
+                shrunk |= positions.len() > 1 && try_remove(part, &positions);
             }
             end = start.min(part.operations.len());
         }
@@ -176,15 +137,16 @@ fn leave_out(part: &mut Part<'_>) {
     }
 }
 
-/// Guesses a small part: the last answer, one operation more, and all that they may have noticed.
-fn guess<'a>(part: &Part<'a>) -> Option<Part<'a>> {
+/// Tries small candidates that consist of the last response, one other operation, and the writes
+/// that these depend on.
+fn guess<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
     let last = part.operations.iter().find(|o| o.returned_seq == part.horizon)?;
     let suspects = part.operations.iter().rev().filter(|o| o.id != last.id);
-    let suspects_max = LOOKED_AT_MAX * 4 / part.operations.len();
+    let suspects_max = SHRINK_BUDGET * 4 / part.operations.len();
     for suspect in suspects.take(suspects_max) {
         let seed = vec![*last, *suspect];
-        let Some(operations) = noticed_together(part, seed) else { continue };
-        let guess = Part { operations, ..*part };
+        let Some(operations) = with_dependencies(part, seed) else { continue };
+        let guess = Subhistory { operations, ..*part };
         if guess.is_broken() {
             return Some(guess);
         }
@@ -192,17 +154,18 @@ fn guess<'a>(part: &Part<'a>) -> Option<Part<'a>> {
     None
 }
 
-/// Adds what the chosen may have noticed; `None` if that is too much for a guess.
-fn noticed_together<'a>(
-    part: &Part<'a>,
+/// Extends `chosen` with every write that its operations may have observed, transitively. Returns
+/// `None` if the result exceeds [`GUESS_MAX`].
+fn with_dependencies<'a>(
+    part: &Subhistory<'a>,
     mut chosen: Vec<&'a Operation>,
 ) -> Option<Vec<&'a Operation>> {
     loop {
-        let answers = Answers::of(&chosen, part.horizon);
+        let observations = Observations::of(&chosen, part.horizon);
         let size = chosen.len();
         for &operation in &part.operations {
             let is_new = || chosen.iter().all(|other| other.id != operation.id);
-            if answers.may_depend_on(operation) && is_new() {
+            if observations.may_depend_on(operation) && is_new() {
                 chosen.push(operation);
                 if chosen.len() > GUESS_MAX {
                     return None;
@@ -216,8 +179,8 @@ fn noticed_together<'a>(
     }
 }
 
-/// Ends the part with the first return that cannot be explained.
-fn cut_the_end(part: &mut Part<'_>) {
+/// Truncates `part` to its shortest prefix that is provably not linearizable.
+fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX).collect();
     returns.sort_unstable();
@@ -225,7 +188,7 @@ fn cut_the_end(part: &mut Part<'_>) {
     while low < high {
         let middle = usize::midpoint(low, high);
         let earlier =
-            Part { operations: part.operations.clone(), horizon: returns[middle], ..*part };
+            Subhistory { operations: part.operations.clone(), horizon: returns[middle], ..*part };
         if earlier.is_broken() {
             high = middle;
         } else {
@@ -238,19 +201,20 @@ fn cut_the_end(part: &mut Part<'_>) {
     }
 }
 
-/// An operation, and all that noticed what it made, and so on.
-fn with_what_rests_on(part: &Part<'_>, place: usize) -> Vec<usize> {
-    let mut chosen: BTreeSet<usize> = [place].into();
-    let mut left = vec![place];
-    while let Some(place) = left.pop() {
-        let Change::Set(made) = part.operations[place].op.change() else { continue };
+/// Returns `pos` together with the positions of all operations that observed its value,
+/// transitively.
+fn with_dependents(part: &Subhistory<'_>, pos: usize) -> Vec<usize> {
+    let mut chosen: BTreeSet<usize> = [pos].into();
+    let mut left = vec![pos];
+    while let Some(pos) = left.pop() {
+        let Change::Set(made) = part.operations[pos].op.change() else { continue };
         let made = made.map(|value| &value[..]);
         for (other, operation) in part.operations.iter().enumerate() {
-            let is_noticed = matches!(
-                noticed_by(operation, part.horizon),
+            let observes = matches!(
+                observation(operation, part.horizon),
                 Observation::Value(value) if value == made
             );
-            if is_noticed && chosen.insert(other) {
+            if observes && chosen.insert(other) {
                 left.push(other);
             }
         }
@@ -258,33 +222,196 @@ fn with_what_rests_on(part: &Part<'_>, place: usize) -> Vec<usize> {
     chosen.into_iter().collect()
 }
 
-/// The part without what may be left out of some of its operations.
-fn without<'a>(part: &Part<'a>, places: &[usize]) -> Part<'a> {
-    let is_chosen = |place: &usize| places.binary_search(place).is_ok();
-    let (left_out, stay): (Vec<usize>, Vec<usize>) =
-        (0..part.operations.len()).partition(is_chosen);
-    let at = |places: Vec<usize>| places.into_iter().map(|place| part.operations[place]).collect();
-    let mut left_out: Vec<&Operation> = at(left_out);
+/// Returns `part` without the operations at `positions`, except for those that a remaining response
+/// may depend on.
+fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
+    let is_chosen = |pos: &usize| positions.binary_search(pos).is_ok();
+    let (removed, stay): (Vec<usize>, Vec<usize>) = (0..part.operations.len()).partition(is_chosen);
+    let at =
+        |positions: Vec<usize>| positions.into_iter().map(|pos| part.operations[pos]).collect();
+    let mut removed: Vec<&Operation> = at(removed);
     let mut operations: Vec<&Operation> = at(stay);
     loop {
-        let answers = Answers::of(&operations, part.horizon);
-        let before = left_out.len();
-        left_out.retain(|operation| {
-            let stays = answers.may_depend_on(operation);
+        let observations = Observations::of(&operations, part.horizon);
+        let before = removed.len();
+        removed.retain(|operation| {
+            let stays = observations.may_depend_on(operation);
             if stays {
                 operations.push(operation);
             }
             !stays
         });
-        if left_out.len() == before {
+        if removed.len() == before {
             break;
         }
     }
     operations.sort_by_key(|operation| operation.invoked_seq);
-    Part { operations, ..*part }
+    Subhistory { operations, ..*part }
 }
 
-/// Whether `whole` has `part` in it.
-pub(super) fn contains(whole: &[u8], part: &[u8]) -> bool {
-    part.is_empty() || whole.windows(part.len()).any(|window| window == part)
+/// A summary of what a set of operations observed, used to decide which other operations can be
+/// removed safely.
+struct Observations<'a> {
+    /// Each value that was read or expected, with the earliest invocation of an operation that did
+    /// so.
+    values: BTreeMap<Option<&'a [u8]>, u64>,
+    /// Whether a compare-and-swap returned false. Any write may have caused that.
+    has_mismatch: bool,
+    /// Whether the set contains an append, so that a write may be observed as the prefix of a
+    /// value.
+    appends: bool,
+    /// The values that the operations write.
+    written: BTreeSet<Option<&'a [u8]>>,
+    overwrites: Overwrites<'a>,
+}
+
+impl<'a> Observations<'a> {
+    fn of(operations: &[&'a Operation], horizon: u64) -> Self {
+        let mut observations = Observations {
+            values: BTreeMap::new(),
+            has_mismatch: false,
+            appends: false,
+            written: BTreeSet::new(),
+            overwrites: Overwrites::of(operations, horizon),
+        };
+        for operation in operations {
+            match operation.op.change() {
+                Change::Keep => {}
+                Change::Append(_) => observations.appends = true,
+                Change::Set(value) => {
+                    observations.written.insert(value.map(|value| &value[..]));
+                }
+            }
+            match observation(operation, horizon) {
+                Observation::Nothing => {}
+                Observation::Mismatch => observations.has_mismatch = true,
+                Observation::Value(value) => {
+                    let first = observations.values.entry(value).or_insert(u64::MAX);
+                    *first = (*first).min(operation.invoked_seq);
+                }
+            }
+        }
+        observations
+    }
+
+    /// Returns whether an observer of `value` may have got it from `write`. That is ruled out only
+    /// if the set has another writer of `value`, and `write` was overwritten before the first
+    /// observer was invoked.
+    fn may_have_seen(&self, value: Option<&[u8]>, write: &Operation) -> bool {
+        let Some(&first) = self.values.get(&value) else { return false };
+        !self.written.contains(&value) || !self.overwrites.hides(write.returned_seq, value, first)
+    }
+
+    /// Returns whether removing `operation` could turn a correct response into an incorrect one.
+    fn may_depend_on(&self, operation: &Operation) -> bool {
+        if is_without_effect(operation) {
+            return false;
+        }
+        if self.has_mismatch {
+            return true;
+        }
+        match operation.op.change() {
+            Change::Keep => false,
+            Change::Append(end) => {
+                let shows = |seen: &Option<&[u8]>| seen.is_some_and(|seen| contains(seen, end));
+                self.values.len() > DISTINCT_VALUES_MAX || self.values.keys().any(shows)
+            }
+            Change::Set(None) if self.appends => !self.values.is_empty(),
+            Change::Set(Some(value)) if self.appends => {
+                let longer = self.values.range(Some(value.as_ref())..).next();
+                longer.is_some_and(|(seen, _)| seen.is_some_and(|seen| seen.starts_with(value)))
+            }
+            Change::Set(value) => self.may_have_seen(value.map(|value| &value[..]), operation),
+        }
+    }
+}
+
+/// A write's invocation sequence number plus one (zero for no write), and its value.
+type LatestWrite<'a> = (u64, Option<&'a [u8]>);
+
+/// An index of completed unconditional writes, sorted by return.
+///
+/// For each return, it stores the two most recently invoked writes of different values that have
+/// completed by then. Whichever value a query asks about, at least one of the two differs from it.
+struct Overwrites<'a> {
+    returns: Vec<u64>,
+    latest: Vec<[LatestWrite<'a>; 2]>,
+}
+
+impl<'a> Overwrites<'a> {
+    fn of(operations: &[&'a Operation], horizon: u64) -> Self {
+        let mut writes: Vec<(u64, u64, Option<&[u8]>)> = operations
+            .iter()
+            .filter(|o| matches!(o.outcome, Outcome::Ok { .. }) && o.returned_seq <= horizon)
+            .filter(|o| o.op.expect().is_none())
+            .filter_map(|o| Some((o.returned_seq, o.invoked_seq + 1, made(o)?)))
+            .collect();
+        writes.sort_unstable();
+        let mut overwrites = Overwrites { returns: Vec::new(), latest: Vec::new() };
+        let mut latest = [(0, None); 2];
+        for (returned, call, value) in writes {
+            if value == latest[0].1 {
+                latest[0].0 = call.max(latest[0].0);
+            } else if call > latest[0].0 {
+                latest = [(call, value), latest[0]];
+            } else if call > latest[1].0 {
+                latest[1] = (call, value);
+            }
+            overwrites.returns.push(returned);
+            overwrites.latest.push(latest);
+        }
+        overwrites
+    }
+
+    /// Returns whether a write of something other than `value` was invoked after `returned` and
+    /// completed before `before`.
+    fn hides(&self, returned: u64, value: Option<&[u8]>, before: u64) -> bool {
+        let pos = self.returns.partition_point(|&other| other < before);
+        let Some(latest) = pos.checked_sub(1).map(|pos| self.latest[pos]) else {
+            return false;
+        };
+        latest.iter().any(|&(call, other)| call > 0 && other != value && call - 1 > returned)
+    }
+}
+
+/// Returns whether the operation definitely left the key unchanged.
+fn is_without_effect(operation: &Operation) -> bool {
+    operation.op.is_read()
+        || matches!(
+            &operation.outcome,
+            Outcome::Failed(_) | Outcome::Ok { output: Output::Swapped(false), .. }
+        )
+}
+
+/// The information that an operation reveals about the key's value.
+enum Observation<'a> {
+    Nothing,
+    /// The key differed from an expected value.
+    Mismatch,
+    Value(Option<&'a [u8]>),
+}
+
+/// Returns what `operation` observed, or may have observed, up to `horizon`.
+fn observation(operation: &Operation, horizon: u64) -> Observation<'_> {
+    let has_returned = operation.returned_seq <= horizon;
+    match &operation.outcome {
+        Outcome::Failed(_) => Observation::Nothing,
+        Outcome::Ok { output: Output::Value(seen), .. } if has_returned => {
+            Observation::Value(seen.as_deref())
+        }
+        Outcome::Ok { output: Output::Swapped(false), .. } if has_returned => Observation::Mismatch,
+        _ => expected_by(&operation.op).map_or(Observation::Nothing, Observation::Value),
+    }
+}
+
+/// Removes those of the operations at `positions` that can be removed safely, provided that the
+/// rest is still not linearizable. Returns whether anything was removed.
+fn try_remove(part: &mut Subhistory<'_>, positions: &[usize]) -> bool {
+    let smaller = without(part, positions);
+    let is_shorter = smaller.operations.len() < part.operations.len();
+    let is_removable = is_shorter && smaller.is_broken();
+    if is_removable {
+        *part = smaller;
+    }
+    is_removable
 }

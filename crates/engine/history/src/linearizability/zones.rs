@@ -1,92 +1,119 @@
-//! The fast path: where every value that was seen has one writer, sorting decides
-//! (*Gibbons and Korach 1997; zones after Golab, Li and Shah 2011*).
+//! The zone test, which decides linearizability in O(n log n) time if every observed value has a
+//! single writer.
 //!
-//! A write and all that saw its value are a *cluster*: no other operation may come between them. A
-//! swap ties its own cluster to the one that it took; what is tied is a *block*, in a fixed order.
-//! The zone of a block lies between the first return and the last call in it. If the first return
-//! comes first, the zone is *forward*: the block fills it. Otherwise it is *backward*: every
-//! operation is open throughout, and one moment of it is enough.
+//! In that case each read identifies its write, and no search is needed (Gibbons and Korach,
+//! "Testing Shared Memories", 1997). The terminology follows Golab, Li and Shah, "Analyzing
+//! Consistency Properties for Fun and Profit", 2011.
 //!
-//! There is an order if and only if
+//! A *cluster* is a write together with the reads of its value. In a linearization, a cluster is
+//! contiguous and starts with the write. A successful compare-and-swap must directly follow the
+//! cluster of the value that it replaced, so it chains two clusters. A maximal chain is a *block*.
 //!
-//! * no operation saw a value before its write was called, or saw one that no operation wrote;
-//! * within a block, no operation returned before one that comes earlier was called;
-//! * no two forward zones overlap, and no backward zone lies within a forward one.
+//! The *zone* of a block is the interval between its earliest return and its latest invocation. If
+//! the return comes first, the zone is *forward*, and the block occupies all of it. Otherwise the
+//! zone is *backward*: all operations of the block are open throughout, so the block can be
+//! linearized at any single point in it.
 //!
-//! A write of unknown outcome counts if an operation saw it. One that saw a value differ (a cas
-//! that did not swap) is content if it was called before that value was written, or returned after
-//! another forward zone had begun after it; it is wrong within the value's own zone. Anything else
-//! is [`KeyDecision::Hard`], as are values with several writers that an operation saw.
+//! A linearization exists if and only if
+//!
+//! 1. every observed value was written, and no read returned before its write was invoked;
+//! 2. swaps form simple chains, in which no operation returned before one in an earlier cluster was
+//!    invoked; and
+//! 3. no two forward zones overlap, and no backward zone lies inside a forward zone.
+//!
+//! # Example
+//!
+//! ```text
+//! time    1     2     3     4     5     6
+//!         |put a|     |put b|     |get a|
+//! zone a        [-----------------]         forward
+//! zone b              [-----]               backward
+//! ```
+//!
+//! The key must hold `a` from time 2 to time 5, but `put b` must take effect between 3 and 4.
+//! Condition 3 fails, so the read is stale.
+//!
+//! # Extensions
+//!
+//! An optional write counts only if its value was observed. A compare-and-swap that returned false
+//! is satisfied if it was invoked before the write of its expected value, or if it returned after a
+//! later forward zone had begun. It is a violation if it lies inside the forward zone of its
+//! expected value. In other cases, and for keys with appends or with several writers of an observed
+//! value, the result is [`KeyDecision::Undecided`].
 
-mod blocks;
-mod stream;
+use squall_system::{Change, Op, Output};
 
-pub(super) use stream::{by_key, conflict, first_of, of_key};
+use super::effects::{expected_by, seen_by};
+use super::intern::Interner;
+use super::model::{Action, KeyModel, UNOBSERVED};
+use crate::{History, Operation, Outcome};
 
-use super::model::{Action, JUNK, Model};
-
-/// No cluster, no block.
+/// Marks the absence of a cluster or block.
 const NONE: u32 = u32::MAX;
 
-/// A moment that never comes. The first moment of a history is 1; what was there at first was
-/// there at 0.
+/// The time of an event that never happens. Real events have times from 1, and the initial value is
+/// written at time 0.
 const NEVER: u64 = u64::MAX;
 
-/// What is known of one key.
+/// The interner namespace for keys. The values of key `n` use namespace `n + 1`.
+const KEYS: u32 = 0;
+
+/// The zone test's result for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyDecision {
-    /// There is an order.
+    /// The key is linearizable.
     Yes,
-    /// There is none, because of these two clusters, which may be one.
+    /// The key is not linearizable, because these two clusters conflict. They may be the same
+    /// cluster.
     No(u32, u32),
-    /// Zones cannot decide.
-    Hard,
+    /// The zone test doesn't apply.
+    Undecided,
 }
 
-/// A write, and those that saw its value.
+/// A write and the operations that observed its value.
 #[derive(Clone, Copy, Debug)]
 struct Cluster {
-    /// When the write was called; [`NEVER`] if there is none.
+    /// The write's invocation time, or [`NEVER`] if the value has no writer.
     call: u64,
-    /// When it returned.
+    /// The write's return time, or [`NEVER`] if it is optional.
     returned: u64,
-    /// The first return of all.
+    /// The earliest return in the cluster. The write is included once blocks have been built.
     first_return: u64,
-    /// The last call of all.
+    /// The latest invocation in the cluster. The write is included once blocks have been built.
     last_call: u64,
     key: u32,
-    /// Which cluster the write took, if it is a swap.
+    /// The cluster whose value the write replaced if it is a swap, or [`NONE`].
     from: u32,
-    /// The block, once it has one.
+    /// The cluster's block, or [`NONE`] if it isn't part of a chain.
     block: u32,
     seen: bool,
-    /// Whether there are more writers, which are kept apart.
+    /// Whether the value has further writers, which are listed in [`Clusters::extra_writes`].
     shared: bool,
 }
 
-/// One that saw a value differ.
+/// A compare-and-swap that returned false. `cluster` identifies the value that it expected.
 #[derive(Clone, Copy, Debug)]
-struct Differing {
+struct Mismatch {
     cluster: u32,
     call: u64,
     returned: u64,
 }
 
-/// A write beside the first one of its cluster.
+/// A write of a value that already has a writer.
 #[derive(Clone, Copy, Debug)]
-struct Other {
+struct ExtraWrite {
     cluster: u32,
     call: u64,
     returned: u64,
 }
 
-/// The clusters of one or many keys, as they are gathered.
+/// The clusters of one or more keys.
 #[derive(Debug, Default)]
 pub(super) struct Clusters {
     list: Vec<Cluster>,
-    others: Vec<Other>,
-    differing: Vec<Differing>,
-    hard: Vec<bool>,
+    extra_writes: Vec<ExtraWrite>,
+    mismatches: Vec<Mismatch>,
+    undecided: Vec<bool>,
 }
 
 impl Clusters {
@@ -94,14 +121,14 @@ impl Clusters {
         Clusters { list: Vec::with_capacity(operations), ..Clusters::default() }
     }
 
-    /// Makes room for a key.
+    /// Allocates the per-key state for `key`, if necessary.
     fn key(&mut self, key: u32) {
-        if self.hard.len() <= key as usize {
-            self.hard.resize(key as usize + 1, false);
+        if self.undecided.len() <= key as usize {
+            self.undecided.resize(key as usize + 1, false);
         }
     }
 
-    /// Makes room for a cluster.
+    /// Allocates clusters up to index `cluster`, if necessary.
     #[inline]
     fn cluster(&mut self, cluster: u32, key: u32) {
         while self.list.len() <= cluster as usize {
@@ -120,7 +147,7 @@ impl Clusters {
         }
     }
 
-    /// An operation saw the value.
+    /// Records a read of the cluster's value.
     fn read(&mut self, cluster: u32, call: u64, returned: u64) {
         let cluster = &mut self.list[cluster as usize];
         cluster.seen = true;
@@ -128,12 +155,12 @@ impl Clusters {
         cluster.last_call = cluster.last_call.max(call);
     }
 
-    /// An operation wrote the value, and took the one of `from` if it was a swap.
+    /// Records a write of the cluster's value. For a swap, `from` is the cluster that it replaced.
     fn write(&mut self, cluster: u32, from: u32, call: u64, returned: u64) {
         if from != NONE && returned != NEVER {
             self.list[from as usize].seen = true;
         }
-        let place = cluster;
+        let pos = cluster;
         let cluster = &mut self.list[cluster as usize];
         if cluster.call == NEVER {
             (cluster.call, cluster.returned, cluster.from) = (call, returned, from);
@@ -141,38 +168,531 @@ impl Clusters {
         }
         cluster.shared = true;
         if from != NONE || cluster.from != NONE {
-            self.hard[cluster.key as usize] = true;
+            self.undecided[cluster.key as usize] = true;
         }
-        self.others.push(Other { cluster: place, call, returned });
+        self.extra_writes.push(ExtraWrite { cluster: pos, call, returned });
     }
 
-    /// An operation saw that the value was not there.
-    fn differ(&mut self, cluster: u32, call: u64, returned: u64) {
-        self.differing.push(Differing { cluster, call, returned });
+    /// Records a compare-and-swap that didn't find the cluster's value.
+    fn mismatch(&mut self, cluster: u32, call: u64, returned: u64) {
+        self.mismatches.push(Mismatch { cluster, call, returned });
+    }
+
+    /// Runs the zone test and returns one decision per key. Also assigns clusters to blocks.
+    fn decide(&mut self) -> Vec<KeyDecision> {
+        let mut decisions = vec![KeyDecision::Yes; self.undecided.len()];
+        self.drop_unseen();
+        let (blocks, mut zones) = self.build_blocks(&mut decisions);
+        for other in &self.extra_writes {
+            if self.list[other.cluster as usize].seen {
+                let key = self.list[other.cluster as usize].key;
+                self.undecided[key as usize] = true;
+            } else if other.returned != NEVER {
+                zones.add(other.returned, other.call, other.cluster, self);
+            }
+        }
+        zones.sort();
+        zones.check_overlaps(&mut decisions);
+        self.check_mismatches(&blocks, &zones.forward, &mut decisions);
+        for (key, decision) in decisions.iter_mut().enumerate() {
+            if self.undecided[key] {
+                *decision = KeyDecision::Undecided;
+            }
+        }
+        decisions
+    }
+
+    /// Drops the optional writes whose values nobody observed. An observed swap did take effect, so
+    /// the value that it replaced counts as observed too.
+    fn drop_unseen(&mut self) {
+        for cluster in 0..self.list.len() {
+            let mut at = cluster;
+            while self.list[at].seen && self.list[at].from != NONE {
+                let from = self.list[at].from as usize;
+                if std::mem::replace(&mut self.list[from].seen, true) {
+                    break;
+                }
+                at = from;
+            }
+        }
+        for cluster in &mut self.list {
+            if !cluster.seen && cluster.call != NEVER && cluster.returned == NEVER {
+                (cluster.call, cluster.from) = (NEVER, NONE);
+            }
+        }
+    }
+
+    /// Chains clusters into blocks and computes their zones, rejecting keys that violate conditions
+    /// 1 or 2.
+    fn build_blocks(&mut self, decisions: &mut [KeyDecision]) -> (Vec<Block>, Zones) {
+        let mut next: Vec<u32> = Vec::new();
+        let mut zones = Zones::default();
+        let mut chained = 0;
+        for pos in 0..self.list.len() {
+            let cluster = &mut self.list[pos];
+            if cluster.call == NEVER {
+                if cluster.seen {
+                    reject(decisions, cluster.key, pos as u32, pos as u32);
+                }
+                continue;
+            }
+            if cluster.first_return < cluster.call {
+                reject(decisions, cluster.key, pos as u32, pos as u32);
+            }
+            cluster.first_return = cluster.first_return.min(cluster.returned);
+            cluster.last_call = cluster.last_call.max(cluster.call);
+            let from = cluster.from;
+            if from != NONE {
+                next.resize(self.list.len(), NONE);
+                let other = std::mem::replace(&mut next[from as usize], pos as u32);
+                if other != NONE {
+                    reject(decisions, self.list[pos].key, other, pos as u32);
+                }
+                chained += 1;
+            }
+        }
+        let mut blocks = Vec::new();
+        for pos in 0..self.list.len() {
+            let cluster = &self.list[pos];
+            if cluster.call == NEVER || cluster.from != NONE {
+                continue;
+            }
+            if next.is_empty() || next[pos] == NONE {
+                zones.add(cluster.first_return, cluster.last_call, pos as u32, self);
+            } else {
+                chained -= self.chain_block(pos, &next, &mut blocks, decisions);
+                let block = blocks.last().expect("chain_block added a block");
+                zones.add(block.first_return, block.last_call, pos as u32, self);
+            }
+        }
+        if chained > 0 {
+            self.reject_unchained(decisions);
+        }
+        (blocks, zones)
+    }
+
+    /// Builds the block that starts at cluster `head`, and returns the number of clusters after the
+    /// head.
+    ///
+    /// Afterward, each cluster's `last_call` includes its predecessors and its `first_return`
+    /// includes its successors. The two then bound the interval in which the key must hold that
+    /// cluster's value.
+    fn chain_block(
+        &mut self,
+        head: usize,
+        next: &[u32],
+        blocks: &mut Vec<Block>,
+        decisions: &mut [KeyDecision],
+    ) -> usize {
+        let number = blocks.len() as u32;
+        let mut chain = vec![head];
+        let mut latest = (0, head);
+        let mut at = head;
+        loop {
+            let cluster = &mut self.list[at];
+            if at != head && cluster.first_return < latest.0 {
+                reject(decisions, cluster.key, latest.1 as u32, at as u32);
+            }
+            latest = latest.max((cluster.last_call, at));
+            cluster.last_call = latest.0;
+            cluster.block = number;
+            if next[at] == NONE {
+                break;
+            }
+            at = next[at] as usize;
+            chain.push(at);
+        }
+        let mut first_return = NEVER;
+        for &at in chain.iter().rev() {
+            first_return = first_return.min(self.list[at].first_return);
+            self.list[at].first_return = first_return;
+        }
+        blocks.push(Block { first_return, last_call: latest.0, cluster: head as u32 });
+        chain.len() - 1
+    }
+
+    /// Rejects swaps that no chain reached. They either form a cycle or depend on a value that was
+    /// never written.
+    fn reject_unchained(&self, decisions: &mut [KeyDecision]) {
+        for (pos, cluster) in self.list.iter().enumerate() {
+            if cluster.call != NEVER && cluster.from != NONE && cluster.block == NONE {
+                reject(decisions, cluster.key, cluster.from, pos as u32);
+            }
+        }
+    }
+
+    /// Checks each compare-and-swap that returned false, and marks its key as undecided if no
+    /// simple rule applies.
+    fn check_mismatches(
+        &mut self,
+        blocks: &[Block],
+        forward: &[Zone],
+        decisions: &mut [KeyDecision],
+    ) {
+        for mismatch in &self.mismatches {
+            let cluster = self.list[mismatch.cluster as usize];
+            // With several writers, `cluster.call` describes just one, which may have been dropped.
+            if cluster.shared {
+                self.undecided[cluster.key as usize] = true;
+                continue;
+            }
+            if cluster.call == NEVER || mismatch.call < cluster.call {
+                continue;
+            }
+            let (from, to) = (cluster.first_return, cluster.last_call);
+            if from < mismatch.call && mismatch.returned < to {
+                reject(decisions, cluster.key, mismatch.cluster, mismatch.cluster);
+                continue;
+            }
+            let (first_return, head) = match blocks.get(cluster.block as usize) {
+                Some(block) => (block.first_return, block.cluster),
+                None => (cluster.first_return, mismatch.cluster),
+            };
+            let key = cluster.key;
+            let mut pos =
+                forward.partition_point(|zone| (zone.key, zone.right) < (key, first_return));
+            if forward.get(pos).is_some_and(|zone| zone.cluster == head) {
+                pos += 1;
+            }
+            let follows = forward.get(pos).filter(|zone| zone.key == key);
+            if follows.is_none_or(|zone| mismatch.returned < zone.left) {
+                self.undecided[key as usize] = true;
+            }
+        }
+    }
+
+    /// Records the cluster's value as the initial one, by giving it a write at time 0.
+    fn set_initial(&mut self, cluster: u32) {
+        let pos = cluster;
+        let cluster = &mut self.list[pos as usize];
+        let first = (cluster.call, cluster.returned, cluster.from);
+        (cluster.call, cluster.returned, cluster.from) = (0, 0, NONE);
+        if first.0 == NEVER {
+            return;
+        }
+        // The value already had a writer, which now becomes an extra write.
+        cluster.shared = true;
+        if first.2 != NONE {
+            self.undecided[cluster.key as usize] = true;
+        }
+        self.extra_writes.push(ExtraWrite { cluster: pos, call: first.0, returned: first.1 });
     }
 }
 
-/// Decides one key by its model. The clusters of [`KeyDecision::No`] are states.
-pub(super) fn of_model(model: &Model) -> KeyDecision {
-    let moment = |place: u32| match place {
+/// Runs the zone test on a model, in which appends may have been rewritten as swaps. Cluster
+/// indexes in the result are model states.
+pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
+    let moment = |pos: u32| match pos {
         u32::MAX => NEVER,
-        place => u64::from(place) + 1,
+        pos => u64::from(pos) + 1,
     };
     let mut clusters = Clusters::default();
     clusters.key(0);
-    clusters.cluster(model.needed.len().max(1) as u32 - 1, 0);
-    if model.initial != JUNK {
+    clusters.cluster(model.relevant_until.len().max(1) as u32 - 1, 0);
+    if model.initial != UNOBSERVED {
         clusters.write(model.initial, NONE, 0, 0);
     }
     for step in &model.steps {
         let (call, returned) = (moment(step.call), moment(step.deadline));
         match step.action {
             Action::Read(state) => clusters.read(state, call, returned),
-            Action::Differ(state) => clusters.differ(state, call, returned),
+            Action::Mismatch(state) => clusters.mismatch(state, call, returned),
             Action::Write(state) => clusters.write(state, NONE, call, returned),
-            Action::Swap(from, to) if from != JUNK => clusters.write(to, from, call, returned),
-            Action::Swap(..) | Action::Append(_) => return KeyDecision::Hard,
+            Action::Swap(from, to) if from != UNOBSERVED => {
+                clusters.write(to, from, call, returned)
+            }
+            Action::Swap(..) | Action::Append(_) => return KeyDecision::Undecided,
         }
     }
-    clusters.decide().pop().expect("one key")
+    clusters.decide().pop().expect("a model has exactly one key")
+}
+
+/// A chain of clusters that are linked by swaps.
+#[derive(Clone, Copy, Debug)]
+struct Block {
+    /// The earliest return in the block.
+    first_return: u64,
+    /// The latest invocation in the block.
+    last_call: u64,
+    /// The first cluster of the chain.
+    cluster: u32,
+}
+
+/// The zone of a block, of a single cluster, or of an unobserved write.
+#[derive(Clone, Copy, Debug)]
+struct Zone {
+    left: u64,
+    right: u64,
+    cluster: u32,
+    key: u32,
+}
+
+/// The zones of all keys. After sorting, they are ordered by key and then by left end.
+#[derive(Debug, Default)]
+struct Zones {
+    forward: Vec<Zone>,
+    backward: Vec<Zone>,
+}
+
+fn reject(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
+    let decision = &mut decisions[key as usize];
+    if *decision == KeyDecision::Yes {
+        *decision = KeyDecision::No(one, other);
+    }
+}
+
+impl Zones {
+    fn add(&mut self, first_return: u64, last_call: u64, cluster: u32, clusters: &Clusters) {
+        let key = clusters.list[cluster as usize].key;
+        if first_return < last_call {
+            self.forward.push(Zone { left: first_return, right: last_call, cluster, key });
+        } else {
+            self.backward.push(Zone { left: last_call, right: first_return, cluster, key });
+        }
+    }
+
+    fn sort(&mut self) {
+        sort_nearly_sorted(&mut self.forward);
+        sort_nearly_sorted(&mut self.backward);
+    }
+
+    fn check_overlaps(&self, decisions: &mut [KeyDecision]) {
+        for pair in self.forward.windows(2) {
+            let [one, other] = pair else { continue };
+            if one.key == other.key && other.left < one.right {
+                reject(decisions, one.key, one.cluster, other.cluster);
+            }
+        }
+        let mut pos = 0;
+        for inner in &self.backward {
+            let begins_before = |zone: &Zone| (zone.key, zone.left) < (inner.key, inner.left);
+            while self.forward.get(pos).is_some_and(begins_before) {
+                pos += 1;
+            }
+            let Some(outer) = pos.checked_sub(1).map(|pos| &self.forward[pos]) else {
+                continue;
+            };
+            if outer.key == inner.key && inner.right < outer.right {
+                reject(decisions, inner.key, outer.cluster, inner.cluster);
+            }
+        }
+    }
+}
+
+/// Sorts zones by key and left end. Within a key they are usually almost sorted, so this uses
+/// insertion sort, and falls back to the standard sort after 16 moves per zone.
+fn sort_nearly_sorted(zones: &mut Vec<Zone>) {
+    let order = |zone: &Zone| (zone.key, zone.left);
+    if zones.iter().any(|zone| zone.key != 0) {
+        *zones = group_by_key(zones);
+    }
+    let mut moves_left = zones.len() * 16;
+    for pos in 1..zones.len() {
+        let zone = zones[pos];
+        let mut at = pos;
+        while at > 0 && order(&zones[at - 1]) > order(&zone) {
+            zones[at] = zones[at - 1];
+            at -= 1;
+        }
+        zones[at] = zone;
+        moves_left = moves_left.saturating_sub(pos - at);
+        if moves_left == 0 {
+            zones.sort_unstable_by_key(order);
+            return;
+        }
+    }
+}
+
+/// Groups zones by key with a stable counting sort.
+fn group_by_key(zones: &[Zone]) -> Vec<Zone> {
+    let keys = zones.iter().map(|zone| zone.key).max().map_or(0, |key| key as usize + 1);
+    let mut starts = vec![0usize; keys + 1];
+    for zone in zones {
+        starts[zone.key as usize + 1] += 1;
+    }
+    for key in 0..keys {
+        starts[key + 1] += starts[key];
+    }
+    let mut spread = zones.to_vec();
+    for zone in zones {
+        let pos = &mut starts[zone.key as usize];
+        spread[*pos] = *zone;
+        *pos += 1;
+    }
+    spread
+}
+
+/// Runs the zone test on all keys in one pass, without building models. Decisions are in order of
+/// the keys' first appearance. Returns `None` if the history contains calls on objects.
+pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
+    let operations = history.operations.iter();
+    let mut builder = ClusterBuilder::new(operations.len(), u64::MAX);
+    let mut last: Option<(&[u8], u32)> = None;
+    for operation in operations {
+        if matches!(operation.op, Op::Call { .. }) {
+            return None;
+        }
+        let name: &[u8] = operation.op.key();
+        let key = match last {
+            Some((same, key)) if std::ptr::eq(same, name) => key,
+            _ => builder.keys.add(KEYS, Some(name)),
+        };
+        last = Some((name, key));
+        builder.take(key, operation);
+    }
+    Some(builder.decide(history.initial.as_deref()))
+}
+
+/// Returns the first operation on the key that has index `number` in the result of [`by_key`].
+pub(super) fn first_of(history: &History, number: usize) -> Option<&Operation> {
+    let mut keys = Interner::default();
+    history.operations.iter().find(|o| keys.add(KEYS, Some(o.op.key())) as usize == number)
+}
+
+/// Runs the zone test on one key. Operations that returned after `horizon` are optional.
+pub(super) fn of_key(
+    initial: Option<&[u8]>,
+    operations: &[&Operation],
+    horizon: u64,
+) -> KeyDecision {
+    let mut builder = ClusterBuilder::new(operations.len(), horizon);
+    let key = builder.keys.add(KEYS, Some(b""));
+    for operation in operations {
+        builder.take(key, operation);
+    }
+    builder.decide(initial).pop().unwrap_or(KeyDecision::Yes)
+}
+
+/// Returns the operations of the conflicting blocks, if the zone test finds a violation.
+pub(super) fn conflict<'a>(
+    initial: Option<&[u8]>,
+    operations: &[&'a Operation],
+    horizon: u64,
+) -> Option<Vec<&'a Operation>> {
+    let mut builder = ClusterBuilder::new(operations.len(), horizon);
+    let key = builder.keys.add(KEYS, Some(b""));
+    for operation in operations {
+        builder.take(key, operation);
+    }
+    builder.set_initial(initial);
+    let ClusterBuilder { values, mut clusters, .. } = builder;
+    let mut decisions = clusters.decide();
+    let KeyDecision::No(one, other) = decisions.pop()? else { return None };
+    let block = |cluster: u32| clusters.list[cluster as usize].block;
+    let chosen = |value: Option<&[u8]>| {
+        values.find(key + 1, value).is_some_and(|cluster| {
+            let is_chained = block(cluster) != NONE
+                && (block(cluster) == block(one) || block(cluster) == block(other));
+            cluster == one || cluster == other || is_chained
+        })
+    };
+    let belongs = |operation: &&&Operation| {
+        let made = match operation.op.change() {
+            Change::Keep => seen_by(operation),
+            Change::Set(value) => Some(value.map(|value| &value[..])),
+            Change::Append(end) => Some(Some(&end[..])),
+        };
+        [made, expected_by(&operation.op)].into_iter().flatten().any(chosen)
+    };
+    Some(operations.iter().filter(belongs).copied().collect())
+}
+
+/// Builds clusters directly from operations.
+struct ClusterBuilder<'a> {
+    keys: Interner<'a>,
+    values: Interner<'a>,
+    clusters: Clusters,
+    /// The cluster of the most recent put or delete on each key. Most reads return that value,
+    /// which saves a hash lookup.
+    latest: Vec<u32>,
+    horizon: u64,
+}
+
+impl<'a> ClusterBuilder<'a> {
+    fn new(operations: usize, horizon: u64) -> Self {
+        ClusterBuilder {
+            keys: Interner::default(),
+            values: Interner::with_capacity(operations),
+            clusters: Clusters::with_capacity(operations),
+            latest: Vec::new(),
+            horizon,
+        }
+    }
+
+    fn take(&mut self, key: u32, operation: &'a Operation) {
+        self.clusters.key(key);
+        if self.latest.len() <= key as usize {
+            self.latest.resize(key as usize + 1, NONE);
+        }
+        if operation.invoked_seq > self.horizon {
+            return;
+        }
+        let output = match &operation.outcome {
+            Outcome::Failed(_) => return,
+            Outcome::Ok { output, .. } if operation.returned_seq <= self.horizon => Some(output),
+            _ => None,
+        };
+        let call = operation.invoked_seq + 1;
+        let returned = match output {
+            None => NEVER,
+            Some(_) => operation.returned_seq.saturating_add(1),
+        };
+        match (operation.op.change(), expected_by(&operation.op)) {
+            (Change::Keep, _) => {
+                if let Some(Output::Value(value)) = output {
+                    let value = value.as_deref();
+                    let latest = self.latest[key as usize];
+                    let cluster = match latest {
+                        NONE => self.cluster(key, value),
+                        // With a single key, the lookup hits the CPU cache anyway.
+                        _ if self.latest.len() == 1 => self.cluster(key, value),
+                        latest if self.values.get(latest) == value => latest,
+                        _ => self.cluster(key, value),
+                    };
+                    self.clusters.read(cluster, call, returned);
+                }
+            }
+            (Change::Set(value), None) => {
+                let cluster = self.cluster(key, value.map(|value| &value[..]));
+                self.latest[key as usize] = cluster;
+                self.clusters.write(cluster, NONE, call, returned);
+            }
+            (Change::Set(value), Some(expected)) => {
+                let value = value.map(|value| &value[..]);
+                let from = self.cluster(key, expected);
+                let is_same = expected == value;
+                match output {
+                    Some(Output::Swapped(false)) => self.clusters.mismatch(from, call, returned),
+                    Some(_) if is_same => self.clusters.read(from, call, returned),
+                    None if is_same => {}
+                    _ => {
+                        let cluster = self.cluster(key, value);
+                        self.clusters.write(cluster, from, call, returned);
+                    }
+                }
+            }
+            (Change::Append(_), _) => self.clusters.undecided[key as usize] = true,
+        }
+    }
+
+    #[inline]
+    fn cluster(&mut self, key: u32, value: Option<&'a [u8]>) -> u32 {
+        let cluster = self.values.add(key + 1, value);
+        self.clusters.cluster(cluster, key);
+        cluster
+    }
+
+    /// Records `initial` as the initial value of every key.
+    fn set_initial(&mut self, initial: Option<&[u8]>) {
+        for key in 0..self.keys.len() as u32 {
+            if let Some(cluster) = self.values.find(key + 1, initial) {
+                self.clusters.set_initial(cluster);
+            }
+        }
+    }
+
+    fn decide(mut self, initial: Option<&[u8]>) -> Vec<KeyDecision> {
+        self.set_initial(initial);
+        self.clusters.decide()
+    }
 }

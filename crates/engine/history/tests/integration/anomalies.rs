@@ -1,9 +1,10 @@
-//! The anomalies by their names, each as small as it gets and hidden in a longer history.
+//! Hand-written examples of each anomaly, with the exact message that the checker must report.
 
 use squall_history::{History, Linearizable, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
-/// `client key-operation invoked returned`: times in milliseconds, which are the order too.
+/// Builds a history from `(client, operation, invoked, returned)` rows. Times are in milliseconds,
+/// and also serve as sequence numbers.
 fn history(lines: &[(u64, &str, u64, u64)]) -> History {
     let mut operations: Vec<Operation> = Vec::new();
     for &(client, what, invoked, returned) in lines {
@@ -24,12 +25,12 @@ fn history(lines: &[(u64, &str, u64, u64)]) -> History {
     History { initial: None, operations }
 }
 
-/// `put 7`, `get 7`, `append a`, `cas 1 2`; behind it `?` for unknown, `!` for failed, `-`
-/// for a cas that found another value.
+/// Parses `put 7`, `get 7`, `append a` or `cas 1 2`. A trailing `?` marks an unknown outcome, `!` a
+/// failure, and `-` a compare-and-swap that returned false.
 fn parse(what: &str) -> (Op, Outcome) {
     let key = bytes::Bytes::from_static(b"x");
     let words: Vec<&str> = what.split(' ').collect();
-    let value = |place: usize| bytes::Bytes::copy_from_slice(words[place].as_bytes());
+    let value = |pos: usize| bytes::Bytes::copy_from_slice(words[pos].as_bytes());
     let (op, output) = match words[0] {
         "get" if words[1] == "nothing" => (Op::Get { key }, Output::Value(None)),
         "get" => (Op::Get { key }, Output::Value(Some(value(1)))),
@@ -41,7 +42,7 @@ fn parse(what: &str) -> (Op, Outcome) {
         }
         other => panic!("unknown operation {other}"),
     };
-    let outcome = match *words.last().expect("a word") {
+    let outcome = match *words.last().expect("the operation is not empty") {
         "?" => Outcome::Unknown("timeout".into()),
         "!" => Outcome::Failed("refused".into()),
         "-" => Outcome::Ok { output: Output::Swapped(false), path: ReadPath::Log, index: 0 },
@@ -51,7 +52,7 @@ fn parse(what: &str) -> (Op, Outcome) {
 }
 
 #[track_caller]
-fn shows(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message: &str) {
+fn assert_violation(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message: &str) {
     match linearizable(&history(lines), 100_000) {
         Linearizable::No(violation) => {
             assert_eq!(violation.signature(), format!("linearizable/{kind}"));
@@ -64,13 +65,13 @@ fn shows(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message
 }
 
 #[track_caller]
-fn explains(lines: &[(u64, &str, u64, u64)]) {
+fn assert_linearizable(lines: &[(u64, &str, u64, u64)]) {
     assert_eq!(linearizable(&history(lines), 100_000), Linearizable::Yes);
 }
 
 #[test]
 fn stale_read() {
-    shows(
+    assert_violation(
         &[
             (1, "put 3", 100, 200),
             (2, "get 3", 300, 400),
@@ -83,7 +84,7 @@ fn stale_read() {
         3,
         "c2.2 read x and got 3 at 1.500s, but c3.1's put x=7 had completed at 1.433s",
     );
-    explains(&[
+    assert_linearizable(&[
         (1, "put 3", 1, 2),
         (3, "put 7", 10, 30),
         (2, "get 3", 15, 25),
@@ -93,7 +94,7 @@ fn stale_read() {
 
 #[test]
 fn lost_update() {
-    shows(
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "put 2", 30, 40), (3, "get 1", 50, 60), (3, "get 1", 70, 80)],
         "lost-update",
         3,
@@ -103,13 +104,13 @@ fn lost_update() {
 
 #[test]
 fn two_swaps_of_one_value() {
-    shows(
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "cas 1 2", 30, 50), (3, "cas 1 3", 35, 55)],
         "lost-update",
         3,
-        "c3.1's cas x 1->3 swapped at 0.055s, as c2.1's cas x 1->2 did",
+        "c3.1's cas x 1->3 swapped at 0.055s, but so did c2.1's cas x 1->2",
     );
-    explains(&[
+    assert_linearizable(&[
         (1, "put 1", 10, 20),
         (2, "cas 1 2", 30, 50),
         (1, "put 1 ?", 31, 40),
@@ -119,7 +120,7 @@ fn two_swaps_of_one_value() {
 
 #[test]
 fn value_never_written() {
-    shows(
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "get 9", 30, 40)],
         "value-never-written",
         1,
@@ -127,10 +128,10 @@ fn value_never_written() {
     );
 }
 
-/// It is the value that it found that nobody wrote; that it swapped, nobody could write.
+/// The message must name the expected value, not the new one, as never written.
 #[test]
-fn a_swap_of_a_value_never_written() {
-    shows(
+fn swap_of_value_never_written() {
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)],
         "value-never-written",
         1,
@@ -138,14 +139,16 @@ fn a_swap_of_a_value_never_written() {
     );
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
-    let Linearizable::No(violation) = linearizable(&history, 100_000) else { panic!("no order") };
-    // The key held 7 at first, until somebody replaced it.
+    let Linearizable::No(violation) = linearizable(&history, 100_000) else {
+        panic!("expected a violation")
+    };
+    // With 7 as the initial value, the anomaly is that it had been overwritten.
     assert_eq!(violation.kind, "stale-read");
 }
 
 #[test]
-fn a_value_that_was_written_too_late() {
-    shows(
+fn read_precedes_its_write() {
+    assert_violation(
         &[(1, "put 1", 10, 20), (2, "get 12", 30, 40), (3, "append 2", 50, 60)],
         "value-never-written",
         2,
@@ -153,11 +156,11 @@ fn a_value_that_was_written_too_late() {
     );
 }
 
-/// The value was written again after the first write that replaced it: only a later look at
-/// another value contradicts the answer.
+/// `put 2` is repeated after the first `put 4`, so only the later read of 4 proves that the read of
+/// 2 is stale.
 #[test]
-fn a_stale_read_is_contradicted_by_what_came_last() {
-    shows(
+fn stale_read_cites_latest_witness() {
+    assert_violation(
         &[
             (1, "put 2", 10, 20),
             (1, "put 4", 30, 40),
@@ -172,10 +175,10 @@ fn a_stale_read_is_contradicted_by_what_came_last() {
     );
 }
 
-/// Of two completed writes every read sees only one.
+/// Both writes completed before either read started, so the reads must agree.
 #[test]
-fn two_who_look_at_once_see_the_same() {
-    shows(
+fn concurrent_reads_after_all_writes_must_agree() {
+    assert_violation(
         &[
             (1, "put 1", 10, 40),
             (2, "put 2", 20, 50),
@@ -191,20 +194,23 @@ fn two_who_look_at_once_see_the_same() {
 }
 
 #[test]
-fn a_comparison_that_should_have_swapped() {
+fn spurious_cas_failure() {
     let lines = [(1, "put 1", 10, 20), (2, "cas 1 2 -", 30, 40)];
-    let message = "c2.1's cas x 1->2 found another value at 0.040s, but c1.1's put x=1 had \
-                   completed at 0.020s";
-    shows(&lines, "stale-read", 2, message);
+    let message = "c2.1's cas x 1->2 found a different value at 0.040s, but c1.1's put x=1 had completed \
+         at 0.020s";
+    assert_violation(&lines, "stale-read", 2, message);
     let mut history = history(&lines[1..]);
     history.initial = Some("1".into());
-    let Linearizable::No(found) = linearizable(&history, 100_000) else { panic!("no order") };
-    let message = "c2.1's cas x 1->2 found another value at 0.040s, but no client wrote one";
+    let Linearizable::No(found) = linearizable(&history, 100_000) else {
+        panic!("expected a violation")
+    };
+    let message =
+        "c2.1's cas x 1->2 found a different value at 0.040s, but no client had changed the key";
     assert_eq!((found.kind.as_str(), found.message.as_str()), ("value-never-written", message));
 }
 
 #[test]
-fn a_lock_has_two_holders_or_none() {
+fn double_acquire_and_double_release() {
     let locks = |lines: &[(u64, &str, u64, u64)], message: &str| {
         let mut history = history(lines);
         history.initial = Some("free".into());
@@ -218,30 +224,30 @@ fn a_lock_has_two_holders_or_none() {
         (2, "cas free held", 50, 70),
         (3, "cas free held", 60, 90),
     ];
-    let two = locks(&lines, "c3.1 acquired the lock at 0.090s, while c2.1 held it since 0.070s");
+    let two = locks(&lines, "c3.1 acquired the lock at 0.090s, but c2.1 had held it since 0.070s");
     assert_eq!(two, ("two-holders".to_owned(), 4));
     lines.truncate(2);
     lines.push((2, "cas held free", 50, 60));
-    let none = "c2.1 released the lock at 0.060s, as c1.2 did at 0.040s, and no client acquired it \
-                in between";
+    let none = "c2.1 released the lock at 0.060s, but c1.2 had released it at 0.040s and no client \
+         acquired it in between";
     assert_eq!(locks(&lines, none), ("not-held".to_owned(), 3));
-    let first = "c1.1 released the lock at 0.040s, which no client held";
+    let first = "c1.1 released the lock at 0.040s, but no client held it";
     assert_eq!(locks(&lines[1..2], first), ("not-held".to_owned(), 1));
 }
 
 #[test]
 fn dirty_read() {
-    shows(
+    assert_violation(
         &[(1, "put 9 !", 10, 20), (2, "get 9", 30, 40)],
         "dirty-read",
         2,
-        "c2.1 read x and got 9 at 0.040s, though c1.1's put x=9 had failed",
+        "c2.1 read x and got 9 at 0.040s, although c1.1's put x=9 had failed",
     );
 }
 
 #[test]
 fn value_came_back() {
-    shows(
+    assert_violation(
         &[
             (1, "put 1", 10, 20),
             (2, "put 2 ?", 25, 90),
@@ -257,17 +263,21 @@ fn value_came_back() {
 
 #[test]
 fn duplicate_application() {
-    shows(
+    assert_violation(
         &[(1, "append a", 10, 20), (2, "append b", 30, 40), (3, "get aba", 50, 60)],
         "duplicate-application",
         3,
-        "c3.1 read x and got aba at 0.060s, in which c1.1's append x+a shows 2 times",
+        "c3.1 read x and got aba at 0.060s, in which c1.1's append x+a appears 2 times",
     );
-    explains(&[(1, "append a", 10, 20), (2, "append a ?", 30, 40), (3, "get aa", 50, 60)]);
+    assert_linearizable(&[
+        (1, "append a", 10, 20),
+        (2, "append a ?", 30, 40),
+        (3, "get aa", 50, 60),
+    ]);
 }
 
 #[test]
-fn a_spent_budget_is_no_answer() {
+fn exhausted_budget_gives_unknown() {
     let lines = [
         (1, "put 1", 10, 20),
         (2, "put 2", 30, 40),
@@ -279,7 +289,7 @@ fn a_spent_budget_is_no_answer() {
 }
 
 #[test]
-fn of_a_lock_that_two_took_only_these_two_are_shown() {
+fn window_isolates_double_acquire() {
     let mut lines = Vec::new();
     for turn in 0..100 {
         let start = turn * 100;
@@ -295,8 +305,8 @@ fn of_a_lock_that_two_took_only_these_two_are_shown() {
         }
     }
     lines.push((6, "cas free held", 10_000, 10_010));
-    explains(&lines);
+    assert_linearizable(&lines);
     lines.push((7, "cas free held", 10_020, 10_030));
-    let message = "c7.1's cas x free->held swapped at 10.030s, as c6.1's cas x free->held did";
-    shows(&lines, "lost-update", 2, message);
+    let message = "c7.1's cas x free->held swapped at 10.030s, but so did c6.1's cas x free->held";
+    assert_violation(&lines, "lost-update", 2, message);
 }

@@ -1,21 +1,24 @@
-//! The search against all orders there are: on small histories both must say the same.
+//! Property tests that compare the checker with an enumeration of all orders. Values are chosen so
+//! that appends overlap, as in `a`, `ab` and `aba`.
 
 use crate::reference::{Held, apply, brute_force};
+use crate::scale;
 use proptest::prelude::*;
 use squall_history::{History, Linearizable, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
-/// One operation in a compact form, to be drawn.
+/// The random parameters of one operation.
 #[derive(Clone, Debug)]
-struct Drawn {
+struct OpParams {
     what: u8,
     value: u8,
     expect: u8,
-    /// What it saw, or whether it swapped.
+    /// Selects the result of a read or compare-and-swap.
     seen: u8,
-    /// 0 to 9: unknown below `unknown`, failed at 9.
-    luck: u8,
-    /// How many moments it stays open.
+    /// Selects the outcome: values below the test's `unknown` threshold are unknown, and 9 is a
+    /// failure.
+    outcome_choice: u8,
+    /// The number of later invocations that the operation overlaps.
     length: u8,
 }
 
@@ -23,9 +26,9 @@ fn value(number: u8) -> Option<bytes::Bytes> {
     ["", "a", "b", "aa", "ab", "ba", "aba"].get(usize::from(number) % 8).map(|v| (*v).into())
 }
 
-fn operation(number: u64, drawn: &Drawn, unknown: u8) -> Operation {
+fn operation(number: u64, drawn: &OpParams, unknown: u8) -> Operation {
     let key = bytes::Bytes::from_static(b"x");
-    let some = |number: u8| value(number % 7).expect("seven values");
+    let some = |number: u8| value(number % 7).expect("indexes below 7 have a value");
     let (op, output) = match drawn.what {
         0..=3 => (Op::Get { key }, Output::Value(value(drawn.seen))),
         4..=5 => (Op::Put { key, value: some(drawn.value) }, Output::Done),
@@ -38,9 +41,11 @@ fn operation(number: u64, drawn: &Drawn, unknown: u8) -> Operation {
     };
     let invoked = number * 10;
     let returned = invoked + 1 + u64::from(drawn.length) * 10 + number % 7;
-    let (outcome, returned_seq) = match drawn.luck {
+    let (outcome, returned_seq) = match drawn.outcome_choice {
         9 => (Outcome::Failed("refused".into()), returned),
-        luck if luck < unknown => (Outcome::Unknown("timeout".into()), u64::MAX),
+        outcome_choice if outcome_choice < unknown => {
+            (Outcome::Unknown("timeout".into()), u64::MAX)
+        }
         _ => (Outcome::Ok { output, path: ReadPath::Log, index: 0 }, returned),
     };
     Operation {
@@ -54,34 +59,35 @@ fn operation(number: u64, drawn: &Drawn, unknown: u8) -> Operation {
     }
 }
 
-fn drawn(values: u8) -> impl Strategy<Value = Drawn> {
+fn drawn(values: u8) -> impl Strategy<Value = OpParams> {
     let numbers = (0..10u8, 0..values, 0..8u8, 0..8u8, 0..10u8, 0..8u8);
-    numbers.prop_map(|(what, value, expect, seen, luck, length)| Drawn {
+    numbers.prop_map(|(what, value, expect, seen, outcome_choice, length)| OpParams {
         what,
         value,
         expect,
         seen,
-        luck,
+        outcome_choice,
         length,
     })
 }
 
-/// Answers as a store would give them that takes operations in some order, with a few lies: random
-/// answers alone are nearly always wrong.
-fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
+/// Builds a history whose responses mostly come from a real execution. Purely random responses
+/// would almost never be linearizable.
+fn plausible(mut drawn: Vec<OpParams>, anomalies: u8, unknown: u8) -> History {
     let mut held: Held = None;
-    // Each takes effect at a moment of its own while it is open.
-    let point =
-        |n: usize, d: &Drawn| n * 10 + 1 + usize::from(d.length) * usize::from(d.expect) * 10 / 7;
+    // Pick a linearization point within each operation's interval.
+    let point = |n: usize, d: &OpParams| {
+        n * 10 + 1 + usize::from(d.length) * usize::from(d.expect) * 10 / 7
+    };
     let mut order: Vec<usize> = (0..drawn.len()).collect();
     order.sort_by_key(|&n| (point(n, &drawn[n]), n));
     for number in order {
         let one = &mut drawn[number];
         let number = number as u64;
-        let lie = (one.value + one.expect + number as u8) % 8 < lies;
+        let anomaly = (one.value + one.expect + number as u8) % 8 < anomalies;
         let mut asked = operation(number, one, 0);
         asked.outcome = Outcome::Unknown("asked".into());
-        if !lie {
+        if !anomaly {
             let none = value(7);
             assert_eq!(none, None);
             match &asked.op {
@@ -95,8 +101,8 @@ fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
                 _ => {}
             }
         }
-        if one.luck != 9 {
-            held = apply(&asked, &held).expect("an unknown answer is never wrong");
+        if one.outcome_choice != 9 {
+            held = apply(&asked, &held).expect("an unknown outcome is always applicable");
         }
     }
     let operations = (0..).zip(&drawn).map(|(n, d)| operation(n, d, unknown)).collect();
@@ -106,14 +112,16 @@ fn plausible(mut drawn: Vec<Drawn>, lies: u8, unknown: u8) -> History {
 fn same_answer(history: &History) -> Result<bool, TestCaseError> {
     let expected = brute_force(history);
     match linearizable(history, 1_000_000) {
-        Linearizable::Yes => prop_assert!(expected, "yes, but there is no order"),
+        Linearizable::Yes => {
+            prop_assert!(expected, "the checker accepted a non-linearizable history")
+        }
         Linearizable::No(violation) => {
-            prop_assert!(!expected, "no, but there is an order");
-            // What is shown must be wrong on its own, or with the rest taken as open.
+            prop_assert!(!expected, "the checker rejected a linearizable history");
+            // The reported operations must be non-linearizable by themselves.
             let shown = &violation.ops;
             let operations = history.operations.iter().filter(|o| shown.contains(&o.id));
             let part = History { initial: None, operations: operations.cloned().collect() };
-            prop_assert!(!brute_force(&part), "the counterexample has an order: {shown:?}");
+            prop_assert!(!brute_force(&part), "the counterexample is linearizable: {shown:?}");
         }
         Linearizable::Unknown(reason) => prop_assert!(false, "{reason}"),
     }
@@ -121,19 +129,23 @@ fn same_answer(history: &History) -> Result<bool, TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 20_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 2_000 * scale() as u32,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn as_all_orders_say(
-        drawn in prop::collection::vec(drawn(7), 1..9), lies in 0..3u8, unknown in 0..4u8
+    fn matches_brute_force(
+        drawn in prop::collection::vec(drawn(7), 1..9), anomalies in 0..3u8, unknown in 0..4u8
     ) {
-        same_answer(&plausible(drawn, lies, unknown))?;
+        same_answer(&plausible(drawn, anomalies, unknown))?;
     }
 
     #[test]
-    fn as_all_orders_say_of_few_values(
-        drawn in prop::collection::vec(drawn(3), 1..9), lies in 0..2u8, unknown in 0..3u8
+    fn matches_brute_force_with_few_values(
+        drawn in prop::collection::vec(drawn(3), 1..9), anomalies in 0..2u8, unknown in 0..3u8
     ) {
-        same_answer(&plausible(drawn, lies, unknown))?;
+        same_answer(&plausible(drawn, anomalies, unknown))?;
     }
 }

@@ -1,38 +1,40 @@
-//! All small histories of three clients and two values: every order of calls and returns, every
-//! answer, every operation that may stay open. Clients and values that only differ by name are
-//! taken once.
+//! Enumerates small histories of three clients and two values, with every interleaving, every
+//! response, and any set of operations left open. Histories that differ only in the names of
+//! clients or values are checked once.
 //!
-//! * Of a register: all of up to four operations, and one of 199 of those with five.
-//! * Of a store with all its operations: all of up to three, and one of 97 of those with four.
-//! * Of both, up to twelve operations, four of each client: walks through the same tree, which has
-//!   far too many branches (beyond 10^15) to take them all.
+//! * For a register, all histories of up to three operations are checked, plus a sample of longer
+//!   ones. A test scale of 10 or more covers all with four operations, and one in 199 with five.
+//! * For a key-value store, each of these sizes is one less, and the final sample is one in 97.
+//! * Histories of twelve operations are far too many to enumerate, so random walks sample them.
 
 use crate::reference::wing_gong_lowe;
+use crate::scale;
+use crate::synthetic::SplitMix64;
 use squall_history::linearizability::{Decision, Limits, Method, decide};
-use squall_history::synthetic::Draw;
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
 const CLIENTS: usize = 3;
 const OPERATIONS_OF_A_CLIENT: usize = 4;
 
-/// Which operations there are on the key.
+/// The operations that clients may use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OpSet {
     Register,
     Store,
 }
 
-/// A history in the making.
-struct Making {
+/// The state of the enumeration: a partial history, and the verdicts so far.
+struct Enumerator {
     op_set: OpSet,
-    /// How many operations are all taken, and of how many more one is taken of so many.
+    /// Histories of up to `all` operations are enumerated fully. Beyond that, up to `sampled`
+    /// operations, only every `stride`-th invocation is explored.
     all: usize,
     sampled: usize,
     stride: u64,
     skipped: u64,
     operations: Vec<Operation>,
-    /// The open operation of each client that has begun.
+    /// The open operation of each client that has been active.
     open: Vec<Option<usize>>,
     seq: u64,
     right: u64,
@@ -43,28 +45,28 @@ fn value(number: usize) -> Option<bytes::Bytes> {
     VALUES[number].map(Into::into)
 }
 
-/// What can be written comes first, then what appends can make of it.
+/// Absence, the two values that clients write, and the results of appending them to each other.
 const VALUES: [Option<&str>; 7] =
     [None, Some("a"), Some("b"), Some("ab"), Some("ba"), Some("aa"), Some("bb")];
 
-impl Making {
-    fn new(op_set: OpSet, all: usize, sampled: usize, stride: u64) -> Making {
+impl Enumerator {
+    fn new(op_set: OpSet, all: usize, sampled: usize, stride: u64) -> Enumerator {
         let (operations, open) = (Vec::new(), Vec::new());
         let (skipped, seq, right, wrong) = (0, 0, 0, 0);
-        Making { op_set, all, sampled, stride, skipped, operations, open, seq, right, wrong }
+        Enumerator { op_set, all, sampled, stride, skipped, operations, open, seq, right, wrong }
     }
 
-    /// Judges what is there, and goes on in every way.
-    fn go_on(&mut self) {
+    /// Checks the current history, and then recursively explores every next event.
+    fn explore(&mut self) {
         if self.operations.iter().any(|o| o.returned_seq != u64::MAX) {
-            self.judge();
+            self.check();
         }
         for client in 0..CLIENTS.min(self.open.len() + 1) {
             if client == self.open.len() {
                 self.open.push(None);
             }
             match self.open[client] {
-                Some(place) => self.end(client, place),
+                Some(pos) => self.end(client, pos),
                 None if self.operations.len() < self.sampled => self.begin(client),
                 None => {}
             }
@@ -76,7 +78,8 @@ impl Making {
         }
     }
 
-    /// What a client can ask next. The first who writes writes `a`.
+    /// Returns the operations that a client can invoke next. To break symmetry, the first write
+    /// uses `a`.
     fn choices(&self) -> Vec<Op> {
         let key = bytes::Bytes::from_static(b"x");
         let is_new = self.operations.iter().all(|o| o.op.is_read());
@@ -126,34 +129,35 @@ impl Making {
                 }
             }
             self.call(client, op);
-            self.go_on();
+            self.explore();
             self.seq -= 1;
             self.operations.pop();
             self.open[client] = None;
         }
     }
 
-    fn end(&mut self, client: usize, place: usize) {
-        let outputs = self.answers(&self.operations[place].op);
+    fn end(&mut self, client: usize, pos: usize) {
+        let outputs = self.answers(&self.operations[pos].op);
         self.open[client] = None;
         for output in outputs {
-            self.operations[place].returned_seq = self.seq;
-            self.operations[place].outcome = Outcome::Ok { output, path: ReadPath::Log, index: 0 };
+            self.operations[pos].returned_seq = self.seq;
+            self.operations[pos].outcome = Outcome::Ok { output, path: ReadPath::Log, index: 0 };
             self.seq += 1;
-            self.go_on();
+            self.explore();
             self.seq -= 1;
         }
-        self.operations[place].returned_seq = u64::MAX;
-        self.operations[place].outcome = Outcome::Unknown("open".into());
-        self.open[client] = Some(place);
+        self.operations[pos].returned_seq = u64::MAX;
+        self.operations[pos].outcome = Outcome::Unknown("open".into());
+        self.open[client] = Some(pos);
     }
 
     fn history(&self) -> History {
         History { initial: None, operations: self.operations.clone() }
     }
 
-    /// Goes one way through the tree, to its end. Two wrong answers of three are taken back.
-    fn walk(&mut self, draw: &mut Draw) {
+    /// Extends the history randomly until every client has completed four operations. Incorrect
+    /// responses are usually resampled, so that histories stay linearizable for a while.
+    fn walk(&mut self, draw: &mut SplitMix64) {
         self.open = vec![None; CLIENTS];
         loop {
             let begun = |client: &usize| {
@@ -167,27 +171,27 @@ impl Making {
                 break;
             }
             let client = clients[draw.below(clients.len() as u64) as usize];
-            let Some(place) = self.open[client].take() else {
+            let Some(pos) = self.open[client].take() else {
                 let mut ops = self.choices();
                 self.call(client, ops.swap_remove(draw.below(ops.len() as u64) as usize));
                 continue;
             };
-            let outputs = self.answers(&self.operations[place].op);
-            self.operations[place].returned_seq = self.seq;
+            let outputs = self.answers(&self.operations[pos].op);
+            self.operations[pos].returned_seq = self.seq;
             self.seq += 1;
             loop {
                 let output = outputs[draw.below(outputs.len() as u64) as usize].clone();
                 let path = ReadPath::Log;
-                self.operations[place].outcome = Outcome::Ok { output, path, index: 0 };
+                self.operations[pos].outcome = Outcome::Ok { output, path, index: 0 };
                 if draw.below(30) == 0 || wing_gong_lowe(&self.history()) {
                     break;
                 }
             }
-            self.judge();
+            self.check();
         }
     }
 
-    fn judge(&mut self) {
+    fn check(&mut self) {
         let history = self.history();
         let expected = wing_gong_lowe(&history);
         for method in [Method::Both, Method::Search, Method::Zones] {
@@ -204,33 +208,46 @@ impl Making {
 }
 
 fn all(op_set: OpSet, all: usize, sampled: usize, stride: u64) {
-    let mut making = Making::new(op_set, all, sampled, stride);
-    making.go_on();
-    assert!(making.right > 10_000 && making.wrong > 10_000, "{} {}", making.right, making.wrong);
-    println!("{} right, {} wrong", making.right, making.wrong);
+    let mut enumerator = Enumerator::new(op_set, all, sampled, stride);
+    enumerator.explore();
+    assert!(
+        enumerator.right.min(enumerator.wrong) > 1_000 * scale().min(10),
+        "{} {}",
+        enumerator.right,
+        enumerator.wrong
+    );
+    println!("{} linearizable, {} not linearizable", enumerator.right, enumerator.wrong);
 }
 
 #[test]
-fn all_small_histories_of_a_register() {
-    all(OpSet::Register, 4, 5, 199);
-}
-
-#[test]
-fn all_small_histories_of_a_store() {
-    all(OpSet::Store, 3, 4, 97);
-}
-
-#[test]
-fn walks_through_histories_of_four_operations_of_each_client() {
-    let (mut right, mut wrong) = (0, 0);
-    for seed in 0..4_000 {
-        let op_set = if seed % 2 == 0 { OpSet::Register } else { OpSet::Store };
-        let mut making = Making::new(op_set, 0, 0, 1);
-        making.walk(&mut Draw::new(seed));
-        assert_eq!(making.operations.len(), CLIENTS * OPERATIONS_OF_A_CLIENT);
-        right += making.right;
-        wrong += making.wrong;
+fn small_register_histories() {
+    if scale() >= 10 {
+        all(OpSet::Register, 4, 5, 199);
+    } else {
+        all(OpSet::Register, 3, 4, 7);
     }
-    assert!(right > 10_000 && wrong > 5_000, "{right} {wrong}");
-    println!("{right} right, {wrong} wrong");
+}
+
+#[test]
+fn small_store_histories() {
+    if scale() >= 10 {
+        all(OpSet::Store, 3, 4, 97);
+    } else {
+        all(OpSet::Store, 2, 3, 7);
+    }
+}
+
+#[test]
+fn random_walks_of_twelve_operations() {
+    let (mut right, mut wrong) = (0, 0);
+    for seed in 0..400 * scale() {
+        let op_set = if seed % 2 == 0 { OpSet::Register } else { OpSet::Store };
+        let mut enumerator = Enumerator::new(op_set, 0, 0, 1);
+        enumerator.walk(&mut SplitMix64::new(seed));
+        assert_eq!(enumerator.operations.len(), CLIENTS * OPERATIONS_OF_A_CLIENT);
+        right += enumerator.right;
+        wrong += enumerator.wrong;
+    }
+    assert!(right > 1_000 * scale() && wrong > 500 * scale(), "{right} {wrong}");
+    println!("{right} linearizable, {wrong} not linearizable");
 }

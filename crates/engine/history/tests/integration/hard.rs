@@ -1,12 +1,13 @@
-//! Histories that are hard for one of the two searches, and that both together decide.
+//! Histories that defeat one of the two searches, but that the combination decides.
 
+use crate::scale;
+use crate::synthetic::{Mix, Shape, SplitMix64, history};
 use squall_history::foreign::{self, FormatHints};
 use squall_history::linearizability::{Decision, Explained, Limits, Method, decide, explain};
-use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
-/// Jepsen's standard register: reads, writes and comparisons of five values by ten clients.
+/// The operations of Jepsen's standard register test: reads, writes and compare-and-swaps.
 const REGISTER: Mix = Mix { get: 1, put: 1, append: 0, cas: 1, delete: 0 };
 
 fn shape(operations: u64, unknown: u64, mix: Mix, values: u64, seed: u64) -> Shape {
@@ -18,9 +19,9 @@ fn by(method: Method, configurations_max: u64, history: &History) -> Decision {
 }
 
 #[test]
-fn a_register_with_many_unknown_outcomes_is_decided() {
+fn decides_register_with_many_unknown_outcomes() {
     let mut undecided = 0;
-    for seed in 1..=10 {
+    for seed in 1..=scale() {
         for (operations, unknown) in [(500, 100_000), (1_000, 50_000), (1_000, 100_000)] {
             let history = history(&shape(operations, unknown, REGISTER, 5, seed));
             assert_eq!(
@@ -32,24 +33,27 @@ fn a_register_with_many_unknown_outcomes_is_decided() {
             undecided += u64::from(matches!(frontier, Decision::Unknown(_)));
         }
     }
-    assert!(undecided > 10, "the frontier alone decides too: {undecided} of 30 are left");
+    assert!(
+        undecided >= scale(),
+        "the histories are too easy: the frontier search left only {undecided} undecided"
+    );
 }
 
 #[test]
-fn a_store_of_three_values_with_many_unknown_outcomes_is_decided() {
+fn decides_store_with_many_unknown_outcomes() {
     let history = history(&shape(10_000, 50_000, Mix::STORE, 3, 3));
     assert_eq!(by(Method::Both, 200_000_000, &history), Decision::Yes);
 }
 
 #[test]
-fn what_only_the_frontier_decides_is_decided() {
+fn decides_history_that_defeats_depth_first_search() {
     let many = Shape { clients: 50, ..shape(3_000, 10_000, Mix::STORE, 0, 3) };
     let history = history(&many);
     assert!(matches!(by(Method::Depth, 20_000_000, &history), Decision::Unknown(_)));
     assert_eq!(by(Method::Both, 100_000_000, &history), Decision::Yes);
 }
 
-/// So many writes that never return, and reads that see some of them.
+/// Builds `count` writes that never return, followed by `count` reads. Read `i` returns `seen(i)`.
 fn open_writes(count: u64, seen: impl Fn(u64) -> u64) -> History {
     let key = || bytes::Bytes::from_static(b"k");
     let value = |number: u64| bytes::Bytes::from(number.to_string());
@@ -82,22 +86,23 @@ fn open_writes(count: u64, seen: impl Fn(u64) -> u64) -> History {
 }
 
 #[test]
-fn there_is_no_limit_on_open_operations() {
+fn open_operations_are_unlimited() {
     for count in [150, 200, 1_000] {
         let possible = open_writes(count, |read| read % 5);
         assert_eq!(by(Method::Both, 50_000_000, &possible), Decision::Yes, "{count}");
-        // Of each value there is one write too few.
+        // Without the first write, there are too few writes of 0 to explain the reads.
         let mut impossible = open_writes(count, |read| read % 5);
-        let place = impossible.operations.iter().position(|o| o.id.client == 10);
-        impossible.operations.remove(place.expect("the first write"));
+        let pos = impossible.operations.iter().position(|o| o.id.client == 10);
+        impossible.operations.remove(pos.expect("the first write exists"));
         let verdict = by(Method::Both, 50_000_000, &impossible);
         assert!(matches!(verdict, Decision::No(_)), "{count}: {verdict:?}");
     }
 }
 
-/// Comparisons of unknown outcome, all open at once, and reads that need some of them.
+/// Builds 40 concurrent compare-and-swaps with unknown outcomes, followed by 12 reads of random
+/// values.
 fn open_comparisons(seed: u64) -> History {
-    let mut draw = Draw::new(seed);
+    let mut draw = SplitMix64::new(seed);
     let line = |process: u64, kind: &str, f: &str, value: String| {
         format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")
     };
@@ -110,28 +115,32 @@ fn open_comparisons(seed: u64) -> History {
         text += &line(0, "invoke", "read", "nil".to_owned());
         text += &line(0, "ok", "read", draw.below(8).to_string());
     }
-    foreign::read(text.as_bytes(), &FormatHints::default()).expect("a history").history
+    foreign::read(text.as_bytes(), &FormatHints::default())
+        .expect("the history should parse")
+        .history
 }
 
 #[test]
-fn what_is_shown_of_a_contradiction_costs_no_more_than_finding_it() {
+fn explanation_terminates_with_many_optional_swaps() {
     let mut shown = 0;
     for seed in 1..=8 {
         let history = open_comparisons(seed);
         let explained = explain(&history, Limits::new(10_000_000), &mut |_, _| true);
         shown += u64::from(matches!(explained, Explained::No(_)));
     }
-    assert!(shown > 2, "{shown} of 8 are contradictions");
+    assert!(shown > 2, "only {shown} of 8 histories have a violation");
 }
 
 #[test]
-fn a_budget_that_is_spent_is_no_answer() {
+fn exhausted_limits_give_unknown_with_reason() {
     let history = history(&shape(1_000, 100_000, REGISTER, 5, 1));
     let Decision::Unknown(why) = by(Method::Both, 10_000, &history) else {
-        panic!("it is decided")
+        panic!("expected an unknown result")
     };
-    assert!(why.contains("not decided within 10000 configurations"), "{why}");
+    assert!(why.contains("undecided after exploring 10000 configurations"), "{why}");
     let limits = Limits { bytes_max: 1_000, ..Limits::new(u64::MAX) };
-    let Decision::Unknown(why) = decide(&history, limits) else { panic!("it is decided") };
+    let Decision::Unknown(why) = decide(&history, limits) else {
+        panic!("expected an unknown result")
+    };
     assert!(why.contains("of memory"), "{why}");
 }

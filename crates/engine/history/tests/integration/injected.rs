@@ -1,22 +1,24 @@
-//! False answers in correct histories: each is found, has the right name, and is shown with few
-//! operations.
+//! Tests that every injected anomaly is detected, classified correctly, and reported with a small
+//! counterexample.
 
 use crate::reference::wing_gong_lowe;
+use crate::scale;
+use crate::synthetic::{Anomaly, Mix, Shape, SplitMix64, history, inject};
 use squall_history::History;
 use squall_history::linearizability::{Explained, Limits, explain};
-use squall_history::synthetic::{Draw, Lie, Mix, Shape, history, inject};
 
-const LIES: usize = 200;
+/// The number of anomalies to inject per unit of test scale.
+const ANOMALIES: usize = 40;
 
-/// Operations of a counterexample, in the median.
+/// The limit on the median number of operations in a counterexample.
 const MEDIAN_MAX: usize = 6;
 
-fn shape(lie: Lie, seed: u64) -> Shape {
-    let mut draw = Draw::new(seed);
-    let mix = match lie {
-        Lie::AppliedTwice => Mix { get: 50, put: 20, append: 30, cas: 0, delete: 0 },
-        Lie::SwappedTwice => Mix { get: 40, put: 20, append: 0, cas: 40, delete: 0 },
-        Lie::LostWrite => Mix { get: 70, put: 30, append: 0, cas: 0, delete: 0 },
+fn shape(anomaly: Anomaly, seed: u64) -> Shape {
+    let mut draw = SplitMix64::new(seed);
+    let mix = match anomaly {
+        Anomaly::AppliedTwice => Mix { get: 50, put: 20, append: 30, cas: 0, delete: 0 },
+        Anomaly::SwappedTwice => Mix { get: 40, put: 20, append: 0, cas: 40, delete: 0 },
+        Anomaly::LostWrite => Mix { get: 70, put: 30, append: 0, cas: 0, delete: 0 },
         _ => [Mix::REGISTER, Mix { append: 0, ..Mix::STORE }][draw.below(2) as usize],
     };
     Shape {
@@ -34,7 +36,7 @@ fn limits() -> Limits {
     Limits::new(20_000_000)
 }
 
-/// Without any one of its operations, what is shown can be explained, or lacks what was seen.
+/// Asserts that the reference checker rejects the counterexample, if that is small enough to check.
 fn assert_minimal(history: &History, ops: &[squall_history::OpId], horizon: u64) {
     let mut part: History = History { initial: history.initial.clone(), ..History::default() };
     part.operations = history.operations.iter().filter(|o| ops.contains(&o.id)).cloned().collect();
@@ -48,34 +50,41 @@ fn assert_minimal(history: &History, ops: &[squall_history::OpId], horizon: u64)
     if part.operations.len() > 12 {
         return;
     }
-    assert!(!wing_gong_lowe(&part), "what is shown has an order: {part:#?}");
+    assert!(!wing_gong_lowe(&part), "the counterexample is linearizable: {part:#?}");
 }
 
 #[test]
-fn every_lie_is_found_named_and_small() {
+fn injected_anomalies_are_detected_and_classified() {
     let mut sizes = Vec::new();
     let mut misnamed = Vec::new();
-    for (number, seed) in (0..LIES).zip(1..) {
-        let lie = Lie::ALL[number % Lie::ALL.len()];
+    for (number, seed) in (0..ANOMALIES * scale() as usize).zip(1..) {
+        let anomaly = Anomaly::ALL[number % Anomaly::ALL.len()];
         let found = (0..50).find_map(|more| {
-            let mut history = history(&shape(lie, seed + 1000 * more));
-            inject(&mut history, lie).then_some(history)
+            let mut history = history(&shape(anomaly, seed + 1000 * more));
+            inject(&mut history, anomaly).then_some(history)
         });
-        let history = found.unwrap_or_else(|| panic!("no place for {lie:?}, seed {seed}"));
+        let history = found.unwrap_or_else(|| panic!("could not inject {anomaly:?}, seed {seed}"));
         let Explained::No(proof) = explain(&history, limits(), &mut |_, _| true) else {
-            panic!("{lie:?}, seed {seed}: not found");
+            panic!("{anomaly:?}, seed {seed}: not detected");
         };
         let violation = &proof.violation;
         sizes.push(violation.ops.len());
-        let horizon = *violation.core.last().expect("a core");
+        let horizon = *violation.core.last().expect("the violation has evidence");
         assert_minimal(&history, &proof.part, horizon);
-        if violation.kind != lie.kind() {
-            misnamed
-                .push(format!("{lie:?}, seed {seed}: {} {}", violation.kind, violation.message));
+        if violation.kind != anomaly.kind() {
+            misnamed.push(format!(
+                "{anomaly:?}, seed {seed}: {} {}",
+                violation.kind, violation.message
+            ));
         }
     }
     sizes.sort_unstable();
     let median = sizes[sizes.len() / 2];
-    assert!(median <= MEDIAN_MAX, "a median of {median} operations: {sizes:?}");
-    assert!(misnamed.is_empty(), "{} misnamed:\n{}", misnamed.len(), misnamed.join("\n"));
+    assert!(median <= MEDIAN_MAX, "the median counterexample has {median} operations: {sizes:?}");
+    assert!(
+        misnamed.is_empty(),
+        "{} anomalies were misclassified:\n{}",
+        misnamed.len(),
+        misnamed.join("\n")
+    );
 }

@@ -1,6 +1,7 @@
-//! Objects that clients call, judged against the definition: all orders of a small history, with states
-//! of their own.
+//! Compares the search for objects with independent implementations of each model and an
+//! enumeration of all orders.
 
+use crate::scale;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::foreign::{self, FormatHints};
@@ -8,10 +9,10 @@ use squall_history::linearizability::{Decision, Explained, Limits, decide, expla
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Call, Op, Output, Random, ReadPath, model};
 
-/// Random numbers (*splitmix64*).
-struct Draw(u64);
+/// A SplitMix64 generator.
+struct SplitMix64(u64);
 
-impl Random for Draw {
+impl Random for SplitMix64 {
     fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let word = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -20,7 +21,7 @@ impl Random for Draw {
     }
 }
 
-/// What an object holds.
+/// The reference implementation of each built-in model.
 #[derive(Clone, Debug)]
 enum State {
     Queue(VecDeque<String>),
@@ -38,11 +39,11 @@ impl State {
             "counter" => State::Counter(0),
             "lock" => State::Lock(None),
             "multi-register" => State::Registers(BTreeMap::new()),
-            other => panic!("{other} has no reference"),
+            other => panic!("model {other} has no reference implementation"),
         }
     }
 
-    /// Does what is asked, and returns the answer; empty for none.
+    /// Executes a call and returns its result, which is empty if there is none.
     fn call(&mut self, call: &str, argument: &str) -> String {
         match self {
             State::Queue(items) => match call {
@@ -68,7 +69,7 @@ impl State {
             State::Counter(sum) => {
                 match call {
                     "next" => *sum += 1,
-                    "add" => *sum += argument.parse::<i64>().expect("a number"),
+                    "add" => *sum += argument.parse::<i64>().expect("the argument is a number"),
                     _ => {}
                 }
                 if call == "add" { String::new() } else { sum.to_string() }
@@ -105,7 +106,7 @@ impl State {
     }
 }
 
-/// The definition: some order of those that happened explains every answer.
+/// Returns whether some order of the operations in `left` produces every recorded response.
 fn has_order(state: &State, left: &[&Operation]) -> bool {
     let Some(first_return) = left.iter().map(|o| o.returned_seq).min() else { return true };
     if first_return == u64::MAX {
@@ -113,13 +114,13 @@ fn has_order(state: &State, left: &[&Operation]) -> bool {
     }
     let can_be_next = |o: &&&Operation| o.invoked_seq < first_return;
     left.iter().filter(can_be_next).any(|next| {
-        let call = next.op.call().expect("a call");
+        let call = next.op.call().expect("the operation is a call");
         let mut state = state.clone();
         let right = state.call(call.kind.name, call.argument);
         let is_right = match &next.outcome {
             Outcome::Ok { output: Output::Value(answer), .. } => {
                 let answer = answer.as_deref().unwrap_or_default();
-                // A counter that was never called is zero.
+                // A counter that has never been modified is absent, which reads as zero.
                 let is_zero = matches!(state, State::Counter(0)) && answer.is_empty();
                 answer == right.as_bytes() || is_zero && right == "0"
             }
@@ -130,8 +131,8 @@ fn has_order(state: &State, left: &[&Operation]) -> bool {
     })
 }
 
-/// Operations of three clients, most of them with answers that some order gives.
-fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
+/// Generates a short history of three clients, in which most responses are correct.
+fn drawn(model: &'static dyn squall_system::Model, draw: &mut SplitMix64) -> History {
     let mut state = State::of(model.name());
     let mut operations: Vec<Operation> = Vec::new();
     let mut free = [0u64; 3];
@@ -147,8 +148,9 @@ fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
             _ => model.draw(draw, client, number),
         };
         let text = Call::text(model, &asked);
-        let call = Call::parse(&text).expect("a call");
-        // The order of the loop is one that real time may forbid: then the answer may be wrong.
+        let call = Call::parse(&text).expect("the operation is a call");
+        // Calls execute in loop order. That may contradict real-time order, which yields further
+        // violations.
         let mut answer = state.call(call.kind.name, call.argument);
         if draw.below(8) == 0 {
             answer = ["", "1", "true", "2.1", "r0="][draw.below(5) as usize].to_owned();
@@ -178,9 +180,9 @@ fn drawn(model: &'static dyn squall_system::Model, draw: &mut Draw) -> History {
 #[test]
 fn every_model_agrees_with_the_definition() {
     for model in model::all() {
-        let mut draw = Draw(7);
+        let mut draw = SplitMix64(7);
         let mut count = [0; 2];
-        for _ in 0..4_000 {
+        for _ in 0..400 * scale() {
             let history = drawn(model, &mut draw);
             let right =
                 has_order(&State::of(model.name()), &history.operations.iter().collect::<Vec<_>>());
@@ -190,26 +192,30 @@ fn every_model_agrees_with_the_definition() {
             assert_eq!(is_yes, right, "{model:?}: {history:#?}");
             count[usize::from(right)] += 1;
         }
-        assert!(count.iter().all(|count| *count > 200), "{model:?}: {count:?} are one-sided");
+        assert!(
+            count.iter().all(|count| *count > 20 * scale()),
+            "{model:?}: one verdict is too rare: {count:?}"
+        );
     }
 }
 
 #[test]
-fn calls_are_read_back_from_edn() {
+fn calls_round_trip_through_edn() {
     for model in model::all() {
-        let mut draw = Draw(11);
+        let mut draw = SplitMix64(11);
         for _ in 0..300 {
             let history = drawn(model, &mut draw);
             let all: Vec<&Operation> = history.operations.iter().collect();
             if !has_order(&State::of(model.name()), &all) {
-                // Some wrong answers have no form in EDN.
+                // EDN can't represent some of the malformed responses.
                 continue;
             }
             let mut text = Vec::new();
             foreign::write_jepsen_edn(&history, &mut text).expect("memory");
             let model = Some(foreign::Model::Object(model));
             let hints = FormatHints { model, ..FormatHints::default() };
-            let again = foreign::read(&text, &hints).expect("our own EDN").history;
+            let again =
+                foreign::read(&text, &hints).expect("the exported EDN should parse").history;
             let known = |history: &History| -> Vec<(Op, Option<Outcome>)> {
                 let is_known = |o: &Operation| matches!(o.outcome, Outcome::Ok { .. });
                 let known = |o: &Operation| is_known(o).then(|| o.outcome.clone());
@@ -221,7 +227,7 @@ fn calls_are_read_back_from_edn() {
 }
 
 #[test]
-fn the_proof_shows_what_the_object_held() {
+fn counterexample_shows_object_state() {
     let calls = [
         ("queue.enqueue 1", None),
         ("queue.enqueue 2", None),
@@ -243,12 +249,12 @@ fn the_proof_shows_what_the_object_held() {
     });
     let history = History { initial: None, operations: operations.collect() };
     let Explained::No(proof) = explain(&history, Limits::new(1_000), &mut |_, _| true) else {
-        panic!("a queue gives what came first");
+        panic!("dequeuing out of order should be a violation");
     };
     assert_eq!(
         proof.violation.message,
-        "c1.3's dequeue on q answered 2 at 3.001s, which no order explains: the longest leaves the \
-         object with 1 2"
+        "c1.3's dequeue on q returned 2 at 3.001s, which no order of the calls explains; \
+             after the longest valid order, the object holds 1 2"
     );
     assert_eq!((proof.explained, proof.answers, proof.next.number), (2, 4, 3));
     assert_eq!(proof.order.last().and_then(|last| last.held.clone()), Some(b"1 2".to_vec()));

@@ -1,133 +1,155 @@
-//! Calls that are answered before they are performed.
+//! Synchronous file calls, which return their result before the simulation performs them.
 //!
-//! A program that calls its operating system wants the result at once. The world performs the
-//! operation later, when its turn has come and its time has passed; the node may crash before. So
-//! there are two disks: this one has what has been performed, and a copy runs ahead of it and has all
-//! that the node asked for. Both go through the same operations with the same random words, rates and
-//! room, so the copy tells the future. There is no copy before the first call.
+//! Code that uses a blocking file API needs each result immediately. In virtual time, however, the
+//! operation happens later, after its latency has passed, and the node may crash before then.
 //!
-//! **Invariant:** when all calls are performed, the disk and the copy hold the same files.
+//! The disk therefore keeps a *lookahead* copy of itself, created on the first call. A call is
+//! applied to the copy at once, which yields its result and serves the node's reads. The
+//! operation's random words, outcome and capacity limit are recorded. When the simulator later
+//! performs the operation on the real disk, it reuses that record, and so gets the same result.
+//!
+//! Once all pending calls have been performed, the disk and the copy hold the same files. After a
+//! crash, the copy and the pending calls are discarded.
 
 use std::collections::VecDeque;
 
 use squall_system::{Called, DiskAnswer, DiskError, Effect, FileEffect};
 
-use super::fate::{Fate, OperationDraws};
 use super::fault::OperationKind;
+use super::outcome::{OpOutcome, OpRandomness};
 use super::{Disk, InjectedFault};
 
-/// What the node knows already.
+/// The state of a disk's synchronous calls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
-    /// The disk as it is after all calls.
-    ahead: Option<Box<Disk>>,
-    /// What was answered and is not performed, in order.
-    answered: VecDeque<Answered>,
-    /// Calls so far.
+    /// The lookahead copy, in which all pending calls have taken effect.
+    lookahead: Option<Box<Disk>>,
+    /// The calls that have returned but haven't been performed, oldest first.
+    pending: VecDeque<PendingCall>,
+    /// The total number of calls, used to number them.
     count: u64,
 }
 
-/// How one operation ends.
+/// The recorded outcome of a call that hasn't been performed yet.
 #[derive(Clone, Debug)]
-struct Answered {
+struct PendingCall {
     number: u64,
-    draws: OperationDraws,
-    fate: Fate,
-    /// Bytes that all files might hold then.
+    randomness: OpRandomness,
+    outcome: OpOutcome,
+    /// The disk's capacity at the time of the call.
     limit: u64,
-    /// What struck it.
+    /// The faults that fired during the call.
     injected: Vec<InjectedFault>,
 }
 
 impl Disk {
-    /// Decides how a file effect ends, by the faults that are on now, and lets the node see the files
-    /// as they will be. To be followed by [`Disk::perform`] of the same effects in the same order, or
-    /// by the end of the node.
+    /// Returns the result of a file operation immediately, based on the faults that are active now.
+    ///
+    /// Reads see the operation's effect at once, but crashes don't until it has been performed. The
+    /// caller must pass the same operations to [`Disk::perform`] in the same order, or abandon them
+    /// with [`Disk::discard_pending_calls`].
     ///
     /// # Panics
     ///
-    /// As [`Disk::perform`].
+    /// Panics in the same cases as [`Disk::perform`].
     pub fn call(&mut self, effect: &FileEffect) -> DiskAnswer {
-        assert!(effect.is_disk(), "{} is not about a file", effect.name());
-        let draws = OperationDraws::draw(&mut self.fates);
-        let mut ahead = match self.calls.ahead.take() {
-            Some(ahead) => ahead,
+        assert!(effect.is_disk(), "{} is not a file operation", effect.name());
+        let randomness = OpRandomness::draw(&mut self.outcomes);
+        let mut lookahead = match self.calls.lookahead.take() {
+            Some(lookahead) => lookahead,
             None => Box::new(Disk { calls: Calls::default(), ..self.clone() }),
         };
-        ahead.faults.clone_from(&self.faults);
-        (ahead.rates, ahead.limit) = (self.rates, self.limit);
-        ahead.injected.clear();
-        let fate = ahead.decide(draws, OperationKind::of(effect), effect.path(), false);
-        let result = ahead.act(effect, draws, fate).map(|_| ());
-        let injected = ahead.take_injected();
-        self.calls.ahead = Some(ahead);
+        lookahead.faults.clone_from(&self.faults);
+        (lookahead.rates, lookahead.limit) = (self.rates, self.limit);
+        lookahead.injected.clear();
+        let outcome = lookahead.decide(randomness, OperationKind::of(effect), effect.path(), false);
+        let result = lookahead.execute(effect, randomness, outcome).map(|_| ());
+        let injected = lookahead.take_injected();
+        self.calls.lookahead = Some(lookahead);
         self.calls.count += 1;
         let (number, limit) = (self.calls.count, self.limit);
-        self.calls.answered.push_back(Answered { number, draws, fate, limit, injected });
+        self.calls.pending.push_back(PendingCall { number, randomness, outcome, limit, injected });
         DiskAnswer { number, result }
     }
 
-    /// What was answered and has not been performed by now never will be.
+    /// Abandons the calls that have returned but haven't been performed, for example because the
+    /// node crashed.
     pub fn forget_calls(&mut self) {
-        if !self.calls.answered.is_empty() {
-            self.calls.answered.clear();
-            self.calls.ahead = None;
+        if !self.calls.pending.is_empty() {
+            self.calls.pending.clear();
+            self.calls.lookahead = None;
         }
     }
 
-    /// The disk as the node sees it.
+    /// Returns the disk that the node's reads see: the lookahead copy while calls are pending, and
+    /// `self` otherwise.
     #[inline]
-    pub(super) fn seen(&self) -> &Disk {
-        match &self.calls.ahead {
-            Some(ahead) if !self.calls.answered.is_empty() => ahead,
+    pub(super) fn visible(&self) -> &Disk {
+        match &self.calls.lookahead {
+            Some(lookahead) if !self.calls.pending.is_empty() => lookahead,
             _ => self,
         }
     }
 
-    /// Performs what was answered, just so.
+    /// Performs a pending call with its recorded outcome, unless the node crashes during it.
     pub(super) fn perform_called(
         &mut self,
         called: &Called,
         crashes: bool,
     ) -> Result<u64, DiskError> {
-        // What is missing in between was taken from the node's effects, by a flaw.
-        let answered = loop {
-            let next = self.calls.answered.pop_front().expect("a call that was answered");
-            assert!(next.number <= called.number, "call {} is performed late", called.number);
+        // An injected bug may have removed calls from the node's effect queue. Skip their records.
+        let pending = loop {
+            let next = self.calls.pending.pop_front().expect("every performed call has a record");
+            assert!(
+                next.number <= called.number,
+                "call {} was performed out of order",
+                called.number
+            );
             if next.number == called.number {
                 break next;
             }
-            self.calls.ahead = None;
+            self.calls.lookahead = None;
         };
-        let Answered { draws, mut fate, limit, injected, .. } = answered;
+        let PendingCall { randomness, mut outcome, limit, injected, .. } = pending;
         if crashes {
-            fate = Fate::Inside(draws.inside);
-            self.calls.ahead = None;
+            outcome = OpOutcome::Interrupted(randomness.interruption);
+            self.calls.lookahead = None;
         }
-        let (now, struck) = (std::mem::replace(&mut self.limit, limit), self.injected.len());
-        let result = self.act(&called.effect, draws, fate);
+        let (now, injected_before) =
+            (std::mem::replace(&mut self.limit, limit), self.injected.len());
+        let result = self.execute(&called.effect, randomness, outcome);
         self.limit = now;
         if !crashes {
             let error = result.err();
-            assert!(error == called.error, "{:?} was answered, now {error:?}", called.error);
-            // The fault that struck it may be over.
-            self.injected.truncate(struck);
+            assert!(
+                error == called.error,
+                "the call returned {:?}, but performing it gave {error:?}",
+                called.error
+            );
+            // The fault may have ended since the call, so report what was recorded then.
+            self.injected.truncate(injected_before);
             self.injected.extend(injected);
         }
         result
     }
 
-    /// What is performed without a call changes the copy too, if there is one.
+    /// Applies an operation that didn't come from a call to the lookahead copy, if there is one.
     #[inline]
-    pub(super) fn follow<M>(&mut self, effect: &Effect<M>, draws: OperationDraws, fate: Fate) {
-        if let Some(ahead) = &mut self.calls.ahead {
-            ahead.limit = self.limit;
-            let _ = ahead.act(effect, draws, fate);
+    pub(super) fn apply_to_lookahead<M>(
+        &mut self,
+        effect: &Effect<M>,
+        randomness: OpRandomness,
+        outcome: OpOutcome,
+    ) {
+        if let Some(lookahead) = &mut self.calls.lookahead {
+            lookahead.limit = self.limit;
+            let _ = lookahead.execute(effect, randomness, outcome);
         }
     }
 
-    /// The copy no longer tells the future: something else has changed the files.
-    pub(super) fn lose_copy(&mut self) {
-        self.calls.ahead = None;
+    /// Discards the lookahead copy, because the files have changed in a way that it doesn't
+    /// reflect.
+    pub(super) fn discard_lookahead(&mut self) {
+        self.calls.lookahead = None;
     }
 }

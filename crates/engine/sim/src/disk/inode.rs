@@ -1,32 +1,31 @@
-//! The content of one file as the cache shows it, and its changes that are not durable.
+//! The cached content of a file, and the undo log of its unsynced changes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::change::{Change, Kind, State, put};
-use super::fate::{OperationDraws, Survival, Survivors};
+use super::outcome::{OpRandomness, Survival, Survivors, Tear};
 use super::{DiskOptions, FILE_BYTES_MAX, Loss};
 use crate::chance::mix;
 
-/// A file without its name.
+/// A file's content, independent of its name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
     data: Vec<u8>,
-    /// Changes that are not durable, the oldest first.
+    /// The undo log, oldest change first.
     dirty: Vec<Change>,
-    /// Bytes of all writes in `dirty` that a sync would make durable.
+    /// The number of written bytes that the next successful sync accounts for.
     dirty_bytes: u64,
-    /// Sectors that cannot be read.
+    /// The numbers of the sectors that fail to read.
     unreadable: BTreeSet<usize>,
 }
 
 impl Inode {
-    /// A file whose content is durable.
-    pub(super) fn holding(data: Vec<u8>) -> Self {
+    /// Creates a file whose content is already durable.
+    pub(super) fn durable(data: Vec<u8>) -> Self {
         Inode { data, ..Inode::default() }
     }
 
-    /// What the operating system shows.
+    /// Returns the content as reads see it, including unsynced changes.
     #[inline]
     pub(super) fn content(&self) -> &[u8] {
         &self.data
@@ -36,21 +35,26 @@ impl Inode {
         self.dirty_bytes
     }
 
-    /// No write is dirty that is not counted. One that an interrupted sync saved still is.
-    pub(super) fn assert_counted(&self) {
+    /// Asserts that `dirty_bytes` covers all dirty writes. It may be larger, because an interrupted
+    /// sync doesn't reduce it.
+    pub(super) fn assert_dirty_count(&self) {
         let dirty = self.dirty.iter().filter(|change| change.state == State::Dirty);
         let (bytes, counted) = (dirty.map(|change| change.kind.bytes()).sum(), self.dirty_bytes);
-        assert!(counted >= bytes, "{bytes} bytes are dirty, {counted} are counted");
+        assert!(counted >= bytes, "{bytes} bytes are dirty, but the counter says {counted}");
     }
 
-    /// Writes at `offset`; a gap in front of it is filled with zeros. No bytes: no change.
+    /// Writes `data` at `offset`, filling any gap with zeros. An empty write does nothing.
     #[inline]
-    pub(super) fn write(&mut self, offset: u64, data: &[u8], draws: OperationDraws) {
+    pub(super) fn write(&mut self, offset: u64, data: &[u8], randomness: OpRandomness) {
         if data.is_empty() {
             return;
         }
         let bytes_max = FILE_BYTES_MAX - data.len() as u64;
-        assert!(offset <= bytes_max, "{} bytes at {offset} are beyond a file", data.len());
+        assert!(
+            offset <= bytes_max,
+            "writing {} bytes at offset {offset} exceeds the maximum file size",
+            data.len()
+        );
         let start = offset as usize;
         let [end, old_len] = [start + data.len(), self.data.len()];
         let bytes = match start < old_len {
@@ -59,27 +63,30 @@ impl Inode {
         };
         put(&mut self.data, start, data);
         self.dirty_bytes += data.len() as u64;
-        debug_assert!(self.data[start..end] == *data, "{start}..{end} does not hold the write");
-        self.push(draws, Kind::Write { start, end, old_len, bytes });
+        debug_assert!(
+            self.data[start..end] == *data,
+            "{start}..{end} does not contain the written data"
+        );
+        self.push(randomness, ChangeKind::Write { start, end, old_len, bytes });
     }
 
-    /// Cuts the file to `len` bytes, if it is longer.
-    pub(super) fn truncate(&mut self, len: u64, draws: OperationDraws) {
+    /// Truncates the file to `len` bytes, if it is longer.
+    pub(super) fn truncate(&mut self, len: u64, randomness: OpRandomness) {
         if len < self.data.len() as u64 {
             let len = len as usize;
             let tail = self.data.split_off(len);
-            self.push(draws, Kind::Truncate { len, tail });
+            self.push(randomness, ChangeKind::Truncate { len, tail });
         }
     }
 
-    /// Makes everything durable; returns how many written bytes that concerned.
+    /// Makes all dirty changes durable, and returns the number of bytes synced.
     #[inline]
     pub(super) fn sync(&mut self) -> u64 {
         if self.dirty.iter().any(|change| change.state == State::Dropped) {
-            // A dropped change can only be undone after all later ones.
+            // Keep the log: undoing a dropped change requires undoing all later ones first.
             for change in &mut self.dirty {
                 if change.state == State::Dirty {
-                    change.state = State::Settled;
+                    change.state = State::Durable;
                 }
             }
         } else {
@@ -88,63 +95,68 @@ impl Inode {
         std::mem::take(&mut self.dirty_bytes)
     }
 
-    /// Calls everything durable and makes nothing so; returns how many bytes the lie concerned.
-    pub(super) fn promise(&mut self) -> u64 {
-        self.dirty.iter_mut().for_each(|change| change.promised = true);
+    /// Marks all changes as reported durable without syncing them. Returns the number of dirty
+    /// bytes.
+    pub(super) fn pretend_sync(&mut self) -> u64 {
+        self.dirty.iter_mut().for_each(|change| change.reported_durable = true);
         self.dirty_bytes
     }
 
-    /// Takes dirty writes for clean without writing them; returns how many bytes that concerned.
-    /// The length of a file is in the journal, which drops nothing.
+    /// Marks dirty writes clean without writing them, as Linux does after a failed fsync. Returns
+    /// the number of bytes dropped. Truncations are journaled metadata, so they stay dirty.
     pub(super) fn drop_dirty(&mut self) -> u64 {
         for change in &mut self.dirty {
-            if change.state == State::Dirty && matches!(change.kind, Kind::Write { .. }) {
+            if change.state == State::Dirty && matches!(change.kind, ChangeKind::Write { .. }) {
                 change.state = State::Dropped;
             }
         }
         std::mem::take(&mut self.dirty_bytes)
     }
 
-    /// The same, and what the disk holds is read anew.
+    /// Reloads the cache from the disk after a failed sync. Truncations persist, and unsynced
+    /// writes survive or are lost as in a power failure.
     pub(super) fn evict(&mut self, options: &DiskOptions, loss: &mut Loss) {
         for change in &mut self.dirty {
-            if matches!(change.kind, Kind::Truncate { .. }) {
-                change.state = State::Settled;
+            if matches!(change.kind, ChangeKind::Truncate { .. }) {
+                change.state = State::Durable;
             }
         }
-        self.power_loss(&mut Survivors::Drawn(options), options.sector_bytes as usize, loss);
+        self.power_loss(&mut Survivors::Random(options), options.sector_bytes as usize, loss);
     }
 
-    /// Overwrites bytes without any record of it, within the length of the file.
+    /// Overwrites existing bytes, bypassing the undo log. Never extends the file.
     pub(super) fn overwrite(&mut self, start: usize, bytes: &[u8]) {
         let (end, len) = ((start + bytes.len()).min(self.data.len()), self.data.len());
-        assert!(start <= len, "byte {start} of {len} is overwritten");
+        assert!(start <= len, "offset {start} is beyond the end of a file of {len} bytes");
         if start < end {
             self.data[start..end].copy_from_slice(&bytes[..end - start]);
         }
     }
 
-    /// Flips a bit.
+    /// Flips one bit, bypassing the undo log.
     pub(super) fn rot(&mut self, byte: usize, bit: u32) {
-        assert!(bit < 8, "a byte has no bit {bit}");
+        assert!(bit < 8, "bit index {bit} is out of range");
         self.data[byte] ^= 1 << bit;
     }
 
-    /// Makes a sector unreadable until it is written again.
+    /// Makes a sector unreadable until it is overwritten.
     pub(super) fn lose_sector(&mut self, sector: usize, sector_bytes: usize) {
         let len = self.data.len();
-        assert!(sector * sector_bytes < len, "sector {sector} is beyond a file of {len} bytes");
+        assert!(
+            sector * sector_bytes < len,
+            "sector {sector} is beyond the end of a file of {len} bytes"
+        );
         self.unreadable.insert(sector);
     }
 
-    /// Whether every sector can be read that holds some of these bytes.
+    /// Returns whether all sectors that overlap the range `bytes` are readable.
     pub(super) fn is_readable(&self, bytes: Range<usize>, sector_bytes: usize) -> bool {
         let end = bytes.end.min(self.data.len()).div_ceil(sector_bytes);
         let start = (bytes.start / sector_bytes).min(end);
         self.unreadable.range(start..end).next().is_none()
     }
 
-    /// Heals the sectors that a write touches: the disk puts them elsewhere.
+    /// Makes the sectors that a write touches readable again, as a drive does by remapping them.
     pub(super) fn remap(&mut self, start: usize, len: usize, sector_bytes: usize) {
         if !self.unreadable.is_empty() && len > 0 {
             let touched = start / sector_bytes..=(start + len - 1) / sector_bytes;
@@ -152,20 +164,25 @@ impl Inode {
         }
     }
 
-    /// Makes some changes durable, chosen by `bits`; returns how many written bytes that concerned.
+    /// Makes a random subset of the dirty changes durable, as an interrupted sync does. Returns the
+    /// number of bytes synced.
     pub(super) fn sync_some(&mut self, bits: u64) -> u64 {
         let mut bytes = 0;
         for change in &mut self.dirty {
-            if change.state == State::Dirty && mix(bits ^ change.draws.sectors) & 1 == 1 {
-                change.state = State::Settled;
+            if change.state == State::Dirty && mix(bits ^ change.randomness.sectors) & 1 == 1 {
+                change.state = State::Durable;
                 bytes += change.kind.bytes();
             }
         }
-        assert!(bytes <= self.dirty_bytes, "{bytes} of {} dirty bytes synced", self.dirty_bytes);
+        assert!(
+            bytes <= self.dirty_bytes,
+            "synced {bytes} bytes, but only {} were dirty",
+            self.dirty_bytes
+        );
         bytes
     }
 
-    /// Undoes every change that is not durable and applies those again that survive.
+    /// Undoes all logged changes, and then reapplies the ones that survive.
     pub(super) fn power_loss(
         &mut self,
         survivors: &mut Survivors<'_>,
@@ -178,23 +195,169 @@ impl Inode {
         }
         for change in &changes {
             let survival = match change.state {
-                State::Settled => Survival::Whole,
+                State::Durable => Survival::Whole,
                 State::Dirty | State::Dropped => {
-                    survivors.decide(change.draws, change.kind.sectors(sector))
+                    survivors.decide(change.randomness, change.kind.sectors(sector))
                 }
             };
             let whole = change.kind.redo(survival, sector, &mut self.data, loss);
-            loss.broken_promises += u32::from(change.promised && !whole);
+            loss.broken_promises += u32::from(change.reported_durable && !whole);
         }
         let beyond = self.data.len() as u64 > FILE_BYTES_MAX;
-        assert!(!beyond, "a loss of power made a file of {} bytes", self.data.len());
+        assert!(!beyond, "a power failure grew a file to {} bytes", self.data.len());
         changes.clear();
         self.dirty = changes;
         self.dirty_bytes = 0;
     }
 
     #[inline]
-    fn push(&mut self, draws: OperationDraws, kind: Kind) {
-        self.dirty.push(Change { draws, state: State::Dirty, promised: false, kind });
+    fn push(&mut self, randomness: OpRandomness, kind: ChangeKind) {
+        self.dirty.push(Change { randomness, state: State::Dirty, reported_durable: false, kind });
     }
+}
+
+/// An unsynced change to a file's content.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    pub(super) randomness: OpRandomness,
+    pub(super) state: State,
+    /// Whether a lying sync reported this change as durable.
+    pub(super) reported_durable: bool,
+    pub(super) kind: ChangeKind,
+}
+
+/// The durability of a change that is still in the undo log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// The change is only in the cache. A sync will make it durable.
+    Dirty,
+    /// The change is durable, but stays in the log because an earlier change may need to be undone.
+    Durable,
+    /// A failed sync marked the change clean without writing it. It is still visible, but no later
+    /// sync will make it durable.
+    Dropped,
+}
+
+/// The undo record of a change. It stores only the bytes that the change removed from the cache, so
+/// an append needs no copy of its data.
+#[derive(Clone, Debug)]
+pub(super) enum ChangeKind {
+    /// A write to the range `start..end`.
+    Write {
+        start: usize,
+        end: usize,
+        /// The file's length before the write.
+        old_len: usize,
+        /// The overwritten bytes, which are none for an append. [`ChangeKind::undo`] replaces them
+        /// with the written bytes, so that the write can be reapplied.
+        bytes: Vec<u8>,
+    },
+    /// A truncation to `len` bytes.
+    Truncate {
+        len: usize,
+        /// The bytes that were removed.
+        tail: Vec<u8>,
+    },
+}
+
+impl ChangeKind {
+    /// Returns the number of bytes that the change wrote.
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            ChangeKind::Write { start, end, .. } => (end - start) as u64,
+            ChangeKind::Truncate { .. } => 0,
+        }
+    }
+
+    /// Reverts the change in `data`. Changes must be undone from newest to oldest.
+    pub(super) fn undo(&mut self, data: &mut Vec<u8>) {
+        match self {
+            ChangeKind::Write { start, end, old_len, bytes } => {
+                let expected = (*old_len).max(*end);
+                assert_eq!(data.len(), expected, "changes must be undone in reverse order");
+                let written = data[*start..*end].to_vec();
+                data[*start..*start + bytes.len()].copy_from_slice(bytes);
+                data.truncate(*old_len);
+                assert_eq!(data.len(), *old_len, "undoing a write must restore the length");
+                *bytes = written;
+            }
+            ChangeKind::Truncate { len, tail } => {
+                assert_eq!(data.len(), *len, "changes must be undone in reverse order");
+                assert!(!tail.is_empty(), "a truncation to {len} bytes removed nothing");
+                data.append(tail);
+            }
+        }
+    }
+
+    /// Returns the number of sectors that an undone change touches.
+    pub(super) fn sectors(&self, sector: usize) -> usize {
+        match self {
+            ChangeKind::Write { start, bytes, .. } => {
+                (start + bytes.len()).div_ceil(sector) - start / sector
+            }
+            ChangeKind::Truncate { .. } => 1,
+        }
+    }
+
+    /// Reapplies the surviving part of an undone change, and records the rest in `loss`. Returns
+    /// whether all of it survived.
+    pub(super) fn redo(
+        &self,
+        survival: Survival,
+        sector: usize,
+        data: &mut Vec<u8>,
+        loss: &mut Loss,
+    ) -> bool {
+        match (self, survival) {
+            (ChangeKind::Write { start, bytes, .. }, Survival::Whole) => put(data, *start, bytes),
+            (ChangeKind::Write { start, bytes, .. }, Survival::Torn(tear)) => {
+                let (all, written) = (self.bytes(), bytes.len() as u64);
+                assert!(
+                    all == written,
+                    "a write of {all} bytes has {written} saved bytes; it must be undone first"
+                );
+                let kept = put_torn(data, *start, bytes, sector, tear);
+                loss.lost_bytes += (bytes.len() - kept) as u64;
+                loss.torn_writes += u32::from(kept > 0 && kept < bytes.len());
+                return kept == bytes.len();
+            }
+            (ChangeKind::Write { .. }, Survival::Lost) => {
+                loss.lost_bytes += self.bytes();
+                return false;
+            }
+            (ChangeKind::Truncate { len, .. }, Survival::Whole) => data.truncate(*len),
+            (ChangeKind::Truncate { .. }, Survival::Torn(_) | Survival::Lost) => return false,
+        }
+        true
+    }
+}
+
+#[inline]
+pub(super) fn put(data: &mut Vec<u8>, start: usize, bytes: &[u8]) {
+    if start == data.len() {
+        data.extend_from_slice(bytes);
+        return;
+    }
+    let end = start + bytes.len();
+    if data.len() < end {
+        data.resize(end, 0);
+    }
+    data[start..end].copy_from_slice(bytes);
+}
+
+/// Writes the sectors of `bytes` that survive `tear`, and returns their total size.
+fn put_torn(data: &mut Vec<u8>, start: usize, bytes: &[u8], sector: usize, tear: Tear) -> usize {
+    let end = start + bytes.len();
+    let (first, last) = (start / sector, end.div_ceil(sector));
+    let mut kept = 0;
+    for number in first..last {
+        if tear.keeps(number, first, last) {
+            let from = start.max(number * sector);
+            let to = end.min((number + 1) * sector);
+            put(data, from, &bytes[from - start..to - start]);
+            kept += to - from;
+        }
+    }
+    assert!(kept <= bytes.len(), "{kept} bytes survived from a write of {}", bytes.len());
+    kept
 }

@@ -1,8 +1,8 @@
-//! The names of files, as the operating system shows them, and how to undo what is not durable.
+//! The mapping from paths to inodes, and the undo log of its unsynced changes.
 //!
-//! A change of a name is durable after a sync of its directory. Each one that is not survives a
-//! loss of power or not, by itself; the survivors are applied in their order, and one whose
-//! file is no longer there does nothing.
+//! A creation, rename or removal becomes durable when its directory is synced. In a power failure,
+//! each unsynced change survives or is lost independently. Survivors are reapplied in their
+//! original order, and a rename or removal does nothing if its file isn't at the expected path.
 
 use std::collections::BTreeMap;
 
@@ -10,42 +10,40 @@ use squall_system::FilePath;
 use squall_system::files::directory;
 
 use super::Loss;
-use super::fate::{OperationDraws, Survival, Survivors};
+use super::outcome::{OpRandomness, Survival, Survivors};
 use crate::chance::mix;
 
-/// Names a file whatever it is called.
+/// Identifies a file independently of its name.
 pub(super) type InodeId = u32;
 
-/// All names of one disk.
-///
-/// * No two names lead to the same file.
+/// The directory entries of one disk. There are no hard links: each inode has at most one name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
+pub(super) struct Namespace {
     names: BTreeMap<FilePath, InodeId>,
-    /// Changes that are not durable, the oldest first.
+    /// The undo log, oldest change first.
     dirty: Vec<Change>,
 }
 
 #[derive(Clone, Debug)]
 struct Change {
-    draws: OperationDraws,
-    /// Whether an interrupted sync has made the change durable.
-    settled: bool,
-    /// Whether a lying sync has called it durable.
-    promised: bool,
+    randomness: OpRandomness,
+    /// Whether an interrupted sync made the change durable.
+    durable: bool,
+    /// Whether a lying sync reported the change as durable.
+    reported_durable: bool,
     inode: InodeId,
-    kind: Kind,
+    kind: ChangeKind,
 }
 
 #[derive(Clone, Debug)]
-enum Kind {
+enum ChangeKind {
     Create {
         path: FilePath,
     },
     Rename {
         from: FilePath,
         to: FilePath,
-        /// The file that had the new name before.
+        /// The inode that the rename displaced, if any.
         replaced: Option<InodeId>,
     },
     Remove {
@@ -53,52 +51,57 @@ enum Kind {
     },
 }
 
-impl Names {
+impl Namespace {
     #[inline]
     pub(super) fn find(&self, path: &str) -> Option<InodeId> {
-        // Most calls are for the newest segment of a log.
+        // Fast path: most lookups are for the newest log segment, which tends to sort last.
         match self.names.last_key_value() {
             Some((last, inode)) if **last == *path => Some(*inode),
             _ => self.names.get(path).copied(),
         }
     }
 
-    /// The paths directly in a directory, ascending.
+    /// Returns the paths of the files directly in `dir`, in ascending order.
     pub(super) fn list(&self, dir: &str) -> Vec<FilePath> {
         self.names.keys().filter(|path| directory(path) == dir).cloned().collect()
     }
 
-    pub(super) fn create(&mut self, path: &FilePath, inode: InodeId, draws: OperationDraws) {
-        assert!(!self.refers_to(inode), "the new file {path} is inode {inode}, which has a name");
+    pub(super) fn create(&mut self, path: &FilePath, inode: InodeId, randomness: OpRandomness) {
+        assert!(!self.refers_to(inode), "cannot create {path}: inode {inode} already has a name");
         let before = self.names.insert(path.clone(), inode);
-        assert!(before.is_none(), "{path} is there already");
-        self.push(draws, inode, Kind::Create { path: path.clone() });
+        assert!(before.is_none(), "{path} already exists");
+        self.push(randomness, inode, ChangeKind::Create { path: path.clone() });
     }
 
-    /// A durable name, as if it had always been there.
-    pub(super) fn hold(&mut self, path: &FilePath, inode: InodeId) {
+    /// Adds a name that is already durable.
+    pub(super) fn insert_durable(&mut self, path: &FilePath, inode: InodeId) {
         let before = self.names.insert(path.clone(), inode);
-        assert!(before.is_none(), "{path} is there already");
+        assert!(before.is_none(), "{path} already exists");
     }
 
-    /// Moves a name, which must be there, within its directory.
-    pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, draws: OperationDraws) {
-        assert_eq!(directory(from), directory(to), "a rename leaves its directory");
-        assert_ne!(from, to, "a file is renamed to its own name");
-        let inode = self.names.remove(from).expect("the name to be changed is there");
+    /// Renames an existing file within its directory.
+    pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, randomness: OpRandomness) {
+        assert_eq!(directory(from), directory(to), "cannot rename across directories");
+        assert_ne!(from, to, "cannot rename a file to its own name");
+        let inode = self.names.remove(from).expect("the source of a rename exists");
         let replaced = self.names.insert(to.clone(), inode);
-        assert_ne!(replaced, Some(inode), "{from} and {to} were the same file");
-        self.push(draws, inode, Kind::Rename { from: from.clone(), to: to.clone(), replaced });
+        assert_ne!(replaced, Some(inode), "{from} and {to} referred to the same inode");
+        self.push(
+            randomness,
+            inode,
+            ChangeKind::Rename { from: from.clone(), to: to.clone(), replaced },
+        );
     }
 
-    /// Removes a name, if it is there.
-    pub(super) fn remove(&mut self, path: &FilePath, draws: OperationDraws) {
+    /// Removes a name, if it exists.
+    pub(super) fn remove(&mut self, path: &FilePath, randomness: OpRandomness) {
         if let Some(inode) = self.names.remove(path) {
-            self.push(draws, inode, Kind::Remove { path: path.clone() });
+            self.push(randomness, inode, ChangeKind::Remove { path: path.clone() });
         }
     }
 
-    /// Makes the names in a directory durable; returns the files that may have no name now.
+    /// Makes the changes in `dir` durable. Returns the inodes that they removed or displaced, which
+    /// the caller may be able to free.
     pub(super) fn sync(&mut self, dir: &str) -> Vec<InodeId> {
         let mut nameless = Vec::new();
         self.dirty.retain(|change| {
@@ -106,98 +109,104 @@ impl Names {
                 return true;
             }
             match change.kind {
-                Kind::Create { .. } => {}
-                Kind::Rename { replaced, .. } => nameless.extend(replaced),
-                Kind::Remove { .. } => nameless.push(change.inode),
+                ChangeKind::Create { .. } => {}
+                ChangeKind::Rename { replaced, .. } => nameless.extend(replaced),
+                ChangeKind::Remove { .. } => nameless.push(change.inode),
             }
             false
         });
         nameless
     }
 
-    /// Makes some changes in a directory durable, chosen by `bits`.
+    /// Makes a random subset of the changes in `dir` durable, as an interrupted sync does.
     pub(super) fn sync_some(&mut self, dir: &str, bits: u64) {
         for change in &mut self.dirty {
-            if change.kind.directory() == dir && mix(bits ^ change.draws.sectors) & 1 == 1 {
-                change.settled = true;
+            if change.kind.directory() == dir && mix(bits ^ change.randomness.sectors) & 1 == 1 {
+                change.durable = true;
             }
         }
     }
 
-    /// Calls the names in a directory durable and makes none so.
-    pub(super) fn promise(&mut self, dir: &str) {
+    /// Marks the changes in `dir` as reported durable without syncing them.
+    pub(super) fn pretend_sync(&mut self, dir: &str) {
         for change in &mut self.dirty {
-            change.promised |= change.kind.directory() == dir;
+            change.reported_durable |= change.kind.directory() == dir;
         }
     }
 
-    /// Every name with its file, ascending.
+    /// Iterates over all paths and their inodes, in ascending order of path.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&FilePath, InodeId)> {
         self.names.iter().map(|(path, &inode)| (path, inode))
     }
 
-    /// Whether a name leads to the file, or might after a loss of power.
+    /// Returns whether the inode has a name, or could regain one in a power failure.
     pub(super) fn refers_to(&self, id: InodeId) -> bool {
-        self.referred().any(|inode| inode == id)
+        self.referenced().any(|inode| inode == id)
     }
 
-    /// All such files, some of them more than once.
-    pub(super) fn referred(&self) -> impl Iterator<Item = InodeId> {
+    /// Iterates over all inodes that satisfy [`Self::refers_to`], possibly with duplicates.
+    pub(super) fn referenced(&self) -> impl Iterator<Item = InodeId> {
         let replaced = self.dirty.iter().filter_map(|change| match change.kind {
-            Kind::Rename { replaced, .. } => replaced,
-            Kind::Create { .. } | Kind::Remove { .. } => None,
+            ChangeKind::Rename { replaced, .. } => replaced,
+            ChangeKind::Create { .. } | ChangeKind::Remove { .. } => None,
         });
         let changed = self.dirty.iter().map(|change| change.inode);
         self.names.values().copied().chain(changed).chain(replaced)
     }
 
-    /// Undoes every change that is not durable and applies those again that survive.
+    /// Undoes all logged changes, and then reapplies the ones that survive.
     pub(super) fn power_loss(&mut self, survivors: &mut Survivors<'_>, loss: &mut Loss) {
         let changes = std::mem::take(&mut self.dirty);
         for change in changes.iter().rev() {
             self.undo(change);
         }
         for change in &changes {
-            // A name has one sector: it is there or not, it cannot be torn.
-            if change.settled || survivors.decide(change.draws, 1) == Survival::Whole {
+            // Directory entries are atomic, so a torn change counts as lost.
+            if change.durable || survivors.decide(change.randomness, 1) == Survival::Whole {
                 self.redo(change);
             } else {
                 loss.lost_names += 1;
-                loss.broken_promises += u32::from(change.promised);
+                loss.broken_promises += u32::from(change.reported_durable);
             }
         }
     }
 
-    /// No two names lead to the same file.
-    pub(super) fn assert_single(&self) {
+    /// Asserts that no inode has two names.
+    pub(super) fn assert_no_hard_links(&self) {
         let mut inodes: Vec<InodeId> = self.names.values().copied().collect();
         inodes.sort_unstable();
-        assert!(inodes.is_sorted_by(|a, b| a < b), "a file has two names: {:?}", self.names);
+        assert!(inodes.is_sorted_by(|a, b| a < b), "an inode has two names: {:?}", self.names);
     }
 
-    fn push(&mut self, draws: OperationDraws, inode: InodeId, kind: Kind) {
-        self.dirty.push(Change { draws, settled: false, promised: false, inode, kind });
+    fn push(&mut self, randomness: OpRandomness, inode: InodeId, kind: ChangeKind) {
+        self.dirty.push(Change {
+            randomness,
+            durable: false,
+            reported_durable: false,
+            inode,
+            kind,
+        });
     }
 
     fn undo(&mut self, change: &Change) {
         let inode = change.inode;
         match &change.kind {
-            Kind::Create { path } => {
+            ChangeKind::Create { path } => {
                 let undone = self.names.remove(path);
-                assert_eq!(undone, Some(inode), "the last change is undone first");
+                assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
             }
-            Kind::Rename { from, to, replaced } => {
+            ChangeKind::Rename { from, to, replaced } => {
                 let undone = self.names.remove(to);
-                assert_eq!(undone, Some(inode), "the last change is undone first");
+                assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
                 if let Some(replaced) = *replaced {
                     self.names.insert(to.clone(), replaced);
                 }
                 let before = self.names.insert(from.clone(), inode);
-                assert!(before.is_none(), "the last change is undone first");
+                assert!(before.is_none(), "changes must be undone in reverse order");
             }
-            Kind::Remove { path } => {
+            ChangeKind::Remove { path } => {
                 let before = self.names.insert(path.clone(), inode);
-                assert!(before.is_none(), "the last change is undone first");
+                assert!(before.is_none(), "changes must be undone in reverse order");
             }
         }
     }
@@ -205,16 +214,16 @@ impl Names {
     fn redo(&mut self, change: &Change) {
         let inode = change.inode;
         match &change.kind {
-            Kind::Create { path } => {
+            ChangeKind::Create { path } => {
                 self.names.insert(path.clone(), inode);
             }
-            Kind::Rename { from, to, .. } => {
+            ChangeKind::Rename { from, to, .. } => {
                 if self.find(from) == Some(inode) {
                     self.names.remove(from);
                     self.names.insert(to.clone(), inode);
                 }
             }
-            Kind::Remove { path } => {
+            ChangeKind::Remove { path } => {
                 if self.find(path) == Some(inode) {
                     self.names.remove(path);
                 }
@@ -223,11 +232,11 @@ impl Names {
     }
 }
 
-impl Kind {
+impl ChangeKind {
     fn directory(&self) -> &str {
         match self {
-            Kind::Create { path } | Kind::Remove { path } => directory(path),
-            Kind::Rename { to, .. } => directory(to),
+            ChangeKind::Create { path } | ChangeKind::Remove { path } => directory(path),
+            ChangeKind::Rename { to, .. } => directory(to),
         }
     }
 }

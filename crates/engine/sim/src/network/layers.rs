@@ -1,26 +1,29 @@
-//! The quality of links at this moment: the options of the network, and the changes on top of them.
+//! The faults that are active on the network: partitions, clogs and overrides of link conditions.
+//!
+//! Each fault is stored separately, so that faults can overlap and be removed in any order.
 
-use super::cuts::Matrix;
-use super::{Load, NetworkOptions, Quality};
+use squall_system::Nanos;
 
-/// Which messages a change of quality concerns.
+use super::{ENDPOINT_MAX, Load, NetworkOptions, Quality};
+
+/// Selects the messages that an override of link conditions applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
-    /// The directed links (from, to); `None`: all, those of clients too.
+    /// The directed `(from, to)` links, or `None` for all links, including those of clients.
     pub links: Option<Vec<(u64, u64)>>,
-    /// The kinds of message, a bit for each [`Load::kind`].
+    /// A bit mask of message types, with one bit per [`MessageInfo::kind`].
     pub kinds: u64,
 }
 
 impl Scope {
-    /// Every message.
+    /// The scope that contains every message.
     pub const ALL: Scope = Scope { links: None, kinds: u64::MAX };
 }
 
-/// A change of quality.
+/// An override of link conditions.
 #[derive(Clone, Debug)]
 struct Layer {
-    /// Its fault; `None` for one that is never healed.
+    /// The fault that set the override, or `None` if it is permanent.
     fault: Option<u32>,
     links: Option<Matrix>,
     kinds: u64,
@@ -28,67 +31,220 @@ struct Layer {
 }
 
 impl Layer {
-    fn concerns(&self, from: u64, to: u64, kind: u8) -> bool {
+    fn applies_to(&self, from: u64, to: u64, kind: u8) -> bool {
         let is_kind = self.kinds >> kind & 1 == 1;
         is_kind && self.links.as_ref().is_none_or(|links| links.get(from, to))
     }
 
-    fn is_everywhere(&self) -> bool {
+    fn is_global(&self) -> bool {
         self.links.is_none() && self.kinds == u64::MAX
     }
 }
 
-/// All changes of quality, the last one uppermost.
+/// The baseline options and a stack of overrides, in which later ones take precedence.
 #[derive(Clone, Debug)]
 pub(super) struct Layers {
     base: NetworkOptions,
     layers: Vec<Layer>,
-    /// The quality of every message, unless some layer has a scope.
-    everywhere: Option<NetworkOptions>,
+    /// The effective options, cached as long as every override applies to all messages.
+    global: Option<NetworkOptions>,
 }
 
 impl Layers {
     pub(super) fn new(base: NetworkOptions) -> Self {
-        Layers { base, layers: Vec::new(), everywhere: Some(base) }
+        Layers { base, layers: Vec::new(), global: Some(base) }
     }
 
-    /// The quality that a message meets.
+    /// Returns the effective options for a message.
     #[inline]
     pub(super) fn quality(&self, from: u64, to: u64, load: Load) -> NetworkOptions {
-        match self.everywhere {
+        match self.global {
             Some(options) => options,
-            None => self.overlay(|layer| layer.concerns(from, to, load.kind)),
+            None => self.overlay(|layer| layer.applies_to(from, to, load.kind)),
         }
     }
 
-    /// Puts a change on top, in place of the one that its fault made before.
+    /// Pushes an override, after removing any earlier one from the same fault.
     pub(super) fn add(&mut self, fault: Option<u32>, scope: &Scope, quality: Quality) {
         if fault.is_some() {
             self.layers.retain(|layer| layer.fault != fault);
         }
         let links = scope.links.as_deref().map(Matrix::of);
         self.layers.push(Layer { fault, links, kinds: scope.kinds, quality });
-        self.settle();
+        self.update_cache();
     }
 
     pub(super) fn remove(&mut self, fault: u32) {
         self.layers.retain(|layer| layer.fault != Some(fault));
-        self.settle();
+        self.update_cache();
     }
 
-    /// Takes away what faults have changed.
+    /// Removes all overrides except the permanent ones.
     pub(super) fn heal(&mut self) {
         self.layers.retain(|layer| layer.fault.is_none());
-        self.settle();
+        self.update_cache();
     }
 
-    fn settle(&mut self) {
-        let is_everywhere = self.layers.iter().all(Layer::is_everywhere);
-        self.everywhere = is_everywhere.then(|| self.overlay(|_| true));
+    fn update_cache(&mut self) {
+        let is_global = self.layers.iter().all(Layer::is_global);
+        self.global = is_global.then(|| self.overlay(|_| true));
     }
 
-    fn overlay(&self, concerns: impl Fn(&Layer) -> bool) -> NetworkOptions {
-        let layers = self.layers.iter().filter(|layer| concerns(layer));
+    fn overlay(&self, applies_to: impl Fn(&Layer) -> bool) -> NetworkOptions {
+        let layers = self.layers.iter().filter(|layer| applies_to(layer));
         layers.fold(self.base, |below, layer| layer.quality.on(below))
+    }
+}
+
+/// A set of directed links for each active fault.
+///
+/// The union of the sets is cached, so the common case of an unaffected link takes a single bit
+/// test.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LinkSets {
+    /// The links of each fault, oldest fault first.
+    layers: Vec<(u32, Matrix)>,
+    union: Matrix,
+}
+
+impl LinkSets {
+    /// Returns the oldest fault whose set contains the link.
+    #[inline]
+    pub(super) fn find(&self, from: u64, to: u64) -> Option<u32> {
+        if !self.union.get(from, to) {
+            return None;
+        }
+        let layer = self.layers.iter().find(|(_, matrix)| matrix.get(from, to));
+        Some(layer.expect("every link in the union belongs to a fault").0)
+    }
+
+    /// Returns the number of faults.
+    pub(super) fn len(&self) -> usize {
+        self.layers.len()
+    }
+
+    /// Returns whether the set of `fault` contains the link.
+    pub(super) fn holds(&self, fault: u32, from: u64, to: u64) -> bool {
+        self.layers.iter().any(|(other, matrix)| *other == fault && matrix.get(from, to))
+    }
+
+    pub(super) fn add(&mut self, fault: u32, pairs: impl IntoIterator<Item = (u64, u64)>) {
+        let position = self.layers.iter().position(|&(other, _)| other == fault);
+        let position = position.unwrap_or_else(|| {
+            self.layers.push((fault, Matrix::default()));
+            self.layers.len() - 1
+        });
+        for (from, to) in pairs {
+            self.layers[position].1.set(from, to);
+            self.union.set(from, to);
+        }
+        self.assert_union();
+    }
+
+    pub(super) fn remove(&mut self, fault: u32) {
+        self.layers.retain(|&(other, _)| other != fault);
+        self.union = Matrix::default();
+        for (_, layer) in &self.layers {
+            self.union.merge(layer);
+        }
+        self.assert_union();
+    }
+
+    /// Asserts that the cached union is up to date, and that each fault appears once.
+    fn assert_union(&self) {
+        let mut union = Matrix::default();
+        self.layers.iter().for_each(|(_, layer)| union.merge(layer));
+        let count = |matrix: &Matrix| matrix.rows.iter().flatten().map(|w| w.count_ones()).sum();
+        let [all, own]: [u32; 2] = [count(&union), count(&self.union)];
+        assert!(all == own, "the faults cover {all} links, but the cached union has {own}");
+        let mut faults: Vec<u32> = self.layers.iter().map(|&(fault, _)| fault).collect();
+        faults.sort_unstable();
+        assert!(faults.is_sorted_by(|a, b| a < b), "a fault appears twice: {faults:?}");
+    }
+}
+
+/// A set of directed links, stored as a bit matrix that grows on demand.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Matrix {
+    rows: Vec<Vec<u64>>,
+}
+
+impl Matrix {
+    pub(super) fn of(pairs: &[(u64, u64)]) -> Self {
+        let mut matrix = Matrix::default();
+        pairs.iter().for_each(|&(from, to)| matrix.set(from, to));
+        matrix
+    }
+
+    #[inline]
+    pub(super) fn get(&self, from: u64, to: u64) -> bool {
+        let word = self.rows.get(from as usize).and_then(|row| row.get(to as usize / 64));
+        word.is_some_and(|word| word >> (to % 64) & 1 == 1)
+    }
+
+    fn set(&mut self, from: u64, to: u64) {
+        assert!(from.max(to) <= ENDPOINT_MAX, "endpoint {} is out of range", from.max(to));
+        *self.word(from as usize, to as usize / 64) |= 1 << (to % 64);
+    }
+
+    fn merge(&mut self, other: &Matrix) {
+        for (row, words) in other.rows.iter().enumerate() {
+            for (column, &bits) in words.iter().enumerate() {
+                *self.word(row, column) |= bits;
+            }
+        }
+    }
+
+    fn word(&mut self, row: usize, column: usize) -> &mut u64 {
+        if self.rows.len() <= row {
+            self.rows.resize_with(row + 1, Vec::new);
+        }
+        if self.rows[row].len() <= column {
+            self.rows[row].resize(column + 1, 0);
+        }
+        &mut self.rows[row][column]
+    }
+}
+
+/// The active clogs. A link that several faults clog is released when the last of them ends.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Clogs {
+    /// The links that each fault clogs.
+    links: LinkSets,
+    /// The end time of each fault.
+    ends: Vec<(u32, Nanos)>,
+}
+
+impl Clogs {
+    /// Returns the time at which the link is released, or 0 if it isn't clogged.
+    #[inline]
+    pub(super) fn free_at(&self, from: u64, to: u64) -> Nanos {
+        if self.ends.is_empty() {
+            return 0;
+        }
+        let clogging = self.ends.iter().filter(|(fault, _)| self.links.holds(*fault, from, to));
+        clogging.map(|&(_, end)| end).max().unwrap_or(0)
+    }
+
+    pub(super) fn add(
+        &mut self,
+        fault: u32,
+        pairs: impl IntoIterator<Item = (u64, u64)>,
+        end: Nanos,
+    ) {
+        let known = self.ends.iter().find(|&&(other, _)| other == fault);
+        assert!(
+            known.is_none(),
+            "fault {fault} cannot clog until {end}: it already has the clog {known:?}"
+        );
+        self.ends.push((fault, end));
+        self.links.add(fault, pairs);
+    }
+
+    pub(super) fn remove(&mut self, fault: u32) {
+        self.ends.retain(|&(other, _)| other != fault);
+        self.links.remove(fault);
+        let (clogs, layers) = (self.ends.len(), self.links.len());
+        assert!(clogs == layers, "{clogs} clogs have an end time, but {layers} have links");
     }
 }

@@ -1,5 +1,5 @@
-//! Calls that are answered before they are performed: the node sees at once what the disk will hold,
-//! each fault reaches the caller, and a crash leaves what was performed by then.
+//! Tests for synchronous file calls. The node must see their results and errors immediately, while
+//! a crash keeps only the operations that have been performed.
 
 use std::rc::Rc;
 
@@ -10,7 +10,8 @@ use squall_sim::{
 };
 use squall_system::{DiskError, DiskFault, DiskHandle, Effect, Effects};
 
-/// A disk with sectors of four bytes that loses all that was not synced, or tears it.
+/// Creates a disk with 4-byte sectors, on which unsynced writes are torn with probability `tear`
+/// and lost otherwise.
 fn disk(tear: u32, seed: u64) -> SharedDisk {
     let [write, sync] = [Delay::Fixed(1), Delay::Fixed(2)];
     let options = DiskOptions::sound(write, sync, 4, 0, tear);
@@ -34,7 +35,7 @@ fn random() -> Stream {
     Chance::new(3).stream(StreamName::Other(1))
 }
 
-/// Turns one fault on that strikes every operation.
+/// Activates a fault that fires on every operation to which it applies.
 fn always(disk: &SharedDisk, what: DiskFault) {
     let all = 1_000_000;
     let rates = match what {
@@ -49,25 +50,25 @@ fn always(disk: &SharedDisk, what: DiskFault) {
     disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
 }
 
-/// What a file holds after a loss of power.
+/// Cuts the power, and returns the remaining content of `path`.
 fn after_power_loss(disk: &SharedDisk, path: &str) -> Option<Vec<u8>> {
     disk.borrow_mut().power_loss();
     disk.borrow_mut().clear_fault(7);
-    disk.borrow_mut().read(path).expect("it is readable")
+    disk.borrow_mut().read(path).expect("the file is readable")
 }
 
-/// A file that is there for good.
+/// Creates the durable file `d/f`, and returns a handle to the disk.
 fn with_file(disk: &SharedDisk, effects: &Effects<()>) -> DiskHandle {
     let handle = effects.disk();
-    handle.append("d/f", b"old.").expect("the disk is sound");
-    handle.sync("d/f").expect("the disk is sound");
-    handle.sync_dir("d").expect("the disk is sound");
+    handle.append("d/f", b"old.").expect("no fault is active");
+    handle.sync("d/f").expect("no fault is active");
+    handle.sync_dir("d").expect("no fault is active");
     perform_all(disk, effects);
     handle
 }
 
 #[test]
-fn errors_come_back_from_the_call_and_nothing_else_is_dropped() {
+fn calls_return_injected_errors_immediately() {
     for (what, of_write, of_sync) in [
         (DiskFault::IoError, Err(DiskError::Io), Err(DiskError::Io)),
         (DiskFault::Full, Err(DiskError::Full), Ok(())),
@@ -81,20 +82,20 @@ fn errors_come_back_from_the_call_and_nothing_else_is_dropped() {
         always(&disk, what);
         let answers = (handle.append("d/f", b"new."), handle.sync("d/f"));
         assert_eq!(answers, (of_write, of_sync), "{}", what.name());
-        // The fault is over before the effects are performed: what was answered happens all the same.
+        // The recorded outcomes must apply even if the fault ends before the calls are performed.
         disk.borrow_mut().clear_fault(7);
         assert!(disk.borrow().is_quiet());
         perform_all(&disk, &effects);
-        let struck = disk.borrow_mut().take_injected();
-        assert!(struck.iter().all(|fault| (fault.what, fault.fault) == (what, 7)), "{struck:?}");
-        assert!(!struck.is_empty(), "{}", what.name());
+        let fired = disk.borrow_mut().take_injected();
+        assert!(fired.iter().all(|fault| (fault.what, fault.fault) == (what, 7)), "{fired:?}");
+        assert!(!fired.is_empty(), "{}", what.name());
         let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), what == DiskFault::Full);
         assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", what.name());
     }
 }
 
 #[test]
-fn a_misdirected_write_and_damage_at_rest_are_read_back() {
+fn reads_see_misdirected_writes_and_corruption() {
     let disk = disk(0, 1);
     let effects = effects(&disk);
     let handle = with_file(&disk, &effects);
@@ -118,7 +119,7 @@ fn a_misdirected_write_and_damage_at_rest_are_read_back() {
 }
 
 #[test]
-fn a_call_that_was_not_synced_is_torn_by_a_loss_of_power() {
+fn power_failure_can_tear_unsynced_call() {
     let torn = (0..50).any(|seed| {
         let disk = disk(1_000_000, seed);
         let effects = effects(&disk);
@@ -132,7 +133,7 @@ fn a_call_that_was_not_synced_is_torn_by_a_loss_of_power() {
 }
 
 #[test]
-fn a_crash_leaves_what_was_performed_by_then() {
+fn crash_keeps_only_performed_calls() {
     let run = |performed: usize, inside: bool| {
         let disk = disk(0, 1);
         let effects = effects(&disk);
@@ -158,7 +159,7 @@ fn a_crash_leaves_what_was_performed_by_then() {
 }
 
 #[test]
-fn a_killed_node_finds_what_was_performed_and_not_what_was_answered() {
+fn kill_discards_pending_calls() {
     let disk = disk(0, 1);
     let first = effects(&disk);
     let handle = with_file(&disk, &first);
@@ -173,7 +174,7 @@ fn a_killed_node_finds_what_was_performed_and_not_what_was_answered() {
 }
 
 #[test]
-fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() {
+fn call_follows_queued_effects_and_inherits_their_errors() {
     let disk = disk(0, 1);
     let effects = effects(&disk);
     let handle = with_file(&disk, &effects);
@@ -197,12 +198,16 @@ fn what_was_pushed_before_a_call_comes_first_and_its_failure_is_the_calls_too() 
     effects.push(Effect::Sync { path: "d/absent".into() });
     assert_eq!(handle.append("d/f", b"ten."), Err(DiskError::NotFound));
     assert_eq!(handle.sync("d/f"), Err(DiskError::NotFound));
-    assert_eq!(effects.len(), 1, "a call that failed for another effect is not performed");
+    assert_eq!(
+        effects.len(),
+        1,
+        "a call that failed because of an earlier effect must not be queued"
+    );
 }
 
-/// One operation of a program.
+/// One step of a random test program.
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     Append(usize, Vec<u8>),
     Write(usize, u64, Vec<u8>),
     Truncate(usize, u64),
@@ -210,68 +215,71 @@ enum Act {
     Rename(usize, usize),
     Remove(usize),
     SyncDir,
-    /// The node waits for what it asked for.
+    /// Performs all pending calls.
     Wait,
-    /// Other faults are on from here.
+    /// Replaces the active fault with these rates and this amount of free space.
     Faults([u32; 5], Option<u64>),
 }
 
 const PATHS: [&str; 3] = ["d/a", "d/b", "d/c"];
 
-fn act() -> impl Strategy<Value = Act> {
+fn action() -> impl Strategy<Value = Action> {
     let data = || vec(any::<u8>(), 0..12);
     let rate = prop_oneof![3 => Just(0), 1 => 1..400_000_u32];
     let rates = [rate.clone(), rate.clone(), rate.clone(), rate.clone(), rate];
     prop_oneof![
-        4 => (0..3_usize, data()).prop_map(|(path, data)| Act::Append(path, data)),
-        3 => (0..3_usize, 0..40_u64, data()).prop_map(|(path, at, data)| Act::Write(path, at, data)),
-        1 => (0..3_usize, 0..40_u64).prop_map(|(path, len)| Act::Truncate(path, len)),
-        3 => (0..3_usize).prop_map(Act::Sync),
-        1 => (0..3_usize, 0..3_usize).prop_map(|(from, to)| Act::Rename(from, to)),
-        1 => (0..3_usize).prop_map(Act::Remove),
-        1 => Just(Act::SyncDir),
-        2 => Just(Act::Wait),
-        1 => (rates, proptest::option::of(0..60_u64)).prop_map(|(rates, room)| Act::Faults(rates, room)),
+        4 => (0..3_usize, data()).prop_map(|(path, data)| Action::Append(path, data)),
+        3 => (0..3_usize, 0..40_u64, data()).prop_map(|(path, at, data)| Action::Write(path, at, data)),
+        1 => (0..3_usize, 0..40_u64).prop_map(|(path, len)| Action::Truncate(path, len)),
+        3 => (0..3_usize).prop_map(Action::Sync),
+        1 => (0..3_usize, 0..3_usize).prop_map(|(from, to)| Action::Rename(from, to)),
+        1 => (0..3_usize).prop_map(Action::Remove),
+        1 => Just(Action::SyncDir),
+        2 => Just(Action::Wait),
+        1 => (rates, proptest::option::of(0..60_u64)).prop_map(|(rates, room)| Action::Faults(rates, room)),
     ]
 }
 
-fn call(handle: &DiskHandle, act: &Act) -> Result<(), DiskError> {
-    match act {
-        Act::Append(path, data) => handle.append(PATHS[*path], data),
-        Act::Write(path, at, data) => handle.write_at(PATHS[*path], *at, data),
-        Act::Truncate(path, len) => handle.truncate(PATHS[*path], *len),
-        Act::Sync(path) => handle.sync(PATHS[*path]),
-        Act::Rename(from, to) => handle.rename(PATHS[*from], PATHS[*to]),
-        Act::Remove(path) => handle.remove(PATHS[*path]),
-        Act::SyncDir => handle.sync_dir("d"),
-        Act::Wait | Act::Faults(..) => Ok(()),
+fn call(handle: &DiskHandle, action: &Action) -> Result<(), DiskError> {
+    match action {
+        Action::Append(path, data) => handle.append(PATHS[*path], data),
+        Action::Write(path, at, data) => handle.write_at(PATHS[*path], *at, data),
+        Action::Truncate(path, len) => handle.truncate(PATHS[*path], *len),
+        Action::Sync(path) => handle.sync(PATHS[*path]),
+        Action::Rename(from, to) => handle.rename(PATHS[*from], PATHS[*to]),
+        Action::Remove(path) => handle.remove(PATHS[*path]),
+        Action::SyncDir => handle.sync_dir("d"),
+        Action::Wait | Action::Faults(..) => Ok(()),
     }
 }
 
 fn files(handle: &DiskHandle) -> Vec<Option<Vec<u8>>> {
-    PATHS.map(|path| handle.read(path).expect("readings do not fail")).into()
+    PATHS.map(|path| handle.read(path).expect("no read errors are injected")).into()
 }
 
 proptest! {
-    /// Whatever a program does and whatever strikes it: the disk comes to hold what the program saw.
+    #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
+
+    /// For any operations and faults, performing the pending calls must not change what the node
+    /// reads.
     #[test]
-    fn the_disk_comes_to_hold_what_the_node_saw(acts in vec(act(), 1..60), seed in 0..1000_u64) {
+    fn performed_calls_match_lookahead(actions in vec(action(), 1..60), seed in 0..1000_u64) {
         let disk = disk(300_000, seed);
         let effects = effects(&disk);
         let handle = effects.disk();
-        for act in &acts {
-            if let Act::Faults([_, sync_drops, sync_keeps, lying_sync, misdirect], room) = *act {
+        for action in &actions {
+            if let Action::Faults([_, sync_drops, sync_keeps, lying_sync, misdirect], room) = *action {
                 disk.borrow_mut().clear_fault(7);
                 let io_error = 0;
                 let rates = Rates { io_error, sync_drops, sync_keeps, lying_sync, misdirect };
                 disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
             }
-            if matches!(act, Act::Wait) {
+            if matches!(action, Action::Wait) {
                 let seen = files(&handle);
                 perform_all(&disk, &effects);
                 prop_assert_eq!(files(&handle), seen);
             }
-            let _ = call(&handle, act);
+            let _ = call(&handle, action);
         }
         let seen = files(&handle);
         perform_all(&disk, &effects);

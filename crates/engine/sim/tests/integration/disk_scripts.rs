@@ -1,6 +1,6 @@
-//! Scripts that show what a disk keeps and loses: one idea each, in `tests/scripts`.
+//! Golden scripts that each demonstrate one behavior of the disk.
 //!
-//! To record the outputs again, set `UPDATE_GOLDENFILES=1` and read the difference.
+//! To regenerate their expected output, set `UPDATE_GOLDENFILES=1` and review the diff.
 
 use std::error::Error;
 use std::fmt::Write;
@@ -12,19 +12,21 @@ use squall_sim::{
 };
 use squall_system::{DiskError, Effect};
 
-/// The commands:
+/// Runs a script with the following commands:
 ///
-/// * `disk [survive=PPM] [tear=PPM] [seed=N]`: a new disk with sectors of four bytes;
+/// * `disk [survive=PPM] [tear=PPM] [seed=N]` creates a disk with 4-byte sectors.
 /// * `append PATH DATA`, `write PATH OFFSET DATA`, `truncate PATH LEN`, `sync PATH`,
-///   `rename FROM TO`, `remove PATH`, `sync-dir DIR`: an effect; with the tag `[inside]`, the
-///   node crashes inside it;
-/// * `fault [io-error=PPM] [sync-drops=PPM] [sync-keeps=PPM] [lying-sync=PPM] [misdirect=PPM]
-///   [room=BYTES]`: turns fault 7 on; `clear`: turns it off;
-/// * `rot [seed=N]`, `lose-sector [seed=N]`: damages one place; `wipe`: all;
-/// * `power-loss`: prints what is lost;
-/// * `show`: prints all files, zeros as dots.
+///   `rename FROM TO`, `remove PATH` and `sync-dir DIR` perform an operation. With the tag
+///   `[inside]`, the node crashes during it.
+/// * `fault` activates fault 7, and `clear` deactivates it. The options are `io-error`,
+///   `sync-drops`, `sync-keeps`, `lying-sync` and `misdirect` in parts per million, and `room` in
+///   bytes.
+/// * `rot [seed=N]` flips a bit, `lose-sector [seed=N]` makes a sector unreadable, and `wipe`
+///   deletes all files.
+/// * `power-loss` cuts the power and prints what was lost.
+/// * `show` prints all files, with zero bytes as dots.
 ///
-/// Whatever strikes is printed with a `!` in front.
+/// Faults that fire are printed with a leading `!`.
 struct Script {
     disk: Disk,
     has_lost: bool,
@@ -41,14 +43,15 @@ impl Script {
         for dir in ["", "d"] {
             for path in self.disk.list(dir)? {
                 let content = match self.disk.read(&path) {
-                    Ok(content) => content.expect("a listed file is there"),
+                    Ok(content) => content.expect("a listed file exists"),
                     Err(error) => {
-                        writeln!(text, "{path}: {}", error.name()).expect("text takes text");
+                        writeln!(text, "{path}: {}", error.name())
+                            .expect("writing to a String cannot fail");
                         continue;
                     }
                 };
                 let content = String::from_utf8_lossy(&content).replace('\0', ".");
-                writeln!(text, "{path} = \"{content}\"").expect("text takes text");
+                writeln!(text, "{path} = \"{content}\"").expect("writing to a String cannot fail");
             }
         }
         if text.is_empty() {
@@ -77,7 +80,7 @@ impl goldenscript::Runner for Script {
             writeln!(text, "! {} f{fault} {path} {bytes} bytes", what.name())?;
         }
         if self.disk.has_lost_silently() && !self.has_lost {
-            text.push_str("! something is lost silently\n");
+            text.push_str("! data was lost silently\n");
         }
         self.has_lost = self.disk.has_lost_silently();
         Ok(text)
@@ -136,8 +139,8 @@ impl Script {
             }
             "sync-dir" => Effect::SyncDir { dir: args.next_pos().unwrap_or_default().into() },
             name => {
-                let path = args.next_pos().ok_or("a path is missing")?.into();
-                let mut next = || args.next_pos().ok_or("an argument is missing");
+                let path = args.next_pos().ok_or("missing path")?.into();
+                let mut next = || args.next_pos().ok_or("missing argument");
                 match name {
                     "append" => Effect::Append { path, data: next()?.into() },
                     "write" => {
@@ -148,7 +151,7 @@ impl Script {
                     "sync" => Effect::Sync { path },
                     "rename" => Effect::Rename { from: path, to: next()?.into() },
                     "remove" => Effect::Remove { path },
-                    other => return Err(format!("no such command: {other}").into()),
+                    other => return Err(format!("unknown command: {other}").into()),
                 }
             }
         };
@@ -157,19 +160,20 @@ impl Script {
     }
 }
 
-/// The number after `name=`.
+/// Parses the optional argument `name=NUMBER`.
 fn number<T: FromStr>(args: &mut ArgumentConsumer<'_>, name: &str) -> Result<Option<T>, T::Err> {
     args.take_key(name).map(str::parse).transpose()
 }
 
 #[test]
 fn scripts() {
-    let folder = std::fs::read_dir("tests/scripts").expect("the scripts are there");
-    let mut paths: Vec<_> = folder.map(|entry| entry.expect("a file").path()).collect();
+    let folder = std::fs::read_dir("tests/scripts").expect("the script directory exists");
+    let mut paths: Vec<_> =
+        folder.map(|entry| entry.expect("the directory entry is readable").path()).collect();
     paths.sort();
     assert!(paths.len() > 5, "scripts are missing");
     for path in paths {
         let mut script = Script { disk: disk(0, 0, 0), has_lost: false };
-        goldenscript::run(&mut script, &path).expect("a script is readable");
+        goldenscript::run(&mut script, &path).expect("the script is readable");
     }
 }

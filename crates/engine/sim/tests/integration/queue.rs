@@ -1,9 +1,10 @@
-//! The queue against a sorted list.
+//! Property tests that compare the event queue with a sorted list.
 
 use proptest::prelude::*;
 use squall_sim::Queue;
 
-/// Pushes some items, takes some, and so on; answers what was taken, as (time, number of push).
+/// Runs `(delay, pops)` steps, each of which pushes one event and then pops some, and finally
+/// drains the queue. Returns the popped events as `(time, step)`.
 fn drive(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
     let mut queue = Queue::default();
     let mut taken = Vec::new();
@@ -25,7 +26,7 @@ fn drive(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
     taken
 }
 
-/// The same with a list that is sorted whenever something is taken.
+/// Implements [`drive`] with a sorted list.
 fn reference(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
     let [mut waiting, mut taken] = [Vec::new(), Vec::new()];
     let mut now = 0;
@@ -42,14 +43,16 @@ fn reference(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256 * crate::scale()))]
+
     #[test]
-    fn items_are_taken_by_time_and_arrival(
+    fn events_pop_by_time_then_insertion_order(
         steps in proptest::collection::vec((0_u64..6, 0_usize..3), 0..80),
     ) {
         prop_assert_eq!(drive(&steps), reference(&steps));
     }
 
-    /// From one nanosecond to a second: within a bucket of the wheel, round it, and beyond it.
+    /// Delays from 1 ns to 1 s cover a single bucket, the wheel's wraparound, and the heap.
     #[test]
     fn near_and_far_items_keep_their_order(
         steps in proptest::collection::vec((0_u64..64, 0..25, 0_usize..3), 0..400),
@@ -60,8 +63,8 @@ proptest! {
 }
 
 #[test]
-#[should_panic(expected = "due at 4, but it is 5 already")]
-fn nothing_is_due_in_the_past() {
+#[should_panic(expected = "cannot schedule an event at 4: the time is already 5")]
+fn scheduling_in_the_past_panics() {
     let mut queue = Queue::default();
     queue.push(5, "now");
     queue.pop();

@@ -1,56 +1,59 @@
-//! Which configurations the depth-first search has been in, and which of them make others
-//! needless.
+//! The memo table of the depth-first search.
 //!
-//! A configuration is known by a 128-bit key of the completed operations that took effect and of
-//! the value of the key, and by how many operations of each optional group took effect. One that
-//! used fewer optional operations can do all that one can that used more of them.
+//! A configuration is stored as a 128-bit fingerprint, which covers the set of linearized completed
+//! operations and the state, together with the number of optional operations used from each group.
+//! Among configurations with the same fingerprint, one that has used no more operations from any
+//! group *dominates* the other: it can continue in every way that the other can. For example, after
+//! counts `[1, 1]` have been visited, `[2, 1]` is skipped but `[0, 2]` is not.
 //!
-//! Two keys of different configurations are equal with a probability of 2^-128: for ten million
-//! configurations less than 10^-24 in all.
+//! A fingerprint collision could make the search skip a configuration that it hasn't seen. If
+//! fingerprints behave like random numbers, the probability of any collision among ten million
+//! configurations is below 10^-24.
 
-/// The configurations that share one key are looked at up to so many; the newest first.
+/// Limits the dominance check to the most recent configurations with the same fingerprint. Missing
+/// an older one only causes repeated work.
 const CHAIN_MAX: usize = 256;
 
-/// No further configuration.
+/// Marks an empty table slot or the end of a chain.
 const NONE: u32 = u32::MAX;
 
-/// A set of configurations.
+/// A set of visited configurations that supports dominance queries.
 #[derive(Debug)]
 pub(super) struct Visited {
-    /// Open addressing: a key and the place of its newest configuration.
+    /// Maps a fingerprint to its most recent configuration, using linear probing.
     table: Vec<(u128, u32)>,
     used: usize,
-    /// For each configuration, the one before it with the same key.
-    before: Vec<u32>,
-    /// The counts of all configurations, `width` for each.
+    /// For each configuration, the previous one with the same fingerprint.
+    previous: Vec<u32>,
+    /// The usage counts of all configurations, `width` entries each.
     counts: Vec<u16>,
     width: usize,
 }
 
 impl Visited {
-    /// An empty set of configurations with so many optional groups.
+    /// Creates an empty set for configurations with `width` usage counts.
     pub(super) fn new(width: usize) -> Visited {
         let table = vec![(0, NONE); 1 << 10];
-        Visited { table, used: 0, before: Vec::new(), counts: Vec::new(), width }
+        Visited { table, used: 0, previous: Vec::new(), counts: Vec::new(), width }
     }
 
-    /// Bytes that it takes, and at most needs to take one more configuration in.
+    /// Returns the memory in use, plus any that the next insertion would allocate, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         let table = self.table.len() * size_of::<(u128, u32)>();
         let grows = if self.is_full() { table * 2 } else { 0 };
-        let pool = self.before.capacity() * 4 + self.counts.capacity() * 2;
-        let pool_grows = if self.before.len() == self.before.capacity() { pool } else { 0 };
+        let pool = self.previous.capacity() * 4 + self.counts.capacity() * 2;
+        let pool_grows = if self.previous.len() == self.previous.capacity() { pool } else { 0 };
         (table + grows + pool + pool_grows) as u64
     }
 
-    /// Takes a configuration in, unless one that is there makes it needless. Says whether it did.
+    /// Inserts a configuration and returns `true`, unless a stored one dominates it.
     pub(super) fn insert(&mut self, key: u128, counts: &[u16]) -> bool {
-        assert_eq!(counts.len(), self.width, "a count for each group");
+        assert_eq!(counts.len(), self.width, "expected one count per group");
         if self.is_full() {
             self.grow();
         }
-        let place = self.place(key);
-        let newest = self.table[place].1;
+        let pos = self.pos(key);
+        let newest = self.table[pos].1;
         let mut other = newest;
         for _ in 0..CHAIN_MAX {
             if other == NONE {
@@ -61,11 +64,11 @@ impl Visited {
             if theirs.iter().zip(counts).all(|(theirs, ours)| theirs <= ours) {
                 return false;
             }
-            other = self.before[other as usize];
+            other = self.previous[other as usize];
         }
         self.used += usize::from(newest == NONE);
-        self.table[place] = (key, self.before.len() as u32);
-        self.before.push(newest);
+        self.table[pos] = (key, self.previous.len() as u32);
+        self.previous.push(newest);
         self.counts.extend_from_slice(counts);
         true
     }
@@ -74,22 +77,22 @@ impl Visited {
         self.used * 4 >= self.table.len() * 3
     }
 
-    /// Where a key is, or where there is room for it.
-    fn place(&self, key: u128) -> usize {
+    /// Returns the table slot that holds `key`, or the empty slot where it belongs.
+    fn pos(&self, key: u128) -> usize {
         let mask = self.table.len() - 1;
-        let mut place = key as usize & mask;
-        while self.table[place].1 != NONE && self.table[place].0 != key {
-            place = (place + 1) & mask;
+        let mut pos = key as usize & mask;
+        while self.table[pos].1 != NONE && self.table[pos].0 != key {
+            pos = (pos + 1) & mask;
         }
-        place
+        pos
     }
 
     fn grow(&mut self) {
         let larger = vec![(0, NONE); self.table.len() * 2];
         for entry in std::mem::replace(&mut self.table, larger) {
             if entry.1 != NONE {
-                let place = self.place(entry.0);
-                self.table[place] = entry;
+                let pos = self.pos(entry.0);
+                self.table[pos] = entry;
             }
         }
     }
@@ -100,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_used_fewer_makes_the_others_needless() {
+    fn lower_counts_dominate_higher_counts() {
         let mut visited = Visited::new(2);
         assert!(visited.insert(7, &[1, 1]));
         assert!(!visited.insert(7, &[1, 1]));
@@ -112,16 +115,16 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_found_again_after_growth() {
+    fn entries_survive_table_growth() {
         let mut visited = Visited::new(0);
         let key = |n: u128| n.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835) | 1;
-        let before = visited.bytes();
+        let previous = visited.bytes();
         for n in 0..5_000 {
             assert!(visited.insert(key(n), &[]));
         }
         for n in 0..5_000 {
             assert!(!visited.insert(key(n), &[]));
         }
-        assert!(visited.bytes() > before);
+        assert!(visited.bytes() > previous);
     }
 }

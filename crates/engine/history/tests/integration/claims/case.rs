@@ -1,4 +1,4 @@
-//! What a claim means, and whether it holds in a history.
+//! An independent definition of each [`Claim`], written as assertions on a history.
 
 use squall_history::foreign::lock;
 use squall_history::linearizability::{Claim, Kind};
@@ -7,12 +7,12 @@ use squall_system::{Op, Output, Value};
 
 use crate::reference::Held;
 
-/// The history of a key, and the answer that is wrong.
+/// The history of a key, together with the response that the checker reported as impossible.
 pub(crate) struct Case<'a> {
     pub(crate) initial: Held,
     pub(crate) all: &'a [Operation],
     pub(crate) last: &'a Operation,
-    /// The minimal part, which is a history of its own.
+    /// The operations of the counterexample.
     pub(crate) part: &'a [Operation],
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn bytes(value: &Value) -> Vec<u8> {
     value.to_vec()
 }
 
-/// What somebody saw there.
+/// Returns the value that a read or a successful compare-and-swap observed.
 fn saw(o: &Operation) -> Option<Held> {
     match (&o.op, output(o)) {
         (Op::Get { .. }, Some(Output::Value(value))) => Some(value.as_ref().map(bytes)),
@@ -40,8 +40,8 @@ fn saw(o: &Operation) -> Option<Held> {
     }
 }
 
-/// Whether the key held something else when `o` had just happened, or while it did.
-fn denies(o: &Operation, held: &Held) -> bool {
+/// Returns whether `o` proves that the key didn't hold `value` just after `o` took effect.
+fn rules_out(o: &Operation, held: &Held) -> bool {
     match (&o.op, output(o)) {
         (_, None) => false,
         (Op::Get { .. }, Some(Output::Value(value))) => value.as_ref().map(bytes) != *held,
@@ -54,8 +54,8 @@ fn denies(o: &Operation, held: &Held) -> bool {
     }
 }
 
-/// Whether the key can hold this when `o` has happened, and something else before.
-fn turns_into(o: &Operation, held: &Held) -> bool {
+/// Returns whether `o` can change the key from another value to the given one.
+fn can_produce(o: &Operation, held: &Held) -> bool {
     if failed(o) || output(o) == Some(&Output::Swapped(false)) {
         return false;
     }
@@ -72,7 +72,7 @@ fn turns_into(o: &Operation, held: &Held) -> bool {
 
 impl Case<'_> {
     fn seen(&self) -> Held {
-        saw(self.last).expect("the claim is about what was seen")
+        saw(self.last).expect("the failing operation observed a value")
     }
 
     fn others(&self) -> impl Iterator<Item = &Operation> + Clone {
@@ -83,8 +83,8 @@ impl Case<'_> {
         self.others().filter(|o| o.invoked_seq < self.last.returned_seq)
     }
 
-    /// Whether a value can be built by operations: a beginning, and appends, each as often as
-    /// wanted.
+    /// Returns whether the operations in `by` can produce the value, using each append any number
+    /// of times.
     fn can_build<'a>(&self, held: &Held, by: impl Iterator<Item = &'a Operation>) -> bool {
         let by: Vec<&Operation> = by.collect();
         let Some(value) = held else {
@@ -100,7 +100,7 @@ impl Case<'_> {
                 Op::Put { value, .. } => open.push(bytes(value)),
                 Op::Cas { value, .. } if swapped(o) => open.push(bytes(value)),
                 Op::Append { value, .. } => {
-                    // Nothing may be there when it is appended to: at first, or once deleted.
+                    // An append also creates the key if it is initially absent or was deleted.
                     open.extend((self.initial.is_none() || is_deleted).then(|| bytes(value)));
                     appended.push(bytes(value));
                 }
@@ -121,46 +121,66 @@ impl Case<'_> {
         false
     }
 
-    /// Nobody can have turned something else into `held` after `from` and before `until`.
-    fn nobody_brings(&self, held: &Held, from: u64, until: u64, seer: Option<&Operation>) -> bool {
+    /// Returns whether it is impossible that the value was written between `from` and `until`.
+    fn cannot_be_written(
+        &self,
+        held: &Held,
+        from: u64,
+        until: u64,
+        observer: Option<&Operation>,
+    ) -> bool {
         let makers: Vec<&Operation> = self
             .others()
-            .filter(|o| turns_into(o, held) && o.invoked_seq < self.last.returned_seq)
+            .filter(|o| can_produce(o, held) && o.invoked_seq < self.last.returned_seq)
             .collect();
         let misses = |o: &&&Operation| o.returned_seq < from || o.invoked_seq > until;
         if makers.iter().filter(misses).count() == makers.len() {
             return true;
         }
-        // It came to be once, and somebody saw it before.
-        let is_early = |seer: &Operation| {
-            saw(seer).as_ref() == Some(held) && seer.returned_seq < from && seer.id != self.last.id
+        // Otherwise the value must have a single writer and have been observed before `from`.
+        let is_early = |observer: &Operation| {
+            saw(observer).as_ref() == Some(held)
+                && observer.returned_seq < from
+                && observer.id != self.last.id
         };
-        makers.len() == 1 && self.initial != *held && seer.is_some_and(is_early)
+        makers.len() == 1 && self.initial != *held && observer.is_some_and(is_early)
     }
 
     fn never_written(&self) {
         let seen = self.seen();
         let happened = || self.others().filter(|o| !failed(o));
-        assert!(!self.can_build(&seen, happened()), "somebody wrote it");
+        assert!(!self.can_build(&seen, happened()), "the value was written");
     }
 
     fn not_yet_written(&self, write: &Operation) {
         let seen = self.seen();
         let happened = || self.others().filter(|o| !failed(o));
         assert!(write.invoked_seq > self.last.returned_seq && !failed(write));
-        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "it was written");
+        assert!(
+            !self.can_build(&seen, self.in_time().filter(|o| !failed(o))),
+            "the value was written in time"
+        );
         let before = |o: &&Operation| o.invoked_seq < write.invoked_seq;
-        assert!(!self.can_build(&seen, happened().filter(before)), "it is not the first");
+        assert!(
+            !self.can_build(&seen, happened().filter(before)),
+            "earlier writes already produce the value"
+        );
         let with = |o: &&Operation| o.invoked_seq <= write.invoked_seq;
-        assert!(self.can_build(&seen, happened().filter(with)), "it does not write it");
+        assert!(
+            self.can_build(&seen, happened().filter(with)),
+            "the write does not produce the value"
+        );
     }
 
     fn dirty(&self, write: &Operation) {
         let seen = self.seen();
         assert!(failed(write) && write.invoked_seq < self.last.returned_seq);
-        assert!(!self.can_build(&seen, self.in_time().filter(|o| !failed(o))), "another wrote it");
-        assert!(self.can_build(&seen, self.in_time()), "it does not write it");
-        // It alone is enough, or nothing is enough without it.
+        assert!(
+            !self.can_build(&seen, self.in_time().filter(|o| !failed(o))),
+            "a write that did not fail produces the value"
+        );
+        assert!(self.can_build(&seen, self.in_time()), "the write does not produce the value");
+        // The failed write must be either sufficient or necessary.
         let alone = self.in_time().filter(|o| !failed(o) || o.id == write.id);
         let others = self.in_time().filter(|o| o.id != write.id);
         assert!(self.can_build(&seen, alone) || !self.can_build(&seen, others));
@@ -169,14 +189,14 @@ impl Case<'_> {
     fn repeated(&self, appends: &[Operation], times: usize) {
         let value = |o: &Operation| match &o.op {
             Op::Append { value, .. } => value.to_vec(),
-            other => panic!("{other:?} is no append"),
+            other => panic!("{other:?} is not an append"),
         };
         let back = value(&appends[0]);
         let same = |o: &&Operation| matches!(o.op, Op::Append { .. }) && value(o) == back;
         assert_eq!(appends.len(), self.in_time().filter(|o| !failed(o)).filter(same).count());
         assert!(appends.iter().all(|o| value(o) == back) && times > appends.len());
-        let seen = self.seen().expect("something with appends");
-        // Every place that could be one of them is tried out.
+        let seen = self.seen().expect("the observed value is present");
+        // Try every way to build the value that uses each append at most once.
         let happened: Vec<&Operation> = self.in_time().filter(|o| !failed(o)).collect();
         let swapped = |o: &Operation| output(o) != Some(&Output::Swapped(false));
         let mut fronts: Vec<Vec<u8>> = self.initial.iter().cloned().chain([vec![]]).collect();
@@ -188,37 +208,47 @@ impl Case<'_> {
         let is_append = |o: &&&Operation| matches!(o.op, Op::Append { .. });
         let backs: Vec<Vec<u8>> = happened.iter().filter(is_append).map(|o| value(o)).collect();
         let is_exact = fronts.into_iter().any(|front| is_made_once(front, &seen, &backs));
-        assert!(!is_exact, "each append once makes it");
+        assert!(!is_exact, "the value needs no repeated append");
     }
 
-    fn both_swapped(&self, other: &Operation, seer: Option<&Operation>) {
+    fn both_swapped(&self, other: &Operation, observer: Option<&Operation>) {
         let (seen, last) = (self.seen(), self.last);
         for one in [other, last] {
             assert_eq!(output(one), Some(&Output::Swapped(true)));
-            assert!(saw(one).as_ref() == Some(&seen) && denies(one, &seen), "it stays the same");
+            assert!(
+                saw(one).as_ref() == Some(&seen) && rules_out(one, &seen),
+                "the swap did not replace the value"
+            );
         }
         let from = other.invoked_seq.min(last.invoked_seq);
         let until = other.returned_seq.max(last.returned_seq);
-        let makers = self.in_time().filter(|o| turns_into(o, &seen)).count();
+        let makers = self.in_time().filter(|o| can_produce(o, &seen)).count();
         let once = makers + usize::from(self.initial == seen) <= 1;
-        assert!(once || self.nobody_brings(&seen, from, until, seer), "it was there twice");
+        assert!(
+            once || self.cannot_be_written(&seen, from, until, observer),
+            "the value may have been written twice"
+        );
     }
 
-    fn replaced(&self, by: &Operation, seer: Option<&Operation>, kind: Kind) {
+    fn replaced(&self, by: &Operation, observer: Option<&Operation>, kind: Kind) {
         let (seen, last) = (self.seen(), self.last);
-        assert!(by.returned_seq < last.invoked_seq, "it is not over before");
-        assert!(denies(by, &seen), "it does not say that another value was there");
+        assert!(
+            by.returned_seq < last.invoked_seq,
+            "the witness did not return before the failing operation started"
+        );
+        assert!(rules_out(by, &seen), "the witness does not rule out the value");
         let (from, until) = (by.invoked_seq, last.returned_seq);
         let part = Case { initial: self.initial.clone(), all: self.part, ..*self };
-        let holds =
-            |case: &Case<'_>| denies(by, &seen) && case.nobody_brings(&seen, from, until, seer);
-        // Who takes the only one away leaves none.
-        let makers = part.in_time().filter(|o| turns_into(o, &seen)).count();
+        let holds = |case: &Case<'_>| {
+            rules_out(by, &seen) && case.cannot_be_written(&seen, from, until, observer)
+        };
+        // A swap that replaces the only occurrence of a value removes it permanently.
+        let makers = part.in_time().filter(|o| can_produce(o, &seen)).count();
         let is_once = makers + usize::from(self.initial == seen) <= 1;
-        let took = output(by) == Some(&Output::Swapped(true)) && denies(by, &seen) && is_once;
+        let took = output(by) == Some(&Output::Swapped(true)) && rules_out(by, &seen) && is_once;
         let is_of_part = part.all.iter().any(|o| o.id == by.id);
         let in_part = is_of_part && (holds(&part) || took && saw(by).as_ref() == Some(&seen));
-        assert!(holds(self) || in_part, "it was written again");
+        assert!(holds(self) || in_part, "the value may have been written again");
         match kind {
             Kind::StaleRead => {}
             Kind::LostUpdate => {
@@ -231,40 +261,55 @@ impl Case<'_> {
                         assert!(!self.all.iter().filter_map(saw).any(|held| shows(&held)));
                         return;
                     }
-                    Op::Get { .. } | Op::Call { .. } => panic!("it is no update"),
+                    Op::Get { .. } | Op::Call { .. } => panic!("the witness is not a write"),
                 };
-                assert!(!self.all.iter().filter_map(saw).any(|held| held == left), "it was seen");
+                assert!(
+                    !self.all.iter().filter_map(saw).any(|held| held == left),
+                    "the lost write was observed"
+                );
             }
             Kind::ValueCameBack => {
                 assert!(saw(by).is_some_and(|held| held != seen));
                 let was_there = |o: &Operation| {
                     saw(o).as_ref() == Some(&seen)
-                        || turns_into(o, &seen)
+                        || can_produce(o, &seen)
                         || matches!(&o.op, Op::Cas { value, .. } if Some(bytes(value)) == seen)
                 };
                 let before = |o: &&Operation| o.returned_seq < by.invoked_seq;
-                assert!(self.others().filter(before).any(was_there), "it was not there before");
+                assert!(
+                    self.others().filter(before).any(was_there),
+                    "the value did not exist before the witness"
+                );
             }
             Kind::NonMonotonicReads => {
                 assert!(by.op.is_read() && last.op.is_read());
                 assert_eq!(by.id.client, last.id.client);
             }
-            other => panic!("{other:?} is no replacement"),
+            other => panic!("{other:?} does not describe an overwritten value"),
         }
     }
 
-    fn beside(&self, other: &Operation, seers: &[Operation]) {
-        let (mine, theirs) = (self.seen(), saw(other).expect("it saw something"));
+    fn beside(&self, other: &Operation, observers: &[Operation]) {
+        let (mine, theirs) =
+            (self.seen(), saw(other).expect("the other operation observed a value"));
         assert!(mine != theirs && other.returned_seq < self.last.returned_seq);
         let not_after = |held: &Held, first: &Operation, second: &Operation| {
             let case = Case { last: second, initial: self.initial.clone(), ..*self };
-            let mut seers: Vec<Option<&Operation>> = seers.iter().map(Some).collect();
-            seers.push(None);
+            let mut observers: Vec<Option<&Operation>> = observers.iter().map(Some).collect();
+            observers.push(None);
             let (from, until) = (first.invoked_seq, second.returned_seq);
-            seers.into_iter().any(|seer| case.nobody_brings(held, from, until, seer))
+            observers
+                .into_iter()
+                .any(|observer| case.cannot_be_written(held, from, until, observer))
         };
-        assert!(not_after(&mine, other, self.last), "it may come after");
-        assert!(not_after(&theirs, self.last, other), "it may come before");
+        assert!(
+            not_after(&mine, other, self.last),
+            "the failing operation could follow the other one"
+        );
+        assert!(
+            not_after(&theirs, self.last, other),
+            "the failing operation could precede the other one"
+        );
     }
 
     fn held(&self, holder: &Operation) {
@@ -279,8 +324,7 @@ impl Case<'_> {
                 o.returned_seq > first && o.invoked_seq < last.returned_seq
             })
         };
-        // Nobody released it in between; or, where others release it at the wrong time, not the
-        // one who holds it.
+        // Either nobody released the lock in between, or at least its holder didn't.
         let own =
             |o: &&Operation| o.id.client == holder.id.client && o.invoked_seq > holder.invoked_seq;
         assert!(releases().count() == 0 || releases().filter(own).count() == 0);
@@ -292,31 +336,35 @@ impl Case<'_> {
             o.invoked_seq
         };
         let from = released(self.last);
-        // Otherwise it is said of all orders.
+        // Without a witness, the claim is about all orders, which the caller verifies.
         let Some(other) = other else { return };
         let from = released(other).min(from);
         let between = |o: &&Operation| {
             o.invoked_seq < self.last.returned_seq && o.returned_seq > from && !failed(o)
         };
         let acquires = self.others().filter(between).filter(|o| lock::is_acquire(&o.op));
-        assert_eq!(acquires.count(), 0, "somebody acquired it");
+        assert_eq!(acquires.count(), 0, "the lock may have been acquired in between");
     }
 
     fn unchanged(&self, by: Option<&Operation>) {
-        let Op::Cas { expect, .. } = &self.last.op else { panic!("it is no comparison") };
+        let Op::Cas { expect, .. } = &self.last.op else {
+            panic!("the failing operation is not a cas")
+        };
         assert_eq!(output(self.last), Some(&Output::Swapped(false)));
         let expected = expect.as_ref().map(bytes);
         let from = match by {
             None => {
-                assert_eq!(self.initial, expected, "it was not there at first");
+                assert_eq!(self.initial, expected, "the expected value is not the initial one");
                 0
             }
             Some(by) => {
                 let left = match &by.op {
                     Op::Put { value, .. } | Op::Cas { value, .. } => Some(bytes(value)),
                     Op::Delete { .. } => None,
-                    Op::Get { .. } => saw(by).expect("it was answered"),
-                    Op::Append { .. } | Op::Call { .. } => panic!("nobody knows what it left"),
+                    Op::Get { .. } => saw(by).expect("the read completed"),
+                    Op::Append { .. } | Op::Call { .. } => {
+                        panic!("the witness does not determine the value")
+                    }
                 };
                 assert!(left == expected && by.returned_seq < self.last.invoked_seq);
                 assert!(matches!(output(by), Some(output) if *output != Output::Swapped(false)));
@@ -334,7 +382,11 @@ impl Case<'_> {
             }
         };
         let between = |o: &&Operation| by.is_none_or(|by| by.id != o.id) && o.returned_seq > from;
-        assert_eq!(self.in_time().filter(between).filter(changes).count(), 0, "it was changed");
+        assert_eq!(
+            self.in_time().filter(between).filter(changes).count(),
+            0,
+            "the value may have changed in between"
+        );
     }
 
     pub(crate) fn verify(&self, claim: &Claim) {
@@ -349,22 +401,22 @@ impl Case<'_> {
             Claim::Unchanged(by) => self.unchanged(by.as_ref()),
             Claim::Held(holder) => self.held(holder),
             Claim::NotHeld(other) => self.not_held(other.as_ref()),
-            // That there is no order is looked at for every part.
+            // The caller verifies separately that the counterexample has no linearization.
             Claim::NoOrder(_) => {}
-            Claim::NotInOrder(_) => panic!("a store has no calls"),
+            Claim::NotInOrder(_) => panic!("key-value histories have no object calls"),
         }
     }
 }
 
-/// Whether a value is a front with some of these behind it, each at most once.
+/// Returns whether `value` consists of `front` followed by some of `backs`, each used at most once.
 fn is_made_once(front: Vec<u8>, value: &[u8], backs: &[Vec<u8>]) -> bool {
     if front == value {
         return true;
     }
-    (0..backs.len()).any(|place| {
-        let longer = [front.as_slice(), &backs[place]].concat();
+    (0..backs.len()).any(|pos| {
+        let longer = [front.as_slice(), &backs[pos]].concat();
         let mut rest = backs.to_vec();
-        rest.remove(place);
+        rest.remove(pos);
         value.starts_with(&longer)
             && longer.len() > front.len()
             && is_made_once(longer, value, &rest)

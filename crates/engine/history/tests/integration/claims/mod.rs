@@ -1,33 +1,30 @@
-//! Each sentence about a violation against the history that it is about: what it claims is true
-//! there, and no order of the operations can get around it.
+//! Verifies that the claim behind each violation message is true of the history.
 //!
-//! What is asked of a claim is written in [`case`] once more, from what the words mean.
+//! [`case`] restates the meaning of every claim without using the checker's code.
 
 mod case;
 
+use crate::scale;
 use std::collections::BTreeMap;
 
-use crate::reference::{disturb, wing_gong_lowe};
+use crate::reference::{corrupt_responses, wing_gong_lowe};
+use crate::synthetic::{Mix, Shape, SplitMix64, history};
 use case::{Case, bytes, output};
 use squall_history::foreign::lock;
 use squall_history::linearizability::{Explained, Kind, Limits, Proof, explain};
-use squall_history::synthetic::{Draw, Mix, Shape, history};
 use squall_history::violation::ViolationKind;
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED};
 use squall_system::{Op, Output, Value};
 
-const HISTORIES: u64 = 12_000;
-/// A part that is larger is not searched for an order.
+/// The number of histories that each test generates per unit of test scale.
+const HISTORIES: u64 = 1_200;
+/// Larger counterexamples are too slow for the reference checker.
 const PART_MAX: usize = 24;
 
-/// `c2.5`.
-fn name(id: OpId) -> String {
-    format!("c{}.{}", id.client, id.number)
-}
-
-/// The minimal part, as a history: what returns later is open.
+/// Returns the counterexample's operations, making those that returned after its last event
+/// optional.
 fn part(proof: &Proof, history: &History) -> Vec<Operation> {
-    let horizon = *proof.violation.core.last().expect("a core");
+    let horizon = *proof.violation.core.last().expect("the violation has evidence");
     let shown = |o: &&Operation| proof.part.contains(&o.id);
     let mut operations: Vec<Operation> = history.operations.iter().filter(shown).cloned().collect();
     for operation in operations.iter_mut().filter(|o| o.returned_seq > horizon) {
@@ -37,24 +34,24 @@ fn part(proof: &Proof, history: &History) -> Vec<Operation> {
     operations
 }
 
-/// Whether what is shown has no order: from the beginning, or from anything that was held at some
-/// moment.
+/// Returns whether `part` is non-linearizable, either from the initial value or as a window with
+/// any initial value.
 fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
     let of = |initial, operations| History { initial, operations };
     if !wing_gong_lowe(&of(initial.cloned(), part.to_vec())) {
         return true;
     }
-    let mut beginnings = vec![None, Some(Value::from("something else"))];
+    let mut initial_values = vec![None, Some(Value::from("something else"))];
     for o in part {
         match &o.op {
-            Op::Put { value, .. } => beginnings.push(Some(value.clone())),
+            Op::Put { value, .. } => initial_values.push(Some(value.clone())),
             Op::Cas { expect, value, .. } => {
-                beginnings.extend([Some(value.clone()), expect.clone()])
+                initial_values.extend([Some(value.clone()), expect.clone()])
             }
             _ => {}
         }
         if let Some(Output::Value(value)) = output(o) {
-            beginnings.push(value.clone());
+            initial_values.push(value.clone());
         }
     }
     let starts = part.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX);
@@ -65,19 +62,24 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
                 |o: &Operation| o.op.is_read() || output(o) == Some(&Output::Swapped(false));
             window.retain(|o| o.invoked_seq > start || !is_quiet(o));
             for o in window.iter_mut().filter(|o| o.invoked_seq <= start) {
-                (o.returned_seq, o.outcome) = (u64::MAX, Outcome::Unknown("under way".into()));
+                (o.returned_seq, o.outcome) = (u64::MAX, Outcome::Unknown("in flight".into()));
             }
-            beginnings.iter().all(|initial| !wing_gong_lowe(&of(initial.clone(), window.clone())))
+            initial_values
+                .iter()
+                .all(|initial| !wing_gong_lowe(&of(initial.clone(), window.clone())))
         })
     })
 }
 
-/// Looks at what is said of a history; the kind, if it is not linearizable.
+/// Verifies the checker's report on `history`. Returns the kind of anomaly, or `None` if there is
+/// no violation.
 fn verify(history: &History, what: &str) -> Option<Kind> {
     let Explained::No(proof) = explain(history, Limits::new(10_000_000), &mut |_, _| true) else {
         return None;
     };
-    let find = |id: OpId| history.operations.iter().find(|o| o.id == id).expect("it is there");
+    let find = |id: OpId| {
+        history.operations.iter().find(|o| o.id == id).expect("the operation is in the history")
+    };
     let last = find(proof.next);
     let violation = &proof.violation;
     let show = || format!("{what}: {}\n{:#?}\n{history:#?}", violation.message, proof.claim);
@@ -88,32 +90,36 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
     });
     assert!(result.is_ok(), "{}", show());
     assert_eq!(violation.kind, proof.claim.kind().name());
-    assert!(violation.message.starts_with(&name(last.id)), "{}", show());
+    assert!(violation.message.starts_with(&last.id.to_string()), "{}", show());
     for witness in proof.claim.witnesses() {
         assert_eq!(witness, find(witness.id), "{}", show());
         assert!(
             violation.ops.contains(&witness.id),
-            "{} is not shown: {}",
-            name(witness.id),
+            "witness {} is not listed: {}",
+            witness.id,
             show()
         );
     }
     assert!(violation.ops.contains(&last.id), "{}", show());
-    // Times where there are times, and places where there are none.
+    // Messages use event numbers if and only if the history has no timestamps.
     let is_timed = last.returned_at & UNTIMED == 0;
     assert_eq!(violation.message.contains(" at event "), !is_timed, "{}", show());
     if part.len() <= PART_MAX {
-        assert!(has_no_order(&part, history.initial.as_ref()), "it has an order: {}", show());
+        assert!(
+            has_no_order(&part, history.initial.as_ref()),
+            "the counterexample is linearizable: {}",
+            show()
+        );
     }
     Some(proof.claim.kind())
 }
 
-/// Verifies what is said of many broken histories; how often each kind was named.
-fn verify_all(seed: u64, draw_one: impl Fn(&mut Draw) -> History) -> BTreeMap<Kind, u64> {
+/// Verifies the reports on many random histories, and counts each kind of anomaly.
+fn verify_all(seed: u64, draw_one: impl Fn(&mut SplitMix64) -> History) -> BTreeMap<Kind, u64> {
     let mut kinds = BTreeMap::new();
-    for number in 0..HISTORIES {
+    for number in 0..HISTORIES * scale() {
         let seed = seed << 32 | number;
-        let mut history = draw_one(&mut Draw::new(seed));
+        let mut history = draw_one(&mut SplitMix64::new(seed));
         if number % 2 == 0 {
             for o in &mut history.operations {
                 (o.invoked_at, o.returned_at) = (o.invoked_at | UNTIMED, o.returned_at | UNTIMED);
@@ -127,7 +133,7 @@ fn verify_all(seed: u64, draw_one: impl Fn(&mut Draw) -> History) -> BTreeMap<Ki
     kinds
 }
 
-fn disturbed(draw: &mut Draw, mix: Mix, values: u64) -> History {
+fn corrupted(draw: &mut SplitMix64, mix: Mix, values: u64) -> History {
     let mut history = history(&Shape {
         operations: 4 + draw.below(22),
         clients: 1 + draw.below(5),
@@ -138,57 +144,60 @@ fn disturbed(draw: &mut Draw, mix: Mix, values: u64) -> History {
         seed: draw.bits(),
     });
     let part = [30_000, 100_000, 300_000][draw.below(3) as usize];
-    disturb(&mut history, draw, part);
+    corrupt_responses(&mut history, draw, part);
     history.initial = [None, None, Some("0000001".into())][draw.below(3) as usize].clone();
     history
 }
 
 fn expect(kinds: &BTreeMap<Kind, u64>, wanted: &[Kind]) {
     for kind in wanted {
-        assert!(kinds.get(kind).is_some_and(|&count| count >= 20), "{kind:?}: {kinds:?}");
+        assert!(kinds.get(kind).is_some_and(|&count| count >= 2 * scale()), "{kind:?}: {kinds:?}");
     }
-    // A name is better than none.
+    // Most violations should get a specific kind.
     let all: u64 = kinds.values().sum();
     let unnamed = kinds.get(&Kind::NotLinearizable).copied().unwrap_or(0);
-    assert!(all > HISTORIES / 4 && unnamed < all / 8, "{unnamed} of {all} have no name");
+    assert!(
+        all > HISTORIES * scale() / 4 && unnamed < all / 8,
+        "{unnamed} of {all} violations are unclassified"
+    );
 }
 
 #[test]
-fn of_registers_each_sentence_is_true() {
+fn register_claims_hold() {
     let kinds = verify_all(1, |draw| {
         let values = draw.below(5);
-        disturbed(draw, Mix::REGISTER, values)
+        corrupted(draw, Mix::REGISTER, values)
     });
     expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::ValueCameBack]);
     expect(&kinds, &[Kind::DirtyRead, Kind::NonMonotonicReads, Kind::LostUpdate]);
 }
 
 #[test]
-fn of_comparisons_each_sentence_is_true() {
+fn cas_claims_hold() {
     let mix = Mix { get: 30, put: 20, append: 0, cas: 50, delete: 5 };
     let kinds = verify_all(2, |draw| {
         let values = draw.below(4);
-        disturbed(draw, mix, values)
+        corrupted(draw, mix, values)
     });
     expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::LostUpdate]);
 }
 
 #[test]
-fn of_stores_each_sentence_is_true() {
+fn store_claims_hold() {
     let kinds = verify_all(3, |draw| {
         let values = draw.below(4);
-        disturbed(draw, Mix::STORE, values)
+        corrupted(draw, Mix::STORE, values)
     });
     expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::DirtyRead]);
 }
 
 #[test]
-fn of_appends_each_sentence_is_true() {
+fn append_claims_hold() {
     let mix = Mix { get: 50, put: 5, append: 45, cas: 0, delete: 5 };
     let kinds = verify_all(4, |draw| {
         let values = [0, 0, 3][draw.below(3) as usize];
-        let mut history = disturbed(draw, mix, values);
-        // A store that applies twice what it saw last.
+        let mut history = corrupted(draw, mix, values);
+        // In half of the histories, repeat the final suffix in the last read.
         let reads = history.operations.iter_mut().filter_map(|o| match &mut o.outcome {
             Outcome::Ok { output: Output::Value(Some(value)), .. } => Some(value),
             _ => None,
@@ -201,8 +210,8 @@ fn of_appends_each_sentence_is_true() {
     expect(&kinds, &[Kind::DuplicateApplication, Kind::StaleRead, Kind::ValueNeverWritten]);
 }
 
-/// Clients that acquire and release, whose lock works except now and then.
-fn locks(draw: &mut Draw) -> History {
+/// Generates the history of a lock that occasionally allows an illegal acquire or release.
+fn locks(draw: &mut SplitMix64) -> History {
     let mut operations: Vec<Operation> = Vec::new();
     let mut is_held = false;
     let clients = 2 + draw.below(4);
@@ -215,7 +224,7 @@ fn locks(draw: &mut Draw) -> History {
         if works {
             is_held = lock::is_acquire(&op);
         }
-        // Where invocations and returns overlap, the order of effects is that of the places.
+        // Operations take effect in loop order, but their intervals may overlap.
         let (early, late) = (draw.below(15), draw.below(15));
         let at = 20 + number * 10;
         let swapped = Outcome::Ok {
@@ -244,7 +253,7 @@ fn locks(draw: &mut Draw) -> History {
 }
 
 #[test]
-fn of_locks_each_sentence_is_true() {
+fn lock_claims_hold() {
     let kinds = verify_all(5, locks);
     expect(&kinds, &[Kind::TwoHolders, Kind::NotHeld]);
     let known = [Kind::TwoHolders, Kind::NotHeld, Kind::NotLinearizable];

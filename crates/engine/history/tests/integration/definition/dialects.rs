@@ -1,12 +1,13 @@
-//! How each format writes a history, and what its lines mean.
+//! Independent writers for every history format, and the meaning that each format gives to a
+//! record.
 //!
-//! | dialect | a refused call | a comparison that found another value | a read of `nil` |
+//! | Dialect | Rejected call | Compare-and-swap mismatch | Read of `nil` |
 //! |---|---|---|---|
-//! | history lines | did not happen | an answer: `false` | the key is absent |
-//! | Jepsen's EDN | did not happen | is a refused call | nothing is known, or absence |
-//! | Jepsen's log | is not known | `:fail :cas` | the key is absent |
-//! | Porcupine's lines | did not happen | there are none | the key holds "" |
-//! | Porcupine's JSON | is left out | an answer: `false` | the key is absent |
+//! | Squall history | no effect | returns `false` | the key is absent |
+//! | Jepsen EDN | no effect | a rejected call | unknown, or absent if declared |
+//! | Jepsen log | unknown outcome | `:fail :cas` | the key is absent |
+//! | Porcupine key-value | no effect | not supported | the key holds `""` |
+//! | Porcupine JSON | omitted | returns `false` | the key is absent |
 
 use std::fmt::Write as _;
 
@@ -14,18 +15,18 @@ use crate::definition::object::{Answer, Call, State};
 use crate::definition::order::Event;
 use crate::definition::record::{End, Record, Rng};
 
-/// Where Jepsen's EDN has the key.
+/// The location of keys in a Jepsen EDN file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keys {
-    /// There is only one.
+    /// There is a single object and no key.
     None,
-    /// In `:key`.
+    /// The key is in the `:key` field.
     Field,
-    /// In front of the value.
+    /// `:value` is a `[key value]` pair.
     Pair,
 }
 
-/// A format, with what can differ within it.
+/// A file format together with its options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Lines { has_header: bool, is_timed: bool },
@@ -37,29 +38,28 @@ pub(crate) enum Dialect {
 
 const KEYS: [&str; 3] = ["a", "b", "c"];
 
-/// An invocation or an end.
+/// The invocation or completion of a record.
 struct Line<'a> {
     record: &'a Record,
     ends: bool,
-    place: usize,
+    pos: usize,
 }
 
 fn lines(records: &[Record]) -> Vec<Line<'_>> {
-    let begin = records.iter().map(|record| Line { record, ends: false, place: record.invoked });
+    let begin = records.iter().map(|record| Line { record, ends: false, pos: record.invoked });
     let ended = records.iter().filter(|record| record.ended != usize::MAX);
-    let end = ended.map(|record| Line { record, ends: true, place: record.ended });
+    let end = ended.map(|record| Line { record, ends: true, pos: record.ended });
     let mut lines: Vec<Line<'_>> = begin.chain(end).collect();
-    lines.sort_by_key(|line| line.place);
+    lines.sort_by_key(|line| line.pos);
     lines
 }
 
-/// `"a"`, in EDN and in JSON.
+/// Quotes a string for EDN or JSON. The tests' values need no escaping.
 fn quoted(text: &str) -> String {
     format!("\"{text}\"")
 }
 
 impl Dialect {
-    /// What it is called.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Dialect::Lines { .. } => "history lines",
@@ -72,21 +72,21 @@ impl Dialect {
         }
     }
 
-    /// Whether a comparison that found another value has an answer of its own.
-    pub(crate) fn tells_mismatch(self) -> bool {
+    /// Returns whether the dialect distinguishes a compare-and-swap mismatch from a rejected call.
+    pub(crate) fn reports_mismatch(self) -> bool {
         !matches!(self, Dialect::Edn { .. })
     }
 
-    /// What a record means in this dialect; `None` if it is no part of the history.
+    /// Interprets a record in this dialect. Returns `None` if the call had no effect.
     pub(crate) fn event(self, record: &Record) -> Option<Event> {
-        let says_nothing = match self {
+        let is_wildcard = match self {
             Dialect::Edn { nil_is_absence: false, .. } => {
                 record.end == End::Answered(Answer::Found(None))
             }
             _ => false,
         };
         let returned = match &record.end {
-            End::Answered(_) if says_nothing => None,
+            End::Answered(_) if is_wildcard => None,
             End::Answered(answer) => Some((record.ended, answer.clone())),
             End::Refused if self == Dialect::Log => None,
             End::Refused => return None,
@@ -95,7 +95,7 @@ impl Dialect {
         Some(Event { call: record.call.clone(), invoked: record.invoked, returned })
     }
 
-    /// The history as a file of this format.
+    /// Serializes `records` in this dialect.
     pub(crate) fn text(self, records: &[Record], initial: &State, rng: &mut Rng) -> String {
         match self {
             Dialect::Lines { has_header, is_timed } => {
@@ -129,8 +129,8 @@ fn history_lines(records: &[Record], initial: &State, has_header: bool, is_timed
         };
         text = format!("{{\"squall\":\"history\",\"v\":\"1.0\",\"initial\":{initial}}}\n");
     }
-    for Line { record, ends, place } in lines(records) {
-        let time = if is_timed { format!("\"t\":{},", place * 1000) } else { String::new() };
+    for Line { record, ends, pos } in lines(records) {
+        let time = if is_timed { format!("\"t\":{},", pos * 1000) } else { String::new() };
         let kind = match &record.end {
             _ if !ends => "invoke",
             End::Answered(_) => "ok",
@@ -165,9 +165,9 @@ fn history_lines(records: &[Record], initial: &State, has_header: bool, is_timed
     text
 }
 
-/// A map of Jepsen's history. Numbers are written as numbers.
+/// Formats an event as a Jepsen EDN map. Numeric values are left unquoted.
 fn edn(line: &Line<'_>, keys: Keys, is_timed: bool, initial: &State) -> String {
-    let Line { record, ends, place } = line;
+    let Line { record, ends, pos } = line;
     let of = |value: &str| match value.parse::<u64>() {
         Ok(_) => value.to_owned(),
         Err(_) => quoted(value),
@@ -199,11 +199,11 @@ fn edn(line: &Line<'_>, keys: Keys, is_timed: bool, initial: &State) -> String {
         End::Refused => "fail",
         End::GaveUp | End::Open => "info",
     };
-    let time = if is_timed { format!(", :time {}", place * 1000) } else { String::new() };
+    let time = if is_timed { format!(", :time {}", pos * 1000) } else { String::new() };
     let is_lock = matches!(initial, State::Free | State::Held) && keys == Keys::None;
     let value = if is_lock { String::new() } else { format!(", :value {value}") };
     format!(
-        "{{:index {place}, :type :{kind}, :process {}, :f :{f}{key}{value}{time}}}",
+        "{{:index {pos}, :type :{kind}, :process {}, :f :{f}{key}{value}{time}}}",
         record.process
     )
 }
@@ -214,7 +214,7 @@ fn log(line: &Line<'_>, rng: &mut Rng) -> String {
         Call::Read => ("read", "nil".to_owned()),
         Call::Write(value) => ("write", value.clone()),
         Call::Cas(from, to) => ("cas", format!("[{} {to}]", from.as_deref().unwrap_or("0"))),
-        other => panic!("the log has no {other:?}"),
+        other => panic!("Jepsen logs do not support {other:?}"),
     };
     let (kind, value) = match &record.end {
         _ if !line.ends => ("invoke", value),
@@ -230,14 +230,14 @@ fn log(line: &Line<'_>, rng: &mut Rng) -> String {
     format!("INFO  jepsen.util - {}\t:{kind}\t:{f}\t{value}\n", record.process)
 }
 
-/// A line of Porcupine's key-value tests.
+/// Formats an event as a line of Porcupine's key-value tests.
 fn kv(line: &Line<'_>) -> String {
     let record = line.record;
     let (f, value) = match &record.call {
         Call::Read => ("get", "nil".to_owned()),
         Call::Write(value) => ("put", quoted(value)),
         Call::Append(value) => ("append", quoted(value)),
-        other => panic!("Porcupine's lines have no {other:?}"),
+        other => panic!("Porcupine's key-value format does not support {other:?}"),
     };
     let (kind, value) = match &record.end {
         _ if !line.ends => ("invoke", value),
@@ -260,7 +260,7 @@ fn json(record: &Record, rng: &mut Rng) -> String {
             let from = from.as_deref().map_or("null".to_owned(), quoted);
             format!("\"Op\":\"cas\",\"Expect\":{from},\"Value\":\"{to}\"")
         }
-        other => panic!("Porcupine's JSON has no {other:?}"),
+        other => panic!("Porcupine's JSON format does not support {other:?}"),
     };
     let (output, end) = match &record.end {
         End::Answered(Answer::Found(found)) => {

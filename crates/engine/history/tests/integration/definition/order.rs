@@ -1,89 +1,88 @@
-//! Linearizability by its definition (*Herlihy and Wing 1990, section 2*): a history is
-//! linearizable if it can be extended by returns of some pending calls, so that the calls that
-//! returned then have an order
+//! A direct implementation of the definition of linearizability (Herlihy and Wing 1990, section 2).
 //!
-//! * in which each call is possible and returns what it returned, and
-//! * in which a call that returned before another was invoked is before that one.
+//! A history is linearizable if, after completing some of its pending calls and discarding the
+//! rest, the calls can be ordered so that
 //!
-//! Pending calls that are not extended are left out. All orders are tried.
+//! * each call is legal and produces its recorded result, and
+//! * a call that returned before another was invoked comes first.
 
 use std::collections::BTreeSet;
 
 use crate::definition::object::{Answer, Call, State};
 
-/// A call on one object.
+/// A call on a single object.
 #[derive(Clone, Debug)]
 pub(crate) struct Event {
     pub(crate) call: Call,
-    /// The place of its invocation.
+    /// The position of the invocation.
     pub(crate) invoked: usize,
-    /// The place of its return, and what it returned; `None` if it is pending.
+    /// The position and result of the return, or `None` if the call is pending.
     pub(crate) returned: Option<(usize, Answer)>,
 }
 
-/// Whether one object's history is linearizable. At most 32 calls.
+/// Returns whether the history of one object, with at most 32 calls, is linearizable.
 pub(crate) fn is_linearizable(initial: &State, events: &[Event]) -> bool {
-    assert!(events.len() <= 32, "too many calls for trying all orders");
-    let mut search = Search { events, is_known: true, known: BTreeSet::new() };
+    assert!(events.len() <= 32, "the reference supports at most 32 calls");
+    let mut search = Search { events, is_optimized: true, dead_ends: BTreeSet::new() };
     search.extends(0, initial)
 }
 
-/// The same without a memory and without the rule for equal calls.
+/// Like [`is_linearizable`], but without memoization or symmetry breaking.
 pub(crate) fn is_linearizable_by_all_orders(initial: &State, events: &[Event]) -> bool {
-    let mut search = Search { events, is_known: false, known: BTreeSet::new() };
+    let mut search = Search { events, is_optimized: false, dead_ends: BTreeSet::new() };
     search.extends(0, initial)
 }
 
 struct Search<'a> {
     events: &'a [Event],
-    /// Whether what was tried is remembered, and equal pending calls are taken in one order.
-    is_known: bool,
-    /// The calls that were ordered and the state that they left, if no order of the rest was found.
-    known: BTreeSet<(u32, State)>,
+    /// Whether to memoize failures, and to try identical pending calls in only one order.
+    is_optimized: bool,
+    /// The combinations of ordered calls and state that are known to be dead ends.
+    dead_ends: BTreeSet<(u32, State)>,
 }
 
 impl Search<'_> {
-    fn is_left(&self, done: u32, place: usize) -> bool {
-        done & 1 << place == 0
+    fn is_left(&self, done: u32, pos: usize) -> bool {
+        done & 1 << pos == 0
     }
 
-    /// Whether the calls that are not `done` have an order that begins with this state.
+    /// Returns whether the calls that aren't in `done` can be ordered, starting from `state`.
     fn extends(&mut self, done: u32, state: &State) -> bool {
-        let left = |place: &usize| self.is_left(done, *place);
+        let left = |pos: &usize| self.is_left(done, *pos);
         let left: Vec<usize> = (0..self.events.len()).filter(left).collect();
-        if left.iter().all(|&place| self.events[place].returned.is_none()) {
+        if left.iter().all(|&pos| self.events[pos].returned.is_none()) {
             return true;
         }
-        if self.is_known && self.known.contains(&(done, state.clone())) {
+        if self.is_optimized && self.dead_ends.contains(&(done, state.clone())) {
             return false;
         }
-        for &place in &left {
-            if !self.may_be_next(&left, place) {
+        for &pos in &left {
+            if !self.may_be_next(&left, pos) {
                 continue;
             }
-            let event = &self.events[place];
+            let event = &self.events[pos];
             let Some((next, answer)) = state.perform(&event.call) else { continue };
             let is_right = event.returned.as_ref().is_none_or(|(_, right)| *right == answer);
-            if is_right && self.extends(done | 1 << place, &next) {
+            if is_right && self.extends(done | 1 << pos, &next) {
                 return true;
             }
         }
-        if self.is_known {
-            self.known.insert((done, state.clone()));
+        if self.is_optimized {
+            self.dead_ends.insert((done, state.clone()));
         }
         false
     }
 
-    /// Whether nothing that is left returned before this call was invoked. Of equal pending calls
-    /// the first goes first: wherever a later one is possible, it is possible too.
-    fn may_be_next(&self, left: &[usize], place: usize) -> bool {
-        let event = &self.events[place];
+    /// Returns whether no remaining call returned before this one was invoked. Of identical pending
+    /// calls, only the first is tried, since it is eligible whenever a later one is.
+    fn may_be_next(&self, left: &[usize], pos: usize) -> bool {
+        let event = &self.events[pos];
         left.iter().all(|&other| {
             let before = &self.events[other];
             let precedes = before.returned.as_ref().is_some_and(|(at, _)| *at < event.invoked);
             let is_equal =
                 before.returned.is_none() && event.returned.is_none() && before.call == event.call;
-            !(precedes || self.is_known && is_equal && before.invoked < event.invoked)
+            !(precedes || self.is_optimized && is_equal && before.invoked < event.invoked)
         })
     }
 }

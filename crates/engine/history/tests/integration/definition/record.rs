@@ -1,13 +1,13 @@
-//! Histories drawn from a seed: clients that call a store which mostly works.
+//! Generates random histories of a store that is usually correct.
 //!
-//! Calls take effect at some time after their invocation, those of unknown outcome even after
-//! their client gave up, or never. Now and then many clients call the same and do not learn the
-//! outcome. In most of the histories the store is wrong a few times: it answers from an
-//! old state, applies a call twice, forgets one, or reports the contrary.
+//! A call takes effect some time after its invocation. If its outcome is unknown, that may be after
+//! its client gave up, or never. Half of the histories may include a burst of identical calls with
+//! unknown outcomes. In most histories the store also makes a few errors: it reads an old state,
+//! applies a call twice or not at all, or reports the wrong result.
 
 use crate::definition::object::{Answer, Call, State};
 
-/// A source of numbers (*Marsaglia's xorshift*).
+/// Marsaglia's xorshift generator.
 pub(crate) struct Rng(u64);
 
 impl Rng {
@@ -26,12 +26,12 @@ impl Rng {
         self.0
     }
 
-    /// A number below `end`.
+    /// Returns a random number in `0..end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         (self.next() >> 20) as usize % end
     }
 
-    /// True once in `times`.
+    /// Returns `true` with probability `1 / times`.
     pub(crate) fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }
@@ -41,54 +41,53 @@ impl Rng {
     }
 }
 
-/// How a call ended, as its client knows it.
+/// The outcome of a call, as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Answered(Answer),
-    /// It did not happen.
+    /// The store reported that the call had no effect.
     Refused,
-    /// The client gave up.
+    /// The client timed out.
     GaveUp,
-    /// It never ended.
+    /// The call has no completion event.
     Open,
 }
 
-/// A call of a client, as it was recorded.
+/// A recorded call.
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) process: usize,
     pub(crate) key: usize,
     pub(crate) call: Call,
-    /// The place of the invocation among all lines.
+    /// The position of the invocation among all events.
     pub(crate) invoked: usize,
-    /// The place of the end among all lines, if there is one.
+    /// The position of the completion, or `usize::MAX` if there is none.
     pub(crate) ended: usize,
     pub(crate) end: End,
 }
 
-/// What is drawn.
-pub(crate) struct Wanted<'a> {
+/// The parameters of a generated history.
+pub(crate) struct Params<'a> {
     pub(crate) keys: usize,
     pub(crate) initial: State,
     pub(crate) calls: &'a dyn Fn(&mut Rng) -> Call,
-    /// How many calls, about.
+    /// The approximate number of calls.
     pub(crate) size: usize,
-    /// Whether a store that is asked to compare and finds another value answers false; otherwise
-    /// the call is refused.
-    pub(crate) tells_mismatch: bool,
+    /// Whether a compare-and-swap mismatch returns `false` instead of being rejected.
+    pub(crate) reports_mismatch: bool,
 }
 
-/// A call under way.
+/// A call that is in flight.
 struct Pending {
-    place: usize,
-    /// What it will return; `None` if it did not take effect so far.
+    pos: usize,
+    /// `None` until the store executes the call, and then the result of [`Generator::perform`].
     answer: Option<Option<Answer>>,
     is_unknown: bool,
     is_ended: bool,
 }
 
-struct Stage<'a> {
-    wanted: &'a Wanted<'a>,
+struct Generator<'a> {
+    wanted: &'a Params<'a>,
     rng: Rng,
     states: Vec<State>,
     old: Vec<Vec<State>>,
@@ -96,23 +95,32 @@ struct Stage<'a> {
     pending: Vec<Pending>,
     processes: usize,
     lines: usize,
-    mistakes: usize,
+    errors_left: usize,
 }
 
-/// Draws a history.
-pub(crate) fn draw(wanted: &Wanted<'_>, mut rng: Rng) -> Vec<Record> {
-    let mistakes = [0, 3, 6, 12][rng.below(4)];
+/// Generates a history.
+pub(crate) fn draw(wanted: &Params<'_>, mut rng: Rng) -> Vec<Record> {
+    let errors_left = [0, 3, 6, 12][rng.below(4)];
     let states = vec![wanted.initial.clone(); wanted.keys];
     let old = states.iter().map(|state| vec![state.clone()]).collect();
     let (records, pending) = (Vec::new(), Vec::new());
-    let mut stage =
-        Stage { wanted, rng, states, old, records, pending, processes: 0, lines: 0, mistakes };
-    let mut is_crowded = stage.rng.once_in(2);
+    let mut stage = Generator {
+        wanted,
+        rng,
+        states,
+        old,
+        records,
+        pending,
+        processes: 0,
+        lines: 0,
+        errors_left,
+    };
+    let mut has_burst = stage.rng.once_in(2);
     while stage.records.len() < wanted.size {
         let open = stage.pending.iter().filter(|pending| !pending.is_unknown).count();
-        if is_crowded && stage.rng.once_in(5) {
-            is_crowded = false;
-            stage.crowd();
+        if has_burst && stage.rng.once_in(5) {
+            has_burst = false;
+            stage.burst();
         } else if open < 3 && stage.rng.once_in(2) {
             let call = (wanted.calls)(&mut stage.rng);
             let is_unknown = stage.rng.once_in(6);
@@ -128,9 +136,9 @@ pub(crate) fn draw(wanted: &Wanted<'_>, mut rng: Rng) -> Vec<Record> {
     stage.records
 }
 
-impl Stage<'_> {
-    /// Five to eight clients call the same, and never learn the outcome.
-    fn crowd(&mut self) {
+impl Generator<'_> {
+    /// Starts five to eight identical updates whose outcomes stay unknown.
+    fn burst(&mut self) {
         let changes = |call: &Call| *call != Call::Read;
         let Some(call) = (0..20).map(|_| (self.wanted.calls)(&mut self.rng)).find(changes) else {
             return;
@@ -149,20 +157,20 @@ impl Stage<'_> {
         let process = (0..self.processes).find(|process| !is_busy(process));
         let process = process.unwrap_or(self.processes);
         self.processes = self.processes.max(process + 1);
-        let place = self.records.len();
+        let pos = self.records.len();
         let (invoked, ended, end) = (self.lines, usize::MAX, End::Open);
         self.lines += 1;
         self.records.push(Record { process, key, call, invoked, ended, end });
-        self.pending.push(Pending { place, answer: None, is_unknown, is_ended: false });
+        self.pending.push(Pending { pos, answer: None, is_unknown, is_ended: false });
     }
 
-    fn errs(&mut self) -> bool {
-        let errs = self.mistakes > 0 && !self.rng.once_in(3);
-        self.mistakes -= usize::from(errs);
-        errs
+    fn misbehaves(&mut self) -> bool {
+        let misbehaves = self.errors_left > 0 && !self.rng.once_in(3);
+        self.errors_left -= usize::from(misbehaves);
+        misbehaves
     }
 
-    /// Lets a call under way take effect, or end.
+    /// Executes or completes a random call that is in flight.
     fn step(&mut self) {
         if self.pending.is_empty() {
             return;
@@ -170,7 +178,7 @@ impl Stage<'_> {
         let chosen = self.rng.below(self.pending.len());
         match (self.pending[chosen].answer.is_some(), self.pending[chosen].is_unknown) {
             (false, _) if !self.rng.once_in(5) || !self.pending[chosen].is_unknown => {
-                let answer = self.perform(self.pending[chosen].place);
+                let answer = self.perform(self.pending[chosen].pos);
                 self.pending[chosen].answer = Some(answer);
             }
             (_, true) => self.give_up(chosen),
@@ -183,7 +191,7 @@ impl Stage<'_> {
         let is_over = pending.answer.is_some();
         if !pending.is_ended && self.rng.once_in(2) {
             pending.is_ended = true;
-            let record = &mut self.records[pending.place];
+            let record = &mut self.records[pending.pos];
             (record.end, record.ended) = (End::GaveUp, self.lines);
             self.lines += 1;
         }
@@ -194,46 +202,50 @@ impl Stage<'_> {
 
     fn answer(&mut self, chosen: usize) {
         let pending = self.pending.remove(chosen);
-        let answer = pending.answer.expect("it took effect");
-        let errs = self.errs();
-        let record = &mut self.records[pending.place];
+        let answer = pending.answer.expect("the call has been executed");
+        let misbehaves = self.misbehaves();
+        let record = &mut self.records[pending.pos];
         record.ended = self.lines;
         self.lines += 1;
-        let is_mismatch = answer == Some(Answer::Swapped(false)) && !self.wanted.tells_mismatch;
+        let is_mismatch = answer == Some(Answer::Swapped(false)) && !self.wanted.reports_mismatch;
         record.end = match answer {
-            _ if errs && record.call != Call::Read && self.rng.once_in(2) => End::Refused,
-            None if errs && matches!(record.call, Call::Cas(..)) => {
+            _ if misbehaves && record.call != Call::Read && self.rng.once_in(2) => End::Refused,
+            None if misbehaves && matches!(record.call, Call::Cas(..)) => {
                 End::Answered(Answer::Swapped(true))
             }
-            None if errs => End::Answered(Answer::Done),
-            Some(Answer::Swapped(swapped)) if errs => End::Answered(Answer::Swapped(!swapped)),
+            None if misbehaves => End::Answered(Answer::Done),
+            Some(Answer::Swapped(swapped)) if misbehaves => {
+                End::Answered(Answer::Swapped(!swapped))
+            }
             None => End::Refused,
             Some(_) if is_mismatch => End::Refused,
             Some(answer) => End::Answered(answer),
         };
         let is_mismatch = record.end == End::Answered(Answer::Swapped(false));
-        if is_mismatch && !self.wanted.tells_mismatch {
+        if is_mismatch && !self.wanted.reports_mismatch {
             record.end = End::Refused;
         }
     }
 
-    /// Lets a call take effect; what it returns, or `None` if it is refused.
-    fn perform(&mut self, place: usize) -> Option<Answer> {
-        let errs = self.errs();
-        let (key, call) = (self.records[place].key, self.records[place].call.clone());
+    /// Executes a call, possibly incorrectly. Returns its result, or `None` if the store rejects
+    /// it.
+    fn perform(&mut self, pos: usize) -> Option<Answer> {
+        let misbehaves = self.misbehaves();
+        let (key, call) = (self.records[pos].key, self.records[pos].call.clone());
         if call == Call::Read {
-            let state = if errs { self.rng.pick(&self.old[key]) } else { self.states[key].clone() };
+            let state =
+                if misbehaves { self.rng.pick(&self.old[key]) } else { self.states[key].clone() };
             return state.perform(&call).map(|(_, answer)| answer);
         }
         if self.rng.once_in(12) {
             return None;
         }
-        let times = if errs { 2 * self.rng.below(2) } else { 1 };
+        let times = if misbehaves { 2 * self.rng.below(2) } else { 1 };
         let mut answer = self.states[key].perform(&call).map(|(_, answer)| answer);
         for _ in 0..times {
             match self.states[key].perform(&call) {
                 Some((next, _)) => self.states[key] = next,
-                None => answer = if errs { Some(Answer::Done) } else { None },
+                None => answer = if misbehaves { Some(Answer::Done) } else { None },
             }
         }
         self.old[key].push(self.states[key].clone());

@@ -1,4 +1,5 @@
-//! The disk against a reference that is as naive as can be.
+//! Property tests that compare the disk with a simple reference model, and statistical tests of
+//! power failures.
 
 mod model;
 
@@ -9,14 +10,14 @@ use squall_system::{DiskError, Effect};
 
 const SECTOR: u32 = 4;
 
-/// One step in the life of a disk.
+/// One step of a random test.
 #[derive(Clone, Debug)]
 enum Step {
     Perform(Op),
-    /// The node crashes inside the operation; with or without the power.
+    /// The node crashes during the operation. If the flag is set, the power fails too.
     Inside(Op, bool),
     PowerLoss,
-    /// A fault is on for the operations that follow.
+    /// Activates a fault with these rates and this amount of free space.
     Fault(Rates, Option<u64>),
     Clear,
 }
@@ -41,10 +42,11 @@ fn effect(op: &Op) -> Effect<()> {
 fn view(disk: &mut Disk) -> View {
     let mut view = View::new();
     for dir in ["", "d", "e"] {
-        for path in disk.list(dir).expect("a directory is readable") {
-            // A fault may strike the reading, but not all of them.
+        for path in disk.list(dir).expect("listing never fails") {
+            // Reads can fail at random, so retry.
             let content = (0..100).find_map(|_| disk.read(&path).ok());
-            let content = content.expect("a file is readable").expect("a file is there");
+            let content =
+                content.expect("a read eventually succeeds").expect("a listed file exists");
             view.insert(path.to_string(), content);
         }
     }
@@ -52,8 +54,8 @@ fn view(disk: &mut Disk) -> View {
     view
 }
 
-/// What the disk may show after a crash inside `op`. Syncs change nothing that is seen, and what
-/// they settled is among what a loss of power may leave anyway.
+/// Returns the possible states after a crash during `op`. An interrupted sync has no visible
+/// effect, and the changes that it made durable could have survived a power failure anyway.
 fn interrupted(model: &Model, op: &Op, written: u64) -> Vec<Model> {
     let mut outcomes = vec![model.clone()];
     let part = match op.clone() {
@@ -75,24 +77,25 @@ fn power_loss(disk: &mut Disk, model: &Model) -> Result<Model, TestCaseError> {
     prop_assert!(model.may_leave(&after, SECTOR as usize), "{before:?} became {after:?}");
     prop_assert_eq!(disk.dirty_bytes(), 0);
     if loss == squall_sim::Loss::default() && before != after {
-        // Only an unsynced truncation can be undone without a trace in the numbers.
+        // An empty report allows only undone truncations, which don't affect names.
         prop_assert!(before.keys().eq(after.keys()), "{before:?} became {after:?}");
     }
     Ok(Model::after(&after))
 }
 
-/// The first bytes of what an operation writes.
+/// Shortens a write to its first `bytes` bytes. Returns `None` if `bytes` is 0.
 fn part(op: &Op, bytes: u64) -> Option<Op> {
     let bytes = bytes as usize;
     match op.clone() {
         _ if bytes == 0 => None,
         Op::Append(path, data) => Some(Op::Append(path, data[..bytes].to_vec())),
         Op::Write(path, offset, data) => Some(Op::Write(path, offset, data[..bytes].to_vec())),
-        other => panic!("{other:?} writes nothing"),
+        other => panic!("{other:?} is not a write"),
     }
 }
 
-/// Performs an operation, asks the disk which fault was injected, and has the model do the same.
+/// Performs `op` on the disk, and mirrors it in the model, including any fault that the disk
+/// reports.
 fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseError> {
     let answer = disk.perform(&effect(op)).map(|_| ());
     let injected = disk.take_injected();
@@ -118,17 +121,17 @@ fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseEr
                 model.drop_dirty(path);
             } else {
                 let fits = model.evict(path, &shown[path], SECTOR as usize);
-                prop_assert!(fits, "{path} cannot hold {:?}", shown[path]);
+                prop_assert!(fits, "{path} has impossible content {:?}", shown[path]);
             }
             Err(DiskError::Io)
         }
-        other => panic!("{other:?} makes no sense"),
+        other => panic!("unexpected fault and operation: {other:?}"),
     };
     prop_assert_eq!(answer, expected);
     Ok(())
 }
 
-fn live(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
+fn run_steps(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
     let mut model = Model::default();
     for step in steps {
         match step {
@@ -144,7 +147,7 @@ fn live(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
                 let shown = view(&mut disk);
                 let outcome = outcomes.into_iter().find(|outcome| outcome.view() == shown);
                 prop_assert!(outcome.is_some(), "{step:?} left {shown:?}");
-                model = outcome.expect("it was just asserted");
+                model = outcome.expect("checked by the assertion above");
                 if *power {
                     model = power_loss(&mut disk, &model)?;
                 }
@@ -155,7 +158,7 @@ fn live(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
     }
     disk.clear_fault(1);
     let before = view(&mut disk);
-    // What a failed sync has dropped must be written again.
+    // Rewrite every file, because syncing alone doesn't recover data that a failed sync dropped.
     for (path, content) in &before {
         for op in [Op::Write(path.clone(), 0, content.clone()), Op::Sync(path.clone())] {
             prop_assert!(disk.perform(&effect(&op)).is_ok());
@@ -188,7 +191,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Some faults, often enough to meet each other.
+/// Generates fault rates that are high enough for several faults to interact.
 fn faults() -> impl Strategy<Value = Step> {
     let rate = || prop_oneof![3 => Just(0_u32), 1 => Just(200_000), 1 => Just(1_000_000)];
     let rates = (rate(), rate(), rate(), rate()).prop_map(|(io, drops, keeps, lies)| Rates {
@@ -212,22 +215,23 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(1_000 * crate::scale()))]
 
     #[test]
-    fn a_disk_shows_and_leaves_what_the_model_says(
+    fn disk_matches_reference_model(
         seed: u64,
         survive in prop::sample::select(vec![0_u32, 300_000, 700_000, 1_000_000]),
         tear in prop::sample::select(vec![0_u32, 500_000, 1_000_000]),
         steps in prop::collection::vec(step(), 0..40),
     ) {
-        live(disk(seed, survive, tear), &steps)?;
+        run_steps(disk(seed, survive, tear), &steps)?;
     }
 }
 
-/// The luck of an operation is its own, whatever the one in front of it is and however it ends.
+/// Whether an operation survives must not depend on the kind or the result of the previous
+/// operation.
 #[test]
-fn the_nth_operation_has_its_own_luck() {
+fn survival_is_independent_of_previous_operation() {
     let append = |path: &str| Op::Append(path.to_owned(), b"12345678".to_vec());
     for seed in 0..200 {
         let mut outcomes = Vec::new();
@@ -240,42 +244,42 @@ fn the_nth_operation_has_its_own_luck() {
         for other in others {
             let mut disk = disk(seed, 300_000, 500_000);
             for op in [append("a"), Op::Sync("a".into()), Op::SyncDir(String::new())] {
-                disk.perform(&effect(&op)).expect("the file is there");
+                disk.perform(&effect(&op)).expect("the file exists");
             }
             let _ = disk.perform(&effect(&other));
-            disk.perform(&effect(&append("d/a"))).expect("nothing fails");
+            disk.perform(&effect(&append("d/a"))).expect("no fault is active");
             disk.power_loss();
-            outcomes.push(disk.read("d/a").expect("a file is readable"));
+            outcomes.push(disk.read("d/a").expect("the file is readable"));
         }
         assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]), "{seed}: {outcomes:?}");
     }
 }
 
-/// Name and content of a new file survive by themselves, the content by the sector.
+/// A new file's name and each sector of its content survive independently.
 #[test]
-fn every_remainder_of_a_new_file_is_found() {
+fn new_file_reaches_every_crash_state() {
     let mut found = std::collections::BTreeSet::new();
     for seed in 0..500 {
         let mut disk = disk(seed, 300_000, 500_000);
         let op = Op::Append("a".to_owned(), b"1234567".to_vec());
-        disk.perform(&effect(&op)).expect("nothing fails");
+        disk.perform(&effect(&op)).expect("no fault is active");
         disk.power_loss();
-        found.insert(disk.read("a").expect("a file is readable"));
+        found.insert(disk.read("a").expect("the file is readable"));
     }
     let remainders: [&[u8]; 4] = [b"", b"\0\0\0\x00567", b"1234", b"1234567"];
     let expected = remainders.map(|content| Some(content.to_vec()));
     assert!(found.into_iter().eq([None].into_iter().chain(expected)));
 }
 
-/// The outcomes that can be chosen are those that chance finds, each once.
+/// For writes of up to two sectors, enumeration and sampling must reach the same set of states.
 #[test]
-fn every_outcome_of_a_loss_of_power_can_be_chosen() {
+fn enumerated_outcomes_match_sampled_outcomes() {
     let after = |cut: &dyn Fn(&mut Disk) -> u64, seed| {
         let mut disk = disk(seed, 300_000, 500_000);
         let ops =
             [Op::Append("a".to_owned(), b"1234567".to_vec()), Op::Append("b".to_owned(), vec![1])];
         ops.iter().for_each(|op| {
-            disk.perform(&effect(op)).expect("nothing fails");
+            disk.perform(&effect(op)).expect("no fault is active");
         });
         (cut(&mut disk), view(&mut disk))
     };
@@ -288,24 +292,24 @@ fn every_outcome_of_a_loss_of_power_can_be_chosen() {
     assert_eq!(chosen, drawn);
 }
 
-/// How often a write survives, and how often it is torn, is what the options say.
+/// The observed frequencies of intact and torn writes must match the options.
 #[test]
-fn losses_of_power_take_their_share() {
+fn survival_and_tear_rates_match_options() {
     let mut disk = disk(1, 300_000, 500_000);
     let [mut whole, mut torn] = [0, 0];
     for _ in 0..20_000 {
         for op in [Op::Append("a".to_owned(), b"12345678".to_vec()), Op::SyncDir(String::new())] {
-            disk.perform(&effect(&op)).expect("nothing fails");
+            disk.perform(&effect(&op)).expect("no fault is active");
         }
         let loss = disk.power_loss();
         whole += u32::from(loss.lost_bytes == 0);
         torn += loss.torn_writes;
         for op in [Op::Remove("a".to_owned()), Op::SyncDir(String::new())] {
-            disk.perform(&effect(&op)).expect("nothing fails");
+            disk.perform(&effect(&op)).expect("no fault is active");
         }
     }
-    // 30% survive; of the rest half is torn, of which a quarter keeps both sectors by chance, and
-    // another quarter neither.
-    assert!(whole.abs_diff(20_000 * 3875 / 10_000) < 400, "{whole} survive");
-    assert!(torn.abs_diff(20_000 * 1750 / 10_000) < 330, "{torn} are torn");
+    // 30% survive intact and 35% are torn. Of the torn two-sector writes, a quarter keep both
+    // sectors and half keep one, which gives 38.75% intact and 17.5% partial.
+    assert!(whole.abs_diff(20_000 * 3875 / 10_000) < 400, "{whole} writes survived intact");
+    assert!(torn.abs_diff(20_000 * 1750 / 10_000) < 330, "{torn} writes were torn");
 }

@@ -1,0 +1,170 @@
+//! Recognizes input that Squall can't check, so that the error can name it and suggest an
+//! alternative.
+
+use super::edn::Form;
+
+/// A Jepsen workload that Squall doesn't support.
+struct Workload {
+    /// A plural noun for the data that the workload operates on.
+    objects: &'static str,
+    /// The tool to recommend instead.
+    tool: &'static str,
+    /// The workload's `:f` values in Jepsen histories.
+    operations: &'static [&'static str],
+    /// The model names that other checkers use for the workload.
+    models: &'static [&'static str],
+}
+
+/// Also used for histories whose values look like transactions, whatever their `:f` is.
+const TRANSACTIONS: Workload = Workload {
+    objects: "transactions",
+    tool: ELLE,
+    operations: &["txn"],
+    models: &["list-append", "rw-register", "long-fork", "elle", "txn"],
+};
+
+const ELLE: &str = "elle-cli";
+
+/// The recommendation for workloads that no tool has a built-in model for.
+const CUSTOM_MODEL: &str = "Porcupine with a custom model";
+
+/// No operation or model name may appear in more than one entry.
+const WORKLOADS: [Workload; 6] = [
+    TRANSACTIONS,
+    Workload { objects: "bank accounts", tool: ELLE, operations: &["transfer"], models: &["bank"] },
+    Workload {
+        objects: "counters with increments and decrements",
+        tool: CUSTOM_MODEL,
+        operations: &["increment", "decrement"],
+        models: &[],
+    },
+    Workload {
+        objects: "queues with a final drain",
+        tool: "Jepsen's total-queue checker",
+        operations: &["drain"],
+        models: &["total-queue"],
+    },
+    Workload {
+        objects: "stacks",
+        tool: CUSTOM_MODEL,
+        operations: &["push", "pop"],
+        models: &["stack"],
+    },
+    Workload { objects: "semaphores", tool: CUSTOM_MODEL, operations: &[], models: &["semaphore"] },
+];
+
+/// Magic numbers of common binary formats, each with a description and advice.
+const BINARY: [(&[u8], &str); 9] = [
+    (&[0x1f, 0x8b], "a gzip file; run `gunzip -c FILE | squall check -`"),
+    (b"PK\x03\x04", "a zip archive; run `unzip -p FILE NAME | squall check -`"),
+    (b"BZh", "a bzip2 file; run `bunzip2 -c FILE | squall check -`"),
+    (b"\xfd7zXZ\0", "an xz file; run `xz -dc FILE | squall check -`"),
+    (&[0xff, 0xfe], "UTF-16 text; run `iconv -f UTF-16 -t UTF-8 FILE | squall check -`"),
+    (&[0xfe, 0xff], "UTF-16 text; run `iconv -f UTF-16 -t UTF-8 FILE | squall check -`"),
+    (b"JEPSEN", "Jepsen's test.jepsen; check history.edn or history.txt in the same directory"),
+    (b"\x89PNG", "a PNG image, not a history"),
+    (b"%PDF", "a PDF document, not a history"),
+];
+
+/// Returns an error message if `bytes` is binary data.
+pub(super) fn binary(bytes: &[u8]) -> Option<String> {
+    let known = BINARY.iter().find(|(magic, _)| bytes.starts_with(magic));
+    if let Some((_, what)) = known {
+        return Some(format!("this is {what}"));
+    }
+    let head = &bytes[..bytes.len().min(4096)];
+    let is_text = match std::str::from_utf8(head) {
+        Ok(text) => !text.contains('\0'),
+        // The first 4096 bytes may end in the middle of a character.
+        Err(error) => error.error_len().is_none() && !head.contains(&0),
+    };
+    (!is_text).then(|| {
+        "this is binary data, not a trace or history; if it is Jepsen's test.fressian or \
+             test.jepsen, check history.edn or history.txt instead"
+            .to_owned()
+    })
+}
+
+/// Returns an error message if `head` is the start of an XML, HTML or TOML document.
+pub(super) fn text(head: &str) -> Option<&'static str> {
+    let lower = head.trim_start().to_ascii_lowercase();
+    if lower.starts_with('<') {
+        return Some(if lower.contains("<testsuite") {
+            "this is a JUnit report, which contains no operations; check the trace or \
+                 history instead"
+        } else if lower.contains("<html") {
+            "this is HTML, not a history; check the trace or history instead"
+        } else {
+            "this is XML, not a history; check the trace or history instead"
+        });
+    }
+    if is_toml(head) {
+        return Some(if head.contains("squall-case") {
+            "this is a case file; run it with `squall run FILE`, adding `--trace` to save a \
+                 trace"
+        } else {
+            "this is TOML, not a history; if it is a scenario, run it with `squall run \
+                 FILE`, adding `--trace` to save a trace"
+        });
+    }
+    None
+}
+
+/// Returns whether the first line that isn't a comment is a TOML table header or key-value pair.
+fn is_toml(head: &str) -> bool {
+    let first = head.lines().map(str::trim).find(|l| !l.is_empty() && !l.starts_with('#'));
+    let is_name = |text: &str| {
+        let is_of_name = |c: char| c.is_ascii_alphanumeric() || "._-\"".contains(c);
+        text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(is_of_name)
+    };
+    first.is_some_and(|line| {
+        let section = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        section.is_some_and(|name| is_name(name.trim_matches(['[', ']'])))
+            || line.split_once('=').is_some_and(|(name, _)| is_name(name.trim()))
+    })
+}
+
+/// Returns the error message for a JSON object that isn't an operation. `kind` is its `type` field,
+/// and `has` tests for other fields.
+pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
+    if has("process") {
+        return "this is a Jepsen history in JSON, which is not supported; convert it to EDN or \
+             check it with elle-cli"
+            .to_owned();
+    }
+    format!(
+        "this is a `{kind}` record from `squall run` or `squall sweep`, which contains no \
+             operations; check a trace from `squall run --trace FILE` instead"
+    )
+}
+
+/// Returns an error message if the operation `f` belongs to an unsupported workload.
+pub(super) fn operation(f: &str, value: Option<&Form>) -> Option<String> {
+    let named = WORKLOADS.iter().find(|workload| workload.operations.contains(&f));
+    let workload = named.or_else(|| is_transaction(value).then_some(&TRANSACTIONS))?;
+    let Workload { objects, tool, .. } = workload;
+    Some(format!(
+        "`:{f}` is an operation on {objects}, but squall only checks registers, key-value \
+             stores, locks, queues, sets and counters; use {tool}"
+    ))
+}
+
+/// Returns whether `value` is a list of micro-operations, such as `[[:r 1 nil] [:append 1 2]]`.
+fn is_transaction(value: Option<&Form>) -> bool {
+    let Some(Form::List(items)) = value else { return false };
+    let Some(Form::List(first)) = items.first() else { return false };
+    let Some(Form::Keyword(word)) = first.first() else { return false };
+    matches!(word.as_str(), "r" | "w" | "append")
+}
+
+/// Returns an error message if `name` is a model that only other checkers support.
+pub(super) fn model(name: &str) -> Option<String> {
+    let workload = WORKLOADS.iter().find(|workload| workload.models.contains(&name))?;
+    let Workload { objects, tool, .. } = workload;
+    Some(format!("squall does not check {objects}; use {tool}"))
+}
+
+/// Returns whether `form` looks like the content of Jepsen's `results.edn`.
+pub(super) fn is_results(form: &Form) -> bool {
+    form.get("valid?").is_some() && form.get("process").is_none()
+}
