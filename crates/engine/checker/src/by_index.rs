@@ -1,44 +1,46 @@
-//! A value for each index of the log. A long run drops those that no node holds any more.
+//! A table keyed by log index that can be pruned to bound the memory use of long runs.
 //!
-//! **Invariant:** every use of a dropped value is remembered, so that no check becomes blind silently.
+//! Looking up a pruned index sets a flag. The checker consults that flag before it reports a pass,
+//! so pruning can never silently hide a violation.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// The indexes whose values are still needed.
+/// The log indexes that must survive pruning.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Needed {
-    /// All indexes after this one.
+    /// Every index greater than this one is retained.
     pub(crate) base: u64,
-    /// And these: the logs of nodes that are far behind.
+    /// Additional ranges to retain, which cover the logs of lagging nodes.
     pub(crate) ranges: Vec<RangeInclusive<u64>>,
 }
 
-/// Values by index, from 1.
+/// A map from log index (starting at 1) to `T`. Recent indexes are stored densely, and older ones
+/// that survived pruning are stored sparsely.
 #[derive(Debug, Default)]
 pub(crate) struct ByIndex<T> {
-    /// No value after this index was dropped.
+    /// The highest index that may have been pruned.
     base: u64,
-    /// The values from `base + 1` on.
+    /// The values for `base + 1` and later indexes.
     recent: Vec<T>,
-    /// The values up to `base` that were not dropped.
+    /// The retained values for indexes up to and including `base`.
     old: BTreeMap<u64, T>,
     missed: Cell<bool>,
 }
 
 impl<T: Default> ByIndex<T> {
-    /// The highest index that has or had a value.
+    /// Returns the highest index that has ever had a value.
     pub(crate) fn last_index(&self) -> u64 {
         self.base + self.recent.len() as u64
     }
 
-    /// Adds the value of the next index.
+    /// Appends the value for the index after [`last_index`](Self::last_index).
     pub(crate) fn push(&mut self, value: T) {
         self.recent.push(value);
     }
 
-    /// The value at an index; `None` if there is none, or if it was dropped.
+    /// Returns the value at `index`, or `None` if it is absent or has been pruned.
     #[inline]
     pub(crate) fn get(&self, index: u64) -> Option<&T> {
         if index <= self.base {
@@ -48,7 +50,8 @@ impl<T: Default> ByIndex<T> {
         self.recent.get(usize::try_from(index - self.base - 1).ok()?)
     }
 
-    /// The value at an index, at first the default; `None` for index 0, or if it was dropped.
+    /// Returns the value at `index`, inserting the default if it is absent. Returns `None` if
+    /// `index` is 0 or has been pruned.
     #[inline]
     pub(crate) fn slot(&mut self, index: u64) -> Option<&mut T> {
         if index <= self.base {
@@ -62,7 +65,8 @@ impl<T: Default> ByIndex<T> {
         Some(&mut self.recent[place])
     }
 
-    /// Whether the value at an index was dropped. To ask is no use of it.
+    /// Returns `true` if the value at `index` has been pruned. Unlike a lookup, this doesn't count
+    /// as a miss.
     pub(crate) fn is_dropped(&self, index: u64) -> bool {
         (1..=self.base).contains(&index) && !self.old.contains_key(&index)
     }
@@ -73,15 +77,15 @@ impl<T: Default> ByIndex<T> {
     }
 }
 
-/// A [`ByIndex`], whatever its values are.
+/// The operations of an [`IndexTable`] that don't depend on its value type.
 pub(crate) trait Table {
-    /// Drops all values but those that are needed.
+    /// Discards every value whose index is not in `retained`.
     fn fold(&mut self, needed: &Needed);
 
-    /// Whether a value was used after it was dropped.
+    /// Returns `true` if a pruned value was ever looked up.
     fn has_missed(&self) -> bool;
 
-    /// How many values it holds.
+    /// Returns the number of values in the table.
     fn retained(&self) -> usize;
 }
 

@@ -1,4 +1,5 @@
-//! What the cluster has committed, as the first node reports it (*Raft §5.3, §5.4*).
+//! The cluster-wide committed log, assembled from the first report of each commit (Raft §5.3,
+//! §5.4).
 
 use std::collections::BTreeMap;
 
@@ -9,48 +10,49 @@ use crate::findings::NodeNote;
 use crate::log_view::LogEntry;
 use crate::replica::Replica;
 
-/// A committed entry.
+/// A committed entry, and the event that first reported it as committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CommittedEntry {
-    /// Its index.
     pub(crate) index: u64,
-    /// Its term.
     pub(crate) term: u64,
-    /// A hash of its kind and content.
+    /// A hash of the entry's kind and payload.
     pub(crate) digest: u64,
-    /// The node that first called it committed.
+    /// The node that first reported the entry as committed.
     pub(crate) node: NodeId,
-    /// The event in which it did.
+    /// The sequence number of that report.
     pub(crate) seq: u64,
 }
 
-/// The committed entries of a run.
+/// All entries that any node has reported as committed.
 #[derive(Debug, Default)]
 pub(crate) struct Committed {
-    /// By index, from 1; `None` where nobody held the entry when it was called committed.
+    /// The entry at each index, or `None` if the reporting node didn't have it in its log.
     pub(crate) entries: ByIndex<Option<CommittedEntry>>,
-    /// For a term in which commits became known: the highest entry known by then. Both rise.
+    /// Maps a term to the highest entry that was known to be committed in that term. Indexes
+    /// increase strictly with the term; terms that add no information are omitted.
     highest: BTreeMap<u64, CommittedEntry>,
 }
 
 impl Committed {
-    /// The entry committed at an index.
+    /// Returns the committed entry at `index`, if it is known.
     pub(crate) fn at(&self, index: u64) -> Option<CommittedEntry> {
         self.entries.get(index).copied().flatten()
     }
 
-    /// The highest index called committed.
+    /// Returns the highest index that has been reported as committed.
     pub(crate) fn last_index(&self) -> u64 {
         self.entries.last_index()
     }
 
-    /// The highest entry whose commit was known in a term before `term`.
+    /// Returns the highest entry that was reported as committed in a term before `term`.
     pub(crate) fn highest_before(&self, term: u64) -> Option<CommittedEntry> {
         self.highest.range(..term).next_back().map(|(_, entry)| *entry)
     }
 
-    /// Takes in a note; `replica` already has. Returns the entry that the node has there
-    /// if no commit as high as that was known in its term.
+    /// Records a commit event, which `replica` must already reflect.
+    ///
+    /// Returns the node's entry at the commit index if this is new information, meaning that no
+    /// equal or higher commit was reported in the node's term or an earlier one.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,

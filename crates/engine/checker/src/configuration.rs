@@ -1,4 +1,4 @@
-//! The members of the cluster, and which of them decide (*thesis §4.1-4.3*).
+//! Cluster configurations and their quorums (thesis §4.1-4.3).
 
 use std::fmt::{self, Display, Formatter};
 
@@ -6,25 +6,23 @@ use squall_system::{NodeSet, Note};
 
 use crate::findings::NodeNote;
 
-/// The cluster as it was founded.
+/// The members of the cluster at the start of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Founding {
-    /// The founding voters.
+    /// The initial voters.
     pub voters: NodeSet,
-    /// The founding members without a vote.
+    /// The initial learners, which replicate the log but don't vote.
     pub learners: NodeSet,
 }
 
-/// A configuration, and the index of the entry that made it.
+/// A cluster configuration, with the index of the log entry that created it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Configuration {
-    /// The index of the entry; 0 for the founding configuration.
+    /// The index of the configuration entry, or 0 for the initial configuration.
     pub(crate) index: u64,
-    /// Its voters.
     pub(crate) voters: NodeSet,
-    /// The voters of the configuration being left.
+    /// The voters of the old configuration during joint consensus, and otherwise empty.
     pub(crate) outgoing: NodeSet,
-    /// Its learners.
     pub(crate) learners: NodeSet,
 }
 
@@ -36,7 +34,7 @@ impl From<Founding> for Configuration {
 }
 
 impl Configuration {
-    /// Takes in a note: the configuration of the highest entry is in force.
+    /// Adopts the configuration that `event` reports if it has a higher index than this one.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
         let Note::Conf { index, voters, outgoing, learners } = *event.note else { return };
         if index > self.index {
@@ -44,15 +42,17 @@ impl Configuration {
         }
     }
 
-    /// Everyone in it.
+    /// Returns all voters, outgoing voters and learners.
     pub(crate) fn members(&self) -> NodeSet {
         self.voters.union(self.outgoing).union(self.learners)
     }
 
-    /// Whether an entry that exactly `holders` hold will survive.
+    /// Returns `true` if an entry that is stored on exactly the nodes in `holders` is safe from
+    /// being lost.
     ///
-    /// In the founding configuration that takes a majority. After a change it takes that the
-    /// others are no majority: an entry may have been committed by the smaller cluster before.
+    /// In the initial configuration, that requires a majority. After a membership change, it is
+    /// enough that the other voters can't form a majority, because the entry may have been
+    /// committed by an earlier, smaller configuration.
     pub(crate) fn keeps(&self, holders: NodeSet) -> bool {
         [self.voters, self.outgoing].into_iter().all(|voters| {
             let others = voters.difference(holders);
@@ -60,7 +60,8 @@ impl Configuration {
         })
     }
 
-    /// Whether `some` can decide here: a majority of the voters, and of those being left.
+    /// Returns `true` if `nodes` includes a majority of the voters and, in a joint configuration, a
+    /// majority of the outgoing voters.
     pub(crate) fn has_quorum(&self, some: NodeSet) -> bool {
         self.voters.has_majority_in(some) && self.outgoing.has_majority_in(some)
     }

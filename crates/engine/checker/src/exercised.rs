@@ -1,10 +1,11 @@
-//! Which checks had something to judge?
+//! Tracks which checks had anything to examine in a run.
 //!
-//! A check that is never fed finds nothing, and that proves nothing: a system without a log passes
-//! every check of logs. So each check names what it must have seen, and a run counts what it saw.
+//! A check that receives no relevant events passes vacuously. For example, a system that never
+//! reports its log passes every check on logs. To make this visible, each check declares its
+//! prerequisites, and it counts as *exercised* only if all of them occurred.
 //!
-//! This is about what a check looks at, not about how hard it was tried: for that there are
-//! [`crate::Situations`].
+//! This says whether a check ran, not how thoroughly the system was tested. For that, see
+//! [`crate::CoverageTracker`].
 
 use squall_history::{History, Outcome};
 use squall_system::{EntryKind, NodeSet, Note, ReadPath, Role};
@@ -12,49 +13,49 @@ use squall_trace::{Event, Kind, Phase};
 
 use crate::invariants::CHECKS;
 
-/// Something that checks look at.
+/// Something that must occur in a run for a check to be exercised. The discriminants are bit flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub(crate) enum Seen {
-    /// A node starts.
+    /// A node starts for the first time.
     Start = 1,
-    /// A node starts again.
+    /// A node restarts.
     Restart = 1 << 1,
     /// A node becomes leader.
     Leader = 1 << 2,
-    /// A node reports its term: with a role, a vote, or what it made durable.
+    /// A node reports its term as part of a role change, a vote or its persisted state.
     Term = 1 << 3,
     /// A node grants a vote.
     Vote = 1 << 4,
-    /// An entry is appended.
+    /// A node appends an entry.
     Append = 1 << 5,
-    /// An entry is called committed.
+    /// A node advances its commit index.
     Commit = 1 << 6,
-    /// An entry is applied.
+    /// A node applies an entry.
     Apply = 1 << 7,
-    /// A snapshot is taken or installed.
+    /// A node takes or installs a snapshot.
     Snapshot = 1 << 8,
-    /// A change of members comes into force.
+    /// A membership change takes effect.
     Change = 1 << 9,
-    /// A node answers a read.
+    /// A node serves a read.
     Read = 1 << 10,
-    /// A leader answers a read by its lease.
+    /// A leader serves a read under its lease.
     LeaseRead = 1 << 11,
-    /// A client tries an operation again.
+    /// A client retries an operation.
     Retry = 1 << 12,
-    /// A node reports what is durable.
+    /// A node reports its persisted state.
     Durable = 1 << 13,
-    /// An operation of a client that is no read succeeds.
+    /// A client write succeeds.
     Write = 1 << 14,
-    /// A change or transfer is called done.
+    /// A membership change or leadership transfer succeeds.
     AdminDone = 1 << 15,
-    /// All is healed, and clients read every key.
+    /// The run reaches the final reads, after all faults have been healed.
     End = 1 << 16,
-    /// A node reports anything of itself.
+    /// A node reports any Raft event.
     Note = 1 << 17,
-    /// A node reports the configuration that it is in.
+    /// A node reports its configuration.
     Members = 1 << 18,
-    /// A leader answers a read by a read index.
+    /// A leader serves a read with the ReadIndex protocol.
     IndexRead = 1 << 19,
 }
 
@@ -64,7 +65,7 @@ use Seen::{
 };
 
 impl Seen {
-    /// What must happen in a run, as a part of a sentence.
+    /// Returns a noun phrase for this prerequisite, for use in `squall explain`.
     const fn about(self) -> &'static str {
         match self {
             Start => "a node that starts",
@@ -91,15 +92,17 @@ impl Seen {
     }
 }
 
-/// What a run must contain so that a check is exercised, such as `an entry that a node appends and a
-/// node that starts again`; `None` if it is none of [`crate::checks`].
+/// Describes what must occur in a run for `check` to be exercised, for example "a served read and a
+/// committed entry".
+///
+/// Returns `None` if `check` is not the name of one of [`crate::checks`].
 #[must_use]
 pub fn needs(check: &str) -> Option<String> {
     let (_, needs) = CHECKS.iter().find(|(known, _)| known.name == check)?;
     Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
 }
 
-/// What a note shows, as bits.
+/// Returns the prerequisites that a Raft event satisfies, as a bit mask.
 #[inline]
 fn shown_by(note: &Note) -> u32 {
     let shown: &[Seen] = match note {
@@ -121,7 +124,8 @@ fn shown_by(note: &Note) -> u32 {
     shown.iter().fold(Seen::Note as u32, |sum, seen| sum | *seen as u32)
 }
 
-/// Notes of every kind, as telling as they can be; a kind that can show several things is there for each.
+/// Returns sample Raft events of every kind, chosen so that together they satisfy every
+/// prerequisite that their kind can.
 pub(crate) fn samples() -> Vec<Note> {
     let voters = NodeSet::first(3);
     let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);
@@ -157,11 +161,12 @@ pub(crate) fn samples() -> Vec<Note> {
     ]
 }
 
-/// The checks that each kind of note feeds, by the name of its event. A check may need several kinds.
+/// Returns the name of each kind of Raft event, with the checks that depend on it. A check may
+/// appear under several kinds.
 pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
     let mut kinds: Vec<(&'static str, u32)> = Vec::new();
     for note in samples() {
-        // What every note shows tells no kind from another.
+        // Ignore the prerequisite that every Raft event satisfies.
         let shown = shown_by(&note) & !(Seen::Note as u32);
         let name = Kind::Note { node: 1, note }.name();
         match kinds.last_mut().filter(|(last, _)| *last == name) {
@@ -176,16 +181,19 @@ pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)>
     })
 }
 
-/// What was seen.
+/// Records which checks were exercised in a run.
+///
+/// Call [`observe`](Self::observe) for every event, and then [`finish`](Self::finish) with the
+/// client history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exercised {
     seen: u32,
-    /// Nodes that have started.
+    /// A bit set of the nodes that have started at least once.
     started: u64,
 }
 
 impl Exercised {
-    /// Takes in one event.
+    /// Records the prerequisites that `event` satisfies.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
@@ -203,7 +211,8 @@ impl Exercised {
         }
     }
 
-    /// Takes in what the clients saw, at the end.
+    /// Records the prerequisites that the client history satisfies. Call this at the end of the
+    /// run.
     pub fn close(&mut self, history: &History) {
         let mut done = history
             .operations
@@ -223,25 +232,25 @@ impl Exercised {
         self.seen |= what as u32;
     }
 
-    /// Whether a check had something to judge.
+    /// Returns `true` if all prerequisites of `check` occurred.
     ///
     /// # Panics
     ///
-    /// If it is none of [`crate::checks`].
+    /// Panics if `check` is not the name of one of [`crate::checks`].
     #[must_use]
     pub fn has_fed(&self, check: &str) -> bool {
         let (_, is_fed) = self.each().find(|(name, _)| *name == check).expect("a check");
         is_fed
     }
 
-    /// Every check, and whether it had something to judge.
+    /// Returns the name of every check and whether it was exercised.
     pub fn each(self) -> impl Iterator<Item = (&'static str, bool)> {
         let has_seen = move |need: &Seen| self.seen & *need as u32 != 0;
         CHECKS.iter().map(move |(check, needs)| (check.name, needs.iter().all(has_seen)))
     }
 
-    /// Whether nothing was seen that could have broken a promise: nodes started, one was perhaps
-    /// called leader, and reads of an empty store were answered.
+    /// Returns `true` if the run did nothing that could have violated a guarantee: at most, nodes
+    /// started, reported a leader and served reads from an empty store.
     #[must_use]
     pub fn is_vacuous(&self) -> bool {
         let idle = [

@@ -1,5 +1,7 @@
-//! Where broken promises are gathered: each kind of each check once, so that a run that is broken
-//! for good does not drown its beginning.
+//! The violations found in a run.
+//!
+//! Only the first violation with each signature is kept. Once a run is broken it tends to stay
+//! broken, and thousands of repeats would bury the original failure.
 
 use std::collections::BTreeSet;
 
@@ -8,34 +10,32 @@ use squall_history::{OpId, Violation};
 use squall_system::{Nanos, NodeId, Note};
 use squall_trace::Event;
 
-/// A note, with its node and its place in the order of events.
+/// A Raft event together with the node that reported it and its position in the run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeNote<'a> {
-    /// The place in the order of events.
+    /// The sequence number of the event.
     pub(crate) seq: u64,
-    /// When, in virtual nanoseconds.
+    /// The virtual time, in nanoseconds.
     pub(crate) at: Nanos,
-    /// The node.
     pub(crate) node: NodeId,
-    /// The note.
     pub(crate) note: &'a Note,
 }
 
-/// The violations of a run in the order of discovery.
+/// The violations of a run, in order of discovery and deduplicated by signature.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     found: Vec<Violation>,
-    /// How many of them have their time and their indexes.
+    /// The number of leading violations whose time and log index have been filled in.
     placed: usize,
     seen: BTreeSet<String>,
 }
 
 impl Findings {
-    /// Adds a violation, unless one of the same signature is there already.
+    /// Adds a violation, unless one with the same signature has already been added.
     ///
     /// # Panics
     ///
-    /// If no event proves it.
+    /// Panics if the violation cites no events as evidence.
     pub(crate) fn add(&mut self, violation: Violation) {
         assert!(!violation.core.is_empty(), "no event proves this: {}", violation.message);
         if self.seen.insert(violation.signature()) {
@@ -43,7 +43,7 @@ impl Findings {
         }
     }
 
-    /// Adds a violation of an invariant: `proof` are the nodes and the events that show it.
+    /// Adds a violation whose evidence is the given `(node, sequence number)` pairs.
     pub(crate) fn report(
         &mut self,
         kind: impl ViolationKind,
@@ -53,7 +53,7 @@ impl Findings {
         self.add(Violation::new(kind, message).with_events(proof));
     }
 
-    /// As [`Findings::report`], of a violation that concerns an operation.
+    /// Like [`report`](Self::report), but also records the operation that the violation concerns.
     pub(crate) fn report_of(
         &mut self,
         id: OpId,
@@ -65,7 +65,7 @@ impl Findings {
         self.add(Violation { ops: vec![id], ..violation });
     }
 
-    /// Gives what an event showed the time of the event and the index that it names.
+    /// Fills in the time and log index of `event` on all violations added since the previous call.
     #[inline]
     pub(crate) fn place(&mut self, event: &Event) {
         if self.placed < self.found.len() {
@@ -82,7 +82,8 @@ impl Findings {
         self.placed = self.found.len();
     }
 
-    /// Takes back what is no violation after all.
+    /// Removes the violations that match `predicate`, so that their signatures can be reported
+    /// again.
     pub(crate) fn withdraw(&mut self, is_meant: impl Fn(&Violation) -> bool) {
         let seen = &mut self.seen;
         self.found.retain(|violation| {
@@ -95,12 +96,13 @@ impl Findings {
         self.placed = self.placed.min(self.found.len());
     }
 
-    /// What was found so far.
+    /// Returns the violations in order of discovery.
     pub(crate) fn found(&self) -> &[Violation] {
         &self.found
     }
 
-    /// What was found, the earliest proof first. Equal ones keep the order of discovery.
+    /// Returns the violations ordered by their last piece of evidence. Ties keep their order of
+    /// discovery.
     pub(crate) fn into_sorted(self) -> Vec<Violation> {
         let mut found = self.found;
         found.sort_by_key(|violation| violation.core.last().copied().unwrap_or(u64::MAX));

@@ -1,8 +1,17 @@
-//! One watcher over a run: hands each event to the invariants and gathers what they find.
+//! The checker, which dispatches each event to the invariants and produces the verdict.
 //!
-//! * Messages return at once: the check that costs most is the one that is made most often.
-//! * Invariants that need the state before a note are asked before the note is folded into
-//!   the node's [`Replica`], the others after that.
+//! The checker maintains one model of each node, built from the node's Raft events and shared by
+//! all invariants. Each Raft event is handled in three steps: run the checks that need the node's
+//! previous state, update the model, and run the checks that need the new state.
+//!
+//! # Pruning
+//!
+//! To check a long run in bounded memory, [`Checker::prune`] discards client operations that are
+//! already known to be linearizable, and records of log indexes that no node holds any more.
+//!
+//! A pruned checker no longer has the evidence to explain a failure, so it can only confirm a pass.
+//! If it finds a violation or needs a discarded record, its verdict is unknown, and the caller
+//! reruns the same seed without pruning.
 
 mod fold;
 mod notes;
@@ -30,7 +39,10 @@ use crate::replica::Replica;
 use crate::requests::Requests;
 use crate::states::States;
 
-/// Judges one run: [`Judge::observe`] every event, then [`Judge::finish`].
+/// Checks one run against all invariants.
+///
+/// Call [`observe`](Self::observe) for every event in order, and then [`finish`](Self::finish) to
+/// get the verdict. See the [crate documentation](crate) for an example.
 #[derive(Debug, Default)]
 pub struct Judge {
     findings: Findings,
@@ -54,14 +66,14 @@ pub struct Judge {
     durability: Durability,
     note_order: NoteOrder,
     sut: Sut,
-    /// Whether the run was ended before its end.
+    /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
-    /// `None` as long as it keeps everything.
+    /// `None` until the first call to `prune`.
     folded: Option<fold::Folded>,
 }
 
 impl Judge {
-    /// A judge that has seen nothing.
+    /// Creates a checker for a cluster with the given initial members.
     #[must_use]
     pub fn new(founding: Founding) -> Judge {
         let configuration = Configuration::from(founding);
@@ -69,11 +81,11 @@ impl Judge {
         Judge { configuration, config_safety, ..Judge::default() }
     }
 
-    /// Takes in one event. Constant amortised cost.
+    /// Processes the next event of the run, in amortized constant time.
     ///
     /// # Panics
     ///
-    /// If a node's id is above 63.
+    /// Panics if the event has a node ID greater than 63.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         let seq = event.seq;
@@ -129,48 +141,55 @@ impl Judge {
         self.findings.place(event);
     }
 
-    /// What was found so far, in the order of discovery. Each kind of each check is in it at
-    /// most once.
+    /// Returns the violations found so far, in order of discovery. Each signature appears at most
+    /// once.
     #[must_use]
     pub fn violations(&self) -> &[Violation] {
         self.findings.found()
     }
 
-    /// A node's view of itself, as far as its notes report it: the judge's picture of it, in
-    /// memory. It is the node's own view whenever none of its effects is under way. The hash of
-    /// its state is 0 if it never reported one.
+    /// Returns the status of `node` as reconstructed from its Raft events.
+    ///
+    /// This should equal the status that the node itself returns whenever it has no effects
+    /// pending. The state digest is 0 if the node has never reported one.
     ///
     /// # Panics
     ///
-    /// If the node's id is above 63.
+    /// Panics if `node` is greater than 63.
     #[must_use]
     pub fn view(&self, node: NodeId) -> View {
         self.replicas[node].view()
     }
 
-    /// The entry at `index` of a node's log, as its notes report it.
+    /// Returns the term and digest of the entry at `index` in the node's log, as reconstructed from
+    /// its Raft events.
     ///
     /// # Panics
     ///
-    /// If the node's id is above 63.
+    /// Panics if `node` is greater than 63.
     #[must_use]
     pub fn entry(&self, node: NodeId, index: u64) -> Option<EntryMark> {
         let LogEntry { term, digest, .. } = self.replicas[node].log.entry(index)?;
         Some(EntryMark { term, digest })
     }
 
-    /// The run was stopped early: promises about its end are not checked.
+    /// Marks the run as stopped early. [`finish`](Self::finish) then skips the durability and
+    /// exactly-once checks.
     pub fn stop(&mut self) {
         self.stopped = true;
     }
 
-    /// The judgement: of the invariants, of durability, and of the clients' history, for which no
-    /// more is spent than `limits` allows.
+    /// Runs the end-of-run checks on `history` and returns the verdict. `limits` bounds the
+    /// linearizability search.
     ///
-    /// * `Fail` holds all violations, the one with the earliest proof first.
-    /// * `Unknown` if the budget was spent, or if no operation of a client succeeded: a run in
-    ///   which nothing was promised has not kept a promise.
-    /// * After [`Judge::fold`], `Unknown` for everything but a pass.
+    /// The verdict is:
+    ///
+    /// * `Fail` if there are any violations, ordered by when their evidence was complete.
+    /// * `Unknown` if the search exceeded `limits`, or if no client operation succeeded, because
+    ///   such a run proves nothing.
+    /// * `Pass` otherwise.
+    ///
+    /// After [`prune`](Self::prune), a run that would have failed is `Unknown` instead.
     #[must_use]
     pub fn finish(mut self, history: &History, limits: Limits) -> Verdict {
         if !self.stopped {

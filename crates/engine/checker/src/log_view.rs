@@ -1,66 +1,63 @@
-//! A node's log as its notes report it.
-//!
-//! Several invariants need a node's log, or something of it. It is followed once, here, and shared:
-//! a copy in each invariant could miss that a snapshot replaces the log.
+//! A model of a node's log.
 
 use std::collections::VecDeque;
 
 use squall_system::{EntryKind, Note};
 
-/// An entry of a log.
+/// The metadata of a log entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogEntry {
-    /// Its term.
     pub(crate) term: u64,
-    /// A hash of its kind and content.
+    /// A hash of the entry's kind and payload.
     pub(crate) digest: u64,
-    /// The event that reports it.
+    /// The sequence number of the event that appended the entry.
     pub(crate) seq: u64,
 }
 
-/// A node's log as its notes report it: what is before `base_index` is in a snapshot.
+/// A node's in-memory log, reconstructed from its Raft events. Entries up to and including
+/// `base_index` have been compacted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogView {
     base_index: u64,
     base_term: u64,
-    /// The event since which the log begins there.
+    /// The sequence number of the event that last changed `base_index`.
     base_seq: u64,
-    /// The entries from `base_index + 1` on.
+    /// The entries from `base_index + 1` onward.
     entries: VecDeque<LogEntry>,
-    /// The changes of the configuration among the entries, by their index, with the event that
-    /// reports each. Those that are known to be committed may be left out.
+    /// The index and sequence number of each configuration entry in the log. Committed ones may be
+    /// omitted.
     changes: VecDeque<(u64, u64)>,
 }
 
 impl LogView {
-    /// The empty log of a node that starts in the event `seq`.
+    /// Creates the empty log of a node whose start event is `seq`.
     pub(crate) fn new(seq: u64) -> LogView {
         LogView { base_seq: seq, ..LogView::default() }
     }
 
-    /// The last index of the log, or of the snapshot if nothing follows it.
+    /// Returns the index of the last entry, or the base index if the log is empty.
     pub(crate) fn last_index(&self) -> u64 {
         self.base_index + self.entries.len() as u64
     }
 
-    /// The index up to which a snapshot replaces the log.
+    /// Returns the index just before the first entry.
     pub(crate) fn base_index(&self) -> u64 {
         self.base_index
     }
 
-    /// Whether the log is empty, and no snapshot replaces any of it.
+    /// Returns `true` if the log has no entries and no compacted prefix.
     pub(crate) fn is_blank(&self) -> bool {
         self.last_index() == 0
     }
 
-    /// An entry that the log holds.
+    /// Returns the entry at `index`, if it is in the log.
     pub(crate) fn entry(&self, index: u64) -> Option<LogEntry> {
         let place = index.checked_sub(self.base_index + 1)?;
         self.entries.get(usize::try_from(place).ok()?).copied()
     }
 
-    /// The term at an index: of an entry, or of the last one in front of the log. `None` if the
-    /// log does not hold the index, or does not know.
+    /// Returns the term at `index`, which may be the base index. Returns `None` if the index is
+    /// outside the log or its term is unknown.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         if index == self.base_index {
             let known = index == 0 || self.base_term != 0;
@@ -69,14 +66,13 @@ impl LogView {
         self.entry(index).map(|entry| entry.term)
     }
 
-    /// The event that reports the entry at an index. Of an index before or after the log, the one
-    /// that shows where the log begins or ends.
+    /// Returns the sequence number of the event that appended the entry at `index`. For an index
+    /// outside the log, returns that of the event that established the nearer end.
     pub(crate) fn seq_at(&self, index: u64) -> u64 {
         self.entry(index.min(self.last_index())).map_or(self.base_seq, |entry| entry.seq)
     }
 
-    /// The first change of the configuration in the log after `commit`, with the event that
-    /// reports it.
+    /// Returns the index and sequence number of the first configuration entry after `commit`.
     pub(crate) fn first_change_after(&self, commit: u64) -> Option<(u64, u64)> {
         self.changes.iter().find(|(index, _)| *index > commit).copied()
     }
@@ -102,7 +98,7 @@ impl LogView {
             return;
         }
         if index > self.last_index() + 1 {
-            // A gap is a finding of log matching; from here on the log is what follows it.
+            // The log matching check reports the gap. Continue with a log that starts after it.
             self.restart_at(index - 1, 0, entry.seq);
         }
         self.truncate(index);
@@ -120,7 +116,7 @@ impl LogView {
         }
     }
 
-    /// Takes in the note of the event `seq`.
+    /// Updates the log with the Raft event whose sequence number is `seq`.
     pub(crate) fn observe(&mut self, seq: u64, note: &Note) {
         match *note {
             Note::Recovered { first_index, base_term, .. } => {
@@ -186,11 +182,12 @@ mod tests {
         log.observe(4, &Note::Commit { index: 1 });
         log.observe(5, &Note::Truncate { from: 3 });
         assert_eq!(log.first_change_after(0), None);
-        // A snapshot replaces the whole log, also what was after its last index.
+        // Installing a snapshot discards the whole log, including entries after the snapshot's
+        // index.
         let mut log = with_changes();
         log.observe(4, &Note::SnapshotInstalled { index: 2, term: 1, digest: 1 });
         assert_eq!(log.first_change_after(0), None);
-        // An entry takes the place of another and no truncation is reported.
+        // An append overwrites an existing entry without an explicit truncation.
         let mut log = with_changes();
         append(&mut log, 1, 2, EntryKind::Command);
         assert_eq!(log.first_change_after(0), None);

@@ -1,19 +1,19 @@
-//! A value for each node.
+//! A fixed-size map keyed by node ID.
 
 use std::ops::{Index, IndexMut};
 
 use squall_system::NodeId;
 
-/// A value for each possible node, found by the node's id.
+/// An array with one value for each possible node ID.
 ///
 /// # Panics
 ///
-/// Looking up an id above 63 panics: the host made it up.
+/// Indexing panics if the ID is greater than 63. The simulator never assigns such an ID.
 #[derive(Debug)]
 pub(crate) struct PerNode<T>(Box<[T; 64]>);
 
 impl<T> PerNode<T> {
-    /// The ids and their values.
+    /// Returns every possible node ID with its value.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, &T)> {
         (0..).zip(self.0.iter())
     }

@@ -1,7 +1,4 @@
-//! Configurations that nodes use before their entries are committed, as the paper does (*Raft §6*).
-//!
-//! Such a configuration counts for what the node itself decides. Whether it follows from others, and what
-//! administrators are told, is asked when it is committed: before that, another leader may replace it.
+//! Configurations that are in use but not yet committed.
 
 use squall_system::{NodeId, Note};
 
@@ -9,17 +6,23 @@ use crate::findings::NodeNote;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
-/// The configurations that wait, with the events that reported them.
+/// Holds back reported configurations until they are committed.
+///
+/// A node may adopt a configuration as soon as it appends the entry, as in the paper (Raft §6).
+/// That configuration determines the node's own quorums immediately, but a new leader can still
+/// overwrite it. Checks that compare configurations across nodes must therefore wait for the
+/// commit.
 #[derive(Debug, Default)]
 pub(crate) struct Proposed(PerNode<Vec<(u64, Note)>>);
 
 impl Proposed {
-    /// The node starts: it will say again what it uses.
+    /// Forgets a restarting node's pending configurations. It will report them again.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.0[node].clear();
     }
 
-    /// Takes in a note; `replica` already has. Returns the configurations that are committed now.
+    /// Processes a Raft event, which `replica` must already reflect. Returns the configuration
+    /// events that are now committed, with their sequence numbers.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>, replica: &Replica) -> Vec<(u64, Note)> {
         let waiting = &mut self.0[event.node];
         match *event.note {
@@ -29,12 +32,12 @@ impl Proposed {
                     waiting.push((event.seq, *event.note));
                     return Vec::new();
                 }
-                // Those before it are committed, too.
+                // This configuration is committed, so all earlier ones are too.
                 let before = waiting.extract_if(.., |(_, note)| self::index(note) < index);
                 return before.chain([(event.seq, *event.note)]).collect();
             }
             Note::Truncate { from } => waiting.retain(|(_, note)| index(note) < from),
-            // The entries that it replaces need not be those that were committed.
+            // The discarded log may have contained configurations that were never committed.
             Note::SnapshotInstalled { .. } => waiting.clear(),
             Note::Commit { index: commit } => {
                 return waiting.extract_if(.., |(_, note)| index(note) <= commit).collect();

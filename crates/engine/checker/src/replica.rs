@@ -1,4 +1,8 @@
-//! What a node has reported of itself, folded: its log, term, role, and whether it runs.
+//! The checker's model of a node: its log, term, role and other state, reconstructed from its Raft
+//! events.
+//!
+//! All invariants share this model, so that subtle updates, such as a snapshot replacing the whole
+//! log, are implemented only once.
 
 use squall_system::{NodeId, NodeSet, Note, Role, View};
 
@@ -6,8 +10,8 @@ use crate::configuration::Configuration;
 use crate::findings::NodeNote;
 use crate::log_view::LogView;
 
-/// The events since which a node has the role, the indexes and the configuration that it has: its
-/// start, or those that reported them.
+/// The sequence number of the event that last set each part of a node's state, or of its start
+/// event if none has. Violations cite these as evidence.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Events {
     pub(crate) role: u64,
@@ -15,7 +19,7 @@ pub(crate) struct Events {
     pub(crate) applied: u64,
     pub(crate) snapshot: u64,
     pub(crate) configuration: u64,
-    /// `None` if it never started.
+    /// `None` if the node has never started.
     pub(crate) durable: Option<u64>,
 }
 
@@ -39,55 +43,52 @@ impl Events {
     }
 }
 
-/// What a node has reported of itself.
+/// The state of one node, according to its Raft events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Replica {
-    /// Its log, in memory.
+    /// The in-memory log.
     pub(crate) log: LogView,
-    /// Its log when its last life ended, from a start until it has recovered.
+    /// The log of the previous incarnation. It is kept from a restart until recovery is complete.
     pub(crate) last_life: LogView,
-    /// Its term.
     pub(crate) term: u64,
-    /// The candidate that it voted for in that term; 0 for none.
+    /// The candidate that the node voted for in `term`, or 0.
     vote: NodeId,
-    /// The leader that it knows; 0 for none.
+    /// The leader that the node knows of, or 0.
     leader: NodeId,
-    /// Its role.
     pub(crate) role: Role,
-    /// Whether it runs.
+    /// Whether the node is running.
     pub(crate) live: bool,
-    /// The last index that it applied, or that its snapshot holds.
+    /// The last index that was applied or restored from a snapshot.
     pub(crate) applied: u64,
-    /// The hash of its state there; 0 if it never reported one.
+    /// The digest of the state machine at `applied`, or 0 if none was reported.
     pub(crate) state: u64,
-    /// Its commit index.
     pub(crate) commit: u64,
-    /// The last index that its newest snapshot holds.
+    /// The last index included in the node's latest snapshot.
     pub(crate) snapshot: u64,
-    /// The configuration that it is in; `None` until it reports one in this life.
+    /// The node's configuration, or `None` until it reports one in this incarnation.
     pub(crate) configuration: Option<Configuration>,
-    /// The last index of its log that is durable, of the log as it is: what was cut off or
-    /// replaced by a snapshot does not count, though the disk may still hold it. Outlives the
-    /// process.
+    /// The last index of the current log that is durable. Entries that were truncated or replaced
+    /// by a snapshot don't count, even if they are still on disk. The value survives a crash.
     pub(crate) durable: u64,
-    /// Whether it ever reported an entry, what is durable, and what is committed.
+    /// Whether the node has ever reported an append. The next two fields are the same for persisted
+    /// state and commits.
     pub(crate) tells_log: bool,
     pub(crate) tells_durable: bool,
     pub(crate) tells_commit: bool,
-    /// Whether it still reports what it recovered.
+    /// Whether the node is still reporting the entries that it recovered.
     pub(crate) recovers: bool,
-    /// Whether it has reported that, in this life.
+    /// Whether the node has reported `Recovered` in this incarnation.
     pub(crate) recovered: bool,
-    /// Whether it reported how far it was in an earlier life.
+    /// Whether the node had any log entries, commits or applied state in an earlier incarnation.
     pub(crate) has_past: bool,
-    /// Since when it is as it is.
+    /// The events that established the current state.
     pub(crate) since: Events,
 }
 
 impl Replica {
-    /// The node starts in the event `seq`: nothing is known of it until it has recovered.
+    /// Begins a new incarnation at the event `seq`, discarding all volatile state.
     pub(crate) fn start(&mut self, seq: u64) {
-        // A recovery that was cut short reported only a part of the log.
+        // An interrupted recovery reported only part of the log, so keep the log from before it.
         let is_whole = !self.recovers && !self.log.is_blank();
         let old = if is_whole { &mut self.log } else { &mut self.last_life };
         let durable = self.since.durable.or(Some(seq));
@@ -112,18 +113,18 @@ impl Replica {
         };
     }
 
-    /// Whether it has reported how far it is, in this life.
+    /// Returns `true` if the node has reported any log entries, commits or applied state in this
+    /// incarnation.
     pub(crate) fn has_progress(&self) -> bool {
         !self.log.is_blank() || self.commit > 0 || self.applied > 0
     }
 
-    /// The node is no more.
+    /// Marks the node as down.
     pub(crate) fn stop(&mut self) {
         self.live = false;
     }
 
-    /// The node's view of itself, as far as its notes report it. The hash of its state is 0 if it
-    /// never reported one.
+    /// Returns the node's status. The state digest is 0 if the node has never reported one.
     pub(crate) fn view(&self) -> View {
         let (voters, outgoing, learners) = match self.configuration {
             Some(configuration) => {
@@ -147,25 +148,25 @@ impl Replica {
         }
     }
 
-    /// The log that its disk holds up to [`Replica::durable`]: while it is down, that of its last
-    /// life.
+    /// Returns the log that is on disk up to [`Replica::durable`]. Between a restart and recovery,
+    /// this is the log of the previous incarnation.
     pub(crate) fn log_on_disk(&self) -> &LogView {
         if self.log.is_blank() { &self.last_life } else { &self.log }
     }
 
-    /// Whether `note` is the first one after those that report what the node recovered.
+    /// Returns `true` if `note` is the first event after the node's recovery events.
     pub(crate) fn has_recovered(&self, note: &Note) -> bool {
         self.recovers && !matches!(note, Note::Recovered { .. } | Note::Append { .. })
     }
 
-    /// The node is in a term: its vote in an older one is no more.
+    /// Advances to `term` if it is higher than the current one, which clears the vote.
     fn enter(&mut self, term: u64) {
         if term > self.term {
             (self.term, self.vote) = (term, 0);
         }
     }
 
-    /// Takes in a note.
+    /// Updates the model with a Raft event from this node.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
         self.log.observe(event.seq, event.note);
         if self.has_recovered(event.note) {

@@ -1,54 +1,51 @@
-//! What the cluster had promised when a request reached a node: a read that is answered later
-//! must not be older than that (*thesis §6.4*).
+//! Records the state of the cluster at the moment when each request reaches a node. The read checks
+//! compare responses against it (thesis §6.4).
 
 use squall_history::OpId;
 use squall_system::{NodeId, Note};
 
 use crate::findings::NodeNote;
 
-/// A number, with the first node that reported it.
+/// The highest value of a counter across the cluster, and the event that first reported it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FirstReport {
-    /// The number.
     pub(crate) value: u64,
-    /// The node.
     pub(crate) node: NodeId,
-    /// The event in which it did.
     pub(crate) seq: u64,
 }
 
-/// A request, and what the cluster had promised when a node took it.
+/// A request that a node received, with the state of the cluster at that moment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestAtNode {
     node: NodeId,
-    /// The operation.
     pub(crate) id: OpId,
-    /// The event in which the node took it.
+    /// The sequence number of the event in which the node received the request.
     pub(crate) seq: u64,
-    /// The highest index that any node had called committed.
+    /// The highest index that any node had reported as committed.
     pub(crate) committed: FirstReport,
-    /// The highest term that any node had led.
+    /// The highest term in which any node had been leader.
     pub(crate) led: FirstReport,
 }
 
-/// The last operation of a client, and where it was asked.
+/// The requests for a client's current operation.
 #[derive(Clone, Debug, Default)]
 struct ClientRequests {
     number: u64,
-    /// The first time at each node: an answer may be one to the first attempt there.
+    /// The first request that each node received. Later ones are ignored, because a response may be
+    /// to the first.
     requests: Vec<RequestAtNode>,
 }
 
-/// The last request of each client.
+/// The requests for the current operation of every client.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     committed: FirstReport,
-    /// By client.
+    /// Indexed by client ID.
     clients: Vec<ClientRequests>,
 }
 
 impl Requests {
-    /// Takes in a note.
+    /// Updates the highest known commit index.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
         if let Note::Commit { index } = *event.note
             && index > self.committed.value
@@ -57,8 +54,8 @@ impl Requests {
         }
     }
 
-    /// A node takes a request, when `led` is the highest term that any node had led. One of an
-    /// operation that is over is passed by.
+    /// Records that `node` received a request for the operation `id`. `led` is the highest term
+    /// that has had a leader. Requests for a client's earlier operations are ignored.
     pub(crate) fn take(&mut self, seq: u64, node: NodeId, id: OpId, led: FirstReport) {
         let Ok(place) = usize::try_from(id.client) else { return };
         if self.clients.len() <= place {
@@ -74,7 +71,8 @@ impl Requests {
         }
     }
 
-    /// The first request that `node` took for an operation that its client still waits for.
+    /// Returns the first request that `node` received for `id`, unless the client has moved on to a
+    /// later operation.
     pub(crate) fn find(&self, node: NodeId, id: OpId) -> Option<RequestAtNode> {
         let last = self.clients.get(usize::try_from(id.client).ok()?)?;
         let at = last.requests.iter().find(|request| request.node == node).copied();

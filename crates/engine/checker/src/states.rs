@@ -1,74 +1,75 @@
-//! The state after each index, as the first node reports it. Applied entries and snapshots report
-//! the same states; two invariants ask whether they agree.
+//! The digest of the state machine at each index, as first reported by any node.
+//!
+//! Both applied entries and snapshots report digests, and all reports for one index must agree. A
+//! mismatch violates state machine safety or, if a snapshot is involved, the snapshot prefix
+//! invariant.
 
 use squall_system::{NodeId, Note};
 
 use crate::by_index::ByIndex;
 use crate::findings::NodeNote;
 
-/// The state after an index, as one node reports it.
+/// One node's report of its state at some index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReportedState {
-    /// The term of the entry at the index; 0 if only a state was reported.
+    /// The term of the entry at that index, or 0 if it was not reported.
     pub(crate) term: u64,
-    /// The hash of the state after it.
+    /// The digest of the state after applying the entry.
     pub(crate) digest: u64,
-    /// Whether a snapshot holds it, and the node did not apply its way there.
+    /// Whether the state comes from a snapshot, as opposed to applying an entry.
     pub(crate) is_snapshot: bool,
-    /// The node.
     pub(crate) node: NodeId,
-    /// The event.
     pub(crate) seq: u64,
 }
 
-/// Two reports that cannot both be right.
+/// Two conflicting reports of the state at the same index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mismatch {
-    /// The index.
     pub(crate) index: u64,
-    /// The first report.
+    /// The first report for this index.
     pub(crate) old: ReportedState,
-    /// The new report.
+    /// The report that conflicts with it.
     pub(crate) new: ReportedState,
 }
 
 impl Mismatch {
-    /// Whether the entries differ, and not only the states after them.
+    /// Returns `true` if both reports include a term and the terms differ, which means that the
+    /// entries themselves differ.
     pub(crate) fn terms_differ(&self) -> bool {
         let (old, new) = (self.old.term, self.new.term);
         old != new && old != 0 && new != 0
     }
 
-    /// Nodes and events that prove it.
+    /// Returns the node and sequence number of both reports.
     pub(crate) fn proof(&self) -> [(NodeId, u64); 2] {
         [(self.old.node, self.old.seq), (self.new.node, self.new.seq)]
     }
 }
 
-/// The states of a run.
+/// The first reported state for each log index.
 #[derive(Debug, Default)]
 pub(crate) struct States {
-    /// By index, from 1.
     pub(crate) reports: ByIndex<Option<ReportedState>>,
 }
 
 impl States {
-    /// Whether no node reported any.
+    /// Returns `true` if no node has reported a state.
     pub(crate) fn is_empty(&self) -> bool {
         self.reports.last_index() == 0
     }
 
-    /// The hash of the state after the entry at `index`, if a node reported one.
+    /// Returns the first digest reported for `index`, if any.
     pub(crate) fn digest_at(&self, index: u64) -> Option<u64> {
         self.reports.get(index).copied().flatten().map(|reports| reports.digest)
     }
 
-    /// The event that first reported the state after the entry at `index`.
+    /// Returns the sequence number of the first report for `index`, if any.
     pub(crate) fn reported_at(&self, index: u64) -> Option<u64> {
         self.reports.get(index).copied().flatten().map(|reports| reports.seq)
     }
 
-    /// Takes in a note, and returns what it contradicts.
+    /// Records the state that `event` reports, if any. Returns the mismatch if it conflicts with an
+    /// earlier report.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>) -> Option<Mismatch> {
         let (index, term, digest, is_snapshot) = match *event.note {
             Note::Apply { index, term, digest } => (index, term, digest, false),

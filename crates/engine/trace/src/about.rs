@@ -1,25 +1,27 @@
-//! What is an event about? For filters, pictures and explanations.
+//! The entities that an event refers to.
 
 use squall_history::OpId;
 use squall_system::{MessageKind, NodeId};
 
 use crate::id::{FaultId, MessageId};
 
-/// The subject of an event. Each form of a field adds its part.
+/// The node, message, operation and other entities that an event refers to.
+///
+/// Filters and reports use this to treat all event kinds uniformly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct About {
-    /// The node on which it happens; for messages, the end at which it happens.
+    /// The node on which the event occurs. For a message event, this is the sender or the receiver.
     pub node: Option<NodeId>,
-    /// The message.
+    /// The message that is sent, delivered, dropped, duplicated or corrupted.
     pub message: Option<MessageId>,
-    /// The type of the message.
+    /// The type of that message.
     pub message_kind: Option<MessageKind>,
-    /// The operation.
+    /// The client or admin operation that the event belongs to.
     pub op: Option<OpId>,
-    /// The fault that it is, or that is the reason for it.
+    /// The fault that starts or ends, or that caused the event.
     pub fault: Option<FaultId>,
-    /// The term that it names.
+    /// The Raft term that the event carries.
     pub term: Option<u64>,
-    /// The index that it names.
+    /// The log index that the event carries.
     pub index: Option<u64>,
 }

@@ -1,8 +1,8 @@
-//! What is between the events of a trace? Lines that repeat what the events before them give: a hash
-//! that finds damage, and the state of the cluster, from which a reader can start.
+//! Trace lines that summarize the preceding events: checkpoints and the footer.
 //!
-//! **Invariant:** checkpoints are derived. The hash of a run does not contain them, and a reader may
-//! skip them.
+//! A checkpoint records either the run hash so far, which lets a reader locate corruption, or part
+//! of the cluster state, which lets a reader start in the middle of a trace. Checkpoints are
+//! derived from the events and don't contribute to the run hash, so a reader may skip them.
 
 use squall_history::Word;
 use squall_history::json::{Fields, Object, Sink as _};
@@ -17,56 +17,56 @@ use crate::line::{KindTable as _, events};
 use crate::state::{NodeState, StateTable};
 
 events! {
-    /// A line between events, or the one after the last.
+    /// A trace line that summarizes the preceding events.
     #[derive(Clone, Debug, PartialEq, Eq)]
     Checkpoint {
-        /// The hash of the run so far.
+        /// The run hash up to this point, used to detect corruption.
         Mark "mark" {
-            /// How many events are before this line.
+            /// The number of events before this line.
             events: u64 = Number,
-            /// Their hash.
+            /// The hash of all events before this line.
             hash: u64 = Hex,
         },
-        /// The state of a node after the events so far.
+        /// The state of one node at this point in the trace.
         Node "raft.state" {
-            /// How many events are before this line.
+            /// The number of events before this line.
             events: u64 = Number,
-            /// The virtual time of the last of them, in nanoseconds.
+            /// The virtual time of the preceding event, in nanoseconds.
             at: Nanos = Number("t"),
-            /// The node.
+            /// The node whose state this is.
             node: NodeId = Node,
-            /// Its state.
+            /// The state of the node.
             state: Box<NodeState> = Flatten,
         },
-        /// A fault that is on after the events so far.
+        /// A fault that is active at this point in the trace.
         Fault "fault.state" {
-            /// How many events are before this line.
+            /// The number of events before this line.
             events: u64 = Number,
-            /// The virtual time of the last of them, in nanoseconds.
+            /// The virtual time of the preceding event, in nanoseconds.
             at: Nanos = Number("t"),
-            /// The fault.
+            /// The ID of the active fault.
             fault: FaultId = FaultName,
-            /// Its kind, as scenarios name it.
+            /// The fault kind, as written in scenarios.
             name: Word = Text("kind"),
-            /// What it strikes.
+            /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
         },
-        /// The end of the run.
+        /// The footer, which is the last line of a complete trace.
         End "end" {
-            /// Its hash, verdict and counts.
+            /// The hash, verdict and event counts of the run.
             footer: Box<Footer> = Flatten,
         },
     }
 }
 
 impl Checkpoint {
-    /// The name of the line's kind, as `k` has it in a trace.
+    /// Returns the kind of this line, which is written to its `k` field.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         self.name().text
     }
 
-    /// Writes the line, without a line feed.
+    /// Appends this checkpoint to `out` as JSON, without a trailing newline.
     pub fn write_line(&self, out: &mut String) {
         let mut line = Object::open(out);
         line.text("k", self.kind());
@@ -74,7 +74,7 @@ impl Checkpoint {
         line.close();
     }
 
-    /// Reads a line; `None` if it is no checkpoint.
+    /// Parses a checkpoint, or returns `None` if the line is of some other kind.
     pub(crate) fn parse_fields(line: Fields<'_>) -> Result<Option<Checkpoint>, String> {
         let name = line.text("k")?;
         match Checkpoint::parse(name, line) {
@@ -86,7 +86,8 @@ impl Checkpoint {
 }
 
 impl StateTable {
-    /// The state as checkpoints. `last` is the last event that it contains.
+    /// Returns one checkpoint per node and per active fault. `last` is the most recent event that
+    /// this table has observed.
     pub fn checkpoints(&self, last: &Event) -> impl Iterator<Item = Checkpoint> {
         let (events, at) = (last.seq + 1, last.at);
         let nodes = self.nodes().map(move |(node, state)| Checkpoint::Node {
@@ -102,7 +103,10 @@ impl StateTable {
         nodes.chain(faults)
     }
 
-    /// Adds the content of a checkpoint. All checkpoints of one place give the state at that place.
+    /// Loads a checkpoint into this table.
+    ///
+    /// Restoring a group of consecutive checkpoints into an empty table yields the cluster state at
+    /// that point in the trace.
     pub fn restore(&mut self, checkpoint: Checkpoint) {
         match checkpoint {
             Checkpoint::Node { node, state, .. } => self.set_node(node, *state),
@@ -111,7 +115,7 @@ impl StateTable {
         }
     }
 
-    /// Whether a checkpoint has the same content as this state.
+    /// Returns `true` if `checkpoint` is consistent with this table.
     pub(crate) fn agrees_with(&self, checkpoint: &Checkpoint) -> bool {
         match checkpoint {
             Checkpoint::Node { node, state, .. } => self.node(*node) == Some(state),

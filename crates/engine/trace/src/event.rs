@@ -1,8 +1,12 @@
-//! What happened in a run: the only truth that checkers, traces and pictures share.
+//! The events that make up a run, and the IDs that they use.
 //!
-//! An event is small and mostly flat, because a sweep makes millions of them only to hash and
-//! judge them. A kind of event is declared once, here or in [`squall_system::note`]: its name in traces,
-//! its fields, and the form of each ([`crate::form`]). [`crate::text`] renders it for people.
+//! Each event kind is declared once, with its name in traces, its fields and the codec of each
+//! field. Its JSON encoding, parser, hash and schema are all generated from that declaration, and
+//! its doc comments are shown by `squall explain`. Raft events, which nodes report about
+//! themselves, are declared the same way in `squall_system`.
+//!
+//! A sweep creates millions of events only to hash and check them, so events are kept small: large
+//! or rare payloads are boxed.
 
 mod parts;
 
@@ -22,32 +26,32 @@ use crate::id::{FaultId, MessageId};
 use crate::line::{KindTable, events};
 pub use parts::{Autopsy, CrashKind, DropReason, PanicInfo, Phase};
 
-/// One thing that happened.
+/// Something that happened during a run, with its time and cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Its place in the total order of the run, from 0.
+    /// The zero-based position of this event in the run.
     pub seq: u64,
-    /// When, in virtual nanoseconds since the start.
+    /// The virtual time since the start of the run, in nanoseconds.
     pub at: Nanos,
-    /// The `seq` of the event that caused it; [`Event::NO_CAUSE`] for none.
+    /// The `seq` of the event that caused this one, or [`Event::NO_CAUSE`].
     pub cause: u64,
-    /// What.
+    /// The kind of event and its payload.
     pub kind: Kind,
 }
 
 impl Event {
-    /// The cause of an event that no other event caused.
+    /// The value of `cause` for an event that was not caused by another event.
     pub const NO_CAUSE: u64 = u64::MAX;
 }
 
 impl Kind {
-    /// The name of the event's kind, as `k` has it in a trace.
+    /// Returns the name of this event kind, such as `msg.send`. Traces store it in the `k` field.
     #[must_use]
     pub fn name(&self) -> &'static str {
         KindTable::name(self).text
     }
 
-    /// Every kind of event: its name, and what it is in one sentence.
+    /// Returns the name and a one-sentence description of every event kind.
     pub fn all() -> impl Iterator<Item = (&'static str, String)> {
         Kind::kinds().into_iter().map(|kind| {
             let about = kind.about.trim().replace(['[', ']', '`'], "");
@@ -56,7 +60,7 @@ impl Kind {
         })
     }
 
-    /// What the event is about.
+    /// Returns the node, message, operation and other entities that this event refers to.
     #[must_use]
     pub fn about(&self) -> About {
         let mut about = About::default();
@@ -66,210 +70,212 @@ impl Kind {
 }
 
 events! {
-    /// The kinds of event.
+    /// The kind of an [`Event`], together with the data specific to that kind.
     #[derive(Clone, Debug, PartialEq, Eq)]
     Kind {
-        /// A node starts on what its disk holds.
+        /// A node starts or restarts from the contents of its disk.
         Start "node.start" {
-            /// The node.
+            /// The node that starts.
             node: NodeId = Node,
-            /// Counts its starts, from 0.
+            /// The number of times that the node has started before.
             incarnation: u64 = Number("inc"),
         },
-        /// A node is ended from outside.
+        /// The simulator crashes a node.
         Crash "node.crash" {
-            /// The node.
+            /// The node that crashes.
             node: NodeId = Node,
-            /// How.
+            /// Whether the crash is a power failure or a process kill.
             how: CrashKind = Name,
-            /// The fault that ended it.
+            /// The fault that caused the crash.
             fault: FaultId = Fault,
-            /// The effect that was under way, if there was one.
+            /// The effect that the node was performing when it crashed, if any.
             during: Option<EffectKind> = MaybeName,
-            /// Bytes written and not synced that the disk forgot, wholly or in part.
+            /// The number of unsynced bytes that were partly or completely lost.
             lost_bytes: u64 = Number("lost"),
-            /// Writes of which the disk kept some sectors and lost others.
+            /// The number of writes of which only some sectors reached the disk.
             torn_writes: u32 = Number("torn"),
         },
-        /// A node ended itself, or refused to start.
+        /// A node stops itself or refuses to start.
         Halt "node.halt" {
-            /// The node.
+            /// The node that halts.
             node: NodeId = Node,
-            /// Why.
+            /// The category of the error that made it halt.
             reason: HaltReason = Name,
-            /// Why, in words.
+            /// The node's error message.
             detail: Box<str> = Text,
         },
-        /// A node's code panicked: a finding.
+        /// The system under test panics, which fails the run.
         Panic "node.panic" {
-            /// The node.
+            /// The node that panicked.
             node: NodeId = Node,
-            /// The panic.
+            /// The location and message of the panic.
             panic: Box<PanicInfo> = Flatten,
         },
-        /// A node reports a fact.
+        /// A node reports a change in its Raft state.
         Note (note: Note) {
-            /// The node.
+            /// The node that reports the event.
             node: NodeId = Node,
-            /// What.
+            /// The reported Raft event.
             note: Note = Nested,
         },
-        /// A timer fires.
+        /// One of a node's timers fires.
         Timer "timer.fire" {
-            /// The node.
+            /// The node that set the timer.
             node: NodeId = Node,
-            /// The timer's name.
+            /// The name of the timer.
             timer: Word = Text,
         },
-        /// A message leaves its sender.
+        /// A node sends a message.
         Send "msg.send" {
-            /// The message.
+            /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = SentTo("msg"),
-            /// What it is.
+            /// The main Raft fields of the message.
             summary: Summary = MessageSummary("d"),
         },
-        /// A message reaches the mailbox of its receiver.
+        /// A message is delivered to the receiver's mailbox.
         Receive "msg.recv" {
-            /// The message.
+            /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = Received("msg"),
-            /// What it is.
+            /// The message type.
             kind: MessageKind = MessageType("type"),
         },
-        /// A message is lost.
+        /// A message is dropped.
         Drop "msg.drop" {
-            /// The message.
+            /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = Sent("msg"),
-            /// What it is.
+            /// The message type.
             kind: MessageKind = MessageType("type"),
-            /// How.
+            /// The reason why the message was dropped.
             why: DropReason = Name,
-            /// The fault that caused the loss; none for the ordinary chance of the link.
+            /// The fault that caused the drop. Absent if no fault did, as with background packet
+            /// loss.
             fault: FaultId = Fault,
         },
-        /// A message will arrive twice.
+        /// The network duplicates a message, so that it arrives twice.
         Duplicate "msg.dup" {
-            /// The message.
+            /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = Sent("msg"),
-            /// What it is.
+            /// The message type.
             kind: MessageKind = MessageType("type"),
         },
-        /// Bits of a message are flipped on its way. The receiver's transport refuses it, unless that
-        /// transport checks nothing.
+        /// The network flips bits in a message. The receiving transport discards the message unless
+        /// checksums are disabled.
         Corrupt "msg.corrupt" {
-            /// The message.
+            /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = Sent("msg"),
-            /// What it was.
+            /// The type of the message before it was corrupted.
             kind: MessageKind = MessageType("type"),
         },
-        /// A disk has done what a node asked, or failed to.
+        /// A disk operation completes or fails.
         Disk (act: EffectKind) {
-            /// The node.
+            /// The node that owns the disk.
             node: NodeId = Node,
-            /// What.
+            /// The kind of disk operation.
             act: EffectKind = Nested,
-            /// The file or directory.
+            /// The path of the file or directory.
             path: FilePath = Text("file"),
-            /// How many bytes were written, or made durable.
+            /// The number of bytes written or synced.
             bytes: u64 = Number("len"),
-            /// Why it failed.
+            /// The error, if the operation failed.
             error: Option<DiskError> = MaybeName("err"),
         },
-        /// A fault of a disk strikes.
+        /// A disk fault is injected.
         DiskFault "disk.fault" {
-            /// The node.
+            /// The node that owns the disk.
             node: NodeId = Node,
-            /// What.
+            /// The kind of disk fault.
             what: DiskFault = Name,
-            /// The fault of the plan; none for the ordinary chance of the disk.
+            /// The planned fault that caused this one. Absent if it comes from the disk's
+            /// background error rate.
             fault: FaultId = Fault,
-            /// The file or directory; empty for the whole disk.
+            /// The affected file or directory, or an empty string for the whole disk.
             path: FilePath = Text("file"),
-            /// How many bytes it concerns.
+            /// The number of bytes affected.
             bytes: u64 = Number("len"),
         },
-        /// A fault of the plan begins, or happens.
+        /// The nemesis injects a planned fault.
         FaultStart "fault.start" {
-            /// The fault.
+            /// The fault ID. `f1` is the first fault in the plan.
             fault: FaultId = Fault,
-            /// Its kind, as scenarios name it.
+            /// The fault kind, as written in scenarios.
             name: Word = Text("kind"),
-            /// What it strikes.
+            /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
         },
-        /// A fault of the plan ends.
+        /// A planned fault ends.
         FaultEnd "fault.end" {
-            /// The fault.
+            /// The fault ID. `f1` is the first fault in the plan.
             fault: FaultId = Fault,
-            /// Its kind.
+            /// The fault kind, as written in scenarios.
             name: Word = Text("kind"),
         },
-        /// A client begins an operation.
+        /// A client invokes an operation.
         Invoke "op.invoke" {
-            /// The operation's name.
+            /// The operation ID. `c2.5` is operation 5 of client 2.
             id: OpId = ClientOp("op"),
-            /// The operation.
+            /// The function that the client calls, such as `get` or `put`.
             op: Box<Op> = StoreOp("f"),
         },
-        /// A client, or the nemesis, sends a request for an operation to a node. A retry is another
+        /// A client or the nemesis sends a request to a node. Each retry of an operation is a new
         /// attempt.
         Attempt "op.attempt" {
-            /// The operation.
+            /// The operation ID. `c2.5` is operation 5 of client 2.
             id: OpId = ClientOp("op"),
-            /// The receiver.
+            /// The node that the request is sent to.
             to: NodeId = Peer,
-            /// Counts the attempts, from 1.
+            /// The attempt number, starting at 1.
             attempt: u32 = Number,
         },
-        /// A node takes a request from its mailbox.
+        /// A node starts to handle a request from its mailbox.
         Request "op.request" {
-            /// The node.
+            /// The node that handles the request.
             node: NodeId = Node,
-            /// The operation that the request is for.
+            /// The operation that the request belongs to.
             id: OpId = OpName("op"),
         },
-        /// A client learns how its operation ended, or gives up.
+        /// A client learns the outcome of its operation, or stops waiting for it.
         Return (outcome: Box<Outcome>) {
-            /// The node that answered; 0 for none.
+            /// The node that responded. Absent (0 in Rust) if no node did.
             node: NodeId = MaybePeer,
-            /// The operation.
+            /// The operation ID. `c2.5` is operation 5 of client 2.
             id: OpId = ClientOp("op"),
-            /// How it ended.
+            /// The outcome of the operation.
             outcome: Box<Outcome> = Nested,
         },
-        /// The nemesis requests a change of the cluster.
+        /// The nemesis requests a membership change or a leadership transfer.
         AdminInvoke "admin.invoke" {
-            /// The operation's name.
+            /// The ID of the admin operation.
             id: OpId = OpName("op"),
-            /// The change.
+            /// The requested operation: `reconfigure` or `transfer`.
             admin: Box<Admin> = AdminChange("f"),
         },
-        /// A change of the cluster is done.
+        /// A membership change or leadership transfer succeeds.
         AdminDone "admin.ok" {
-            /// The operation.
+            /// The ID of the admin operation.
             id: OpId = OpName("op"),
         },
-        /// A change of the cluster has failed, or its outcome is unknown.
+        /// A membership change or leadership transfer fails, or its outcome is unknown.
         AdminFailed "admin.fail" {
-            /// The operation.
+            /// The ID of the admin operation.
             id: OpId = OpName("op"),
-            /// Why.
+            /// The reason for the failure.
             error: Word = Text("err"),
         },
-        /// The run enters a phase.
+        /// The run enters a new phase.
         Phase "phase" {
-            /// Its name.
+            /// The phase that begins.
             name: Phase = Name,
         },
-        /// The end of the run: what recovery reads from a node's disk.
+        /// The final durability check recovers a node's state from its disk.
         Autopsy "disk.autopsy" {
-            /// The node.
+            /// The node that owns the disk.
             node: NodeId = Node,
-            /// What was read.
+            /// The recovered state.
             found: Box<Autopsy> = Flatten,
         },
-        /// A check has found a broken promise.
+        /// A check detects a violation.
         Violation "check.violation" {
-            /// The check, and what it found.
+            /// The check that failed.
             found: Box<Violation> = BrokenPromise("check"),
         },
     }

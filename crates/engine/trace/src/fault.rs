@@ -1,4 +1,4 @@
-//! What does a fault strike? Data for programs, and one rendering of it for people.
+//! Structured descriptions of injected faults: their targets and parameters.
 
 use std::fmt;
 
@@ -8,59 +8,63 @@ use squall_system::{Admin, NodeId, NodeSet};
 use crate::form::{Groups, Links, Settings, SomeNodes, SomeText, fields, verb};
 use crate::time::exact_time;
 
-/// Nodes end from outside.
+/// The name of the fault kind that crashes nodes.
 pub const CRASH: &str = "crash";
-/// Nodes come back with another setup.
+/// The name of the fault kind that restarts nodes, possibly with different settings.
 pub const RESTART: &str = "restart";
-/// Links are cut.
+/// The name of the fault kind that blocks network links.
 pub const PARTITION: &str = "partition";
-/// Links are cut again and again.
+/// The name of the fault kind that repeatedly blocks and restores network links.
 pub const FLAP: &str = "flap";
-/// Processes are stopped and go on.
+/// The name of the fault kind that suspends and later resumes processes.
 pub const PAUSE: &str = "pause";
 
 fields! {
-    /// What a fault strikes, after "the leader" and the like were resolved. What does not apply is
-    /// empty.
+    /// The targets and parameters of a fault, with selectors such as "the leader" resolved to
+    /// concrete nodes.
+    ///
+    /// Fields that don't apply to the fault are empty.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     FaultDetail {
-        /// In which way: how processes end, what disks do, the shape of a partition.
+        /// The variant of the fault, such as the type of crash, the disk failure mode or the shape
+        /// of a partition.
         how: Word = SomeText,
-        /// The nodes that it strikes.
+        /// The nodes that the fault targets.
         nodes: NodeSet = SomeNodes,
-        /// The groups of nodes that it separates.
+        /// The groups of nodes that the fault separates from each other.
         groups: Vec<NodeSet> = Groups,
-        /// The directed links that it strikes: `n1>n3` is how n3 hears n1.
+        /// The directed links that the fault affects. `n1>n3` carries messages from n1 to n3.
         links: Vec<(NodeId, NodeId)> = Links,
-        /// How strong it is: pairs of a name and a number or a word. The unit is at the end of the
-        /// name: `every_ns`, `n1_ppm`.
+        /// The parameters of the fault, as name-value pairs. The name of a numeric parameter ends
+        /// in its unit, as in `every_ns` or `n1_ppm`.
         settings: Vec<(Word, Setting)> = Settings,
     }
 }
 
-/// One setting of a fault.
+/// The value of a fault parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Setting {
-    /// A number, in the unit that the setting's name gives.
+    /// A number. Its unit is the suffix of the parameter's name.
     Number(i64),
-    /// A word.
+    /// A keyword or a node name.
     Word(Word),
 }
 
 impl FaultDetail {
-    /// The detail of a fault that strikes no node in particular.
+    /// Creates a description of a fault that targets no particular node.
     #[must_use]
     pub fn new(how: impl Into<Word>) -> Self {
         FaultDetail { how: how.into(), ..FaultDetail::default() }
     }
 
-    /// The detail of a fault that strikes nodes.
+    /// Creates a description of a fault that targets `nodes`.
     #[must_use]
     pub fn of_nodes(how: impl Into<Word>, nodes: NodeSet) -> Self {
         FaultDetail { nodes, ..FaultDetail::new(how) }
     }
 
-    /// The detail of changes of the cluster: each verb with its node.
+    /// Creates a description of a sequence of admin operations, with one parameter per step, such
+    /// as `add-voter n4`.
     #[must_use]
     pub fn of_changes(how: impl Into<Word>, steps: &[Admin]) -> Self {
         steps.iter().fold(FaultDetail::new(how), |detail, step| match step {
@@ -71,7 +75,7 @@ impl FaultDetail {
         })
     }
 
-    /// Adds a number. The name ends in its unit, if it has one.
+    /// Adds a numeric parameter. If the value has a unit, `name` must end in it, as in `every_ns`.
     #[must_use]
     pub fn with(mut self, name: impl Into<Word>, value: impl TryInto<i64>) -> Self {
         let value = value.try_into().unwrap_or(i64::MAX);
@@ -79,7 +83,7 @@ impl FaultDetail {
         self
     }
 
-    /// Adds a word.
+    /// Adds a text parameter.
     #[must_use]
     pub fn with_word(mut self, name: impl Into<Word>, value: impl Into<Word>) -> Self {
         self.settings.push((name.into(), Setting::Word(value.into())));
@@ -87,7 +91,7 @@ impl FaultDetail {
     }
 }
 
-/// `loss of power of {n2}`, `{n1 n2}|{n3}, every 0.05s`; empty if all fields are.
+/// Formats the non-empty fields, for example as `{n1 n2}|{n3}, every 50ms`.
 impl fmt::Display for FaultDetail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let groups: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
@@ -109,12 +113,13 @@ impl fmt::Display for FaultDetail {
     }
 }
 
-/// Whether a setting is that of one node: `n1_ppm`.
+/// Returns `true` if the parameter applies to `node`, as `n1_ppm` does to n1.
 fn is_of(setting: &str, node: NodeId) -> bool {
     setting.split_once('_').is_some_and(|(name, _)| name == format!("n{node}"))
 }
 
-/// `every 0.05s`, `n1 -20ppm`, `snapshot-every 60`.
+/// Formats a parameter with its unit, for example as `every 50ms`, `n1 -20ppm` or
+/// `snapshot-every 60`.
 fn setting(name: &str, value: &Setting) -> String {
     match (name.rsplit_once('_'), value) {
         (Some((name, "ns")), Setting::Number(nanos)) => {

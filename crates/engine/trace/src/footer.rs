@@ -1,4 +1,4 @@
-//! How did a run end? The last line of its trace.
+//! The footer of a trace.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,27 @@ use crate::event::{Event, Kind};
 use crate::form::{Counts, Hex, MaybeText, Number, SomeText, Text, fields};
 
 fields! {
-    /// The last line of a trace.
+    /// The last line of a trace, which records how the run ended.
     #[derive(Clone, Debug, PartialEq, Eq)]
     Footer {
-        /// How many events there are.
+        /// The total number of events.
         events: u64 = Number,
-        /// The hash of the run, as [`crate::RunHash::value`] has it.
+        /// The hash of all events in the run.
         hash: u64 = Hex,
-        /// `pass`, `fail` or `unknown`.
+        /// The verdict: `pass`, `fail` or `unknown`.
         verdict: String = Text,
-        /// Why, in a sentence; may be empty.
+        /// A one-sentence explanation of the verdict. May be empty.
         reason: String = SomeText,
-        /// `check/kind` of the first violation of a failure.
+        /// The signature (`check/kind`) of the first violation, if the run failed.
         signature: Option<String> = MaybeText("sig"),
-        /// How many events there are of each kind, and messages of each type; see [`count`].
+        /// The number of events of each kind, and of sent messages of each type (for example
+        /// `msg.send:Append`).
         counts: BTreeMap<String, u64> = Counts,
     }
 }
 
-/// Counts an event under its kind, and a message under its type too (`msg.send:Append`).
+/// Increments the counter for the kind of `event`. A sent message also increments the counter for
+/// its type, such as `msg.send:Append`.
 pub fn count(counts: &mut BTreeMap<String, u64>, event: &Event) {
     let name = event.kind.name();
     add(counts, name);

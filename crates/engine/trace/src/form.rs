@@ -1,8 +1,14 @@
-//! How is one field of an event written, read and described? By its form, which the declaration of
-//! the event names after the type: `term: u64 = Term`.
+//! Codecs, which define how each event field is written, hashed, parsed and described in the
+//! schema.
 //!
-//! Forms of numbers, names and texts are here. Forms that take several keys of a line, and forms of
-//! lists, have files of their own.
+//! An event declaration names the codec after the field's type, optionally with a JSON key that
+//! differs from the field name: `term: u64 = Term`, `incarnation: u64 = Number("inc")`. Codecs are
+//! separate from types because one type can play several roles. For example, `Term`, `Index` and
+//! `Hex` all encode a `u64`, but `Hex` writes a string and the other two make the value available
+//! to filters.
+//!
+//! A codec writes to a [`Sink`], which is either a JSON object or the run hash. Using the same code
+//! for both ensures that the hash covers everything that a trace shows.
 
 use std::marker::PhantomData;
 
@@ -29,12 +35,12 @@ pub(crate) use nested::Nested;
 pub(crate) use operation::{AdminChange, ClientOp, OpName, Request, StoreOp, verb};
 pub(crate) use violation::BrokenPromise;
 
-/// Why a line is no event.
+/// The reason why a line could not be parsed as an event.
 #[derive(Debug)]
 pub(crate) enum ParseError {
-    /// This build does not know the kind of event.
+    /// The event kind is unknown to this build.
     UnknownKind,
-    /// A field is missing or wrong. The text names it, and what was expected.
+    /// A field is missing or invalid. The message names the field and the expected value.
     BadField(String),
 }
 
@@ -44,7 +50,7 @@ impl From<String> for ParseError {
     }
 }
 
-/// A field of the schema.
+/// The JSON Schema of one field.
 #[derive(Clone, Debug)]
 pub(crate) struct FieldSchema {
     pub(crate) key: &'static str,
@@ -53,37 +59,39 @@ pub(crate) struct FieldSchema {
     pub(crate) is_required: bool,
 }
 
-/// A way of writing a value of type `T`.
+/// An encoding for event fields of type `T`.
 pub(crate) trait Form<T> {
-    /// Its name in the `$defs` of the schema, with a `?` if the field may be absent.
+    /// The name of the field's type in the schema's `$defs`, followed by `?` if the field is
+    /// optional.
     const TYPE: &'static str;
 
-    /// The other keys that it writes: each with its type and its description.
+    /// Additional JSON keys that this codec writes, each as `[key, type, description]`.
     const OTHER_KEYS: &[[&'static str; 3]] = &[];
 
-    /// Adds the field to a line, or to the hash of a run.
+    /// Writes the field to a JSON line or to the run hash.
     fn write(value: &T, key: &str, line: &mut impl Sink);
 
-    /// Reads the field.
+    /// Parses the field from a JSON line.
     fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError>;
 
-    /// Adds to `about` the part of the subject that is in this field.
+    /// Records the entity that this field refers to, if any.
     fn add_about(_value: &T, _about: &mut About) {}
 
-    /// Adds to `out` the schema of the field, for an event of this kind.
+    /// Appends the schemas of the keys that this codec writes for an event of the given `kind`.
     fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
         out.push(field(key, Self::TYPE, about));
         out.extend(Self::OTHER_KEYS.iter().map(|[key, of, about]| field(key, of, about)));
     }
 }
 
-/// A field of a type of `$defs`.
+/// Creates the schema of a field whose type is defined in `$defs`. A trailing `?` on the type makes
+/// the field optional.
 pub(crate) fn field(key: &'static str, of: &str, about: &'static str) -> FieldSchema {
     let schema = json!({"$ref": format!("#/$defs/{}", of.trim_end_matches('?'))});
     FieldSchema { key, about, schema, is_required: !of.ends_with('?') }
 }
 
-/// Declares forms for which [`Sink`] and [`Fields`] have methods of the same name.
+/// Declares codecs that delegate to methods of the same name on [`Sink`] and [`Fields`].
 macro_rules! plain {
     ($($(#[$doc:meta])* $Form:ident: $T:ty = $of:literal, $method:ident
         $(, |$value:ident, $about:ident| $add:expr)?;)*) => {$(
@@ -110,23 +118,23 @@ macro_rules! plain {
 }
 
 plain! {
-    /// A count or a size.
+    /// Encodes a count or a size.
     Number: u64 = "number", number;
-    /// The term that the event is about.
+    /// Encodes the term that `term:` filters match against.
     Term: u64 = "number", number, |term, about| about.term = Some(*term);
-    /// The index that the event is about.
+    /// Encodes the log index that `index:` filters match against.
     Index: u64 = "number", number, |index, about| about.index = Some(*index);
-    /// A hash, as 16 hex digits.
+    /// Encodes a hash as 16 hex digits.
     Hex: u64 = "digest", hex;
-    /// Whether something is so.
+    /// Encodes a boolean.
     Flag: bool = "flag", flag;
-    /// The node on which the event happens: `n1`.
+    /// Encodes the node on which the event occurs, such as `n1`.
     Node: NodeId = "node", node, |node, about| about.node = Some(*node);
-    /// Another node.
+    /// Encodes a node other than the one on which the event occurs.
     Peer: NodeId = "node", node;
-    /// A set of nodes.
+    /// Encodes a set of nodes as a list.
     Nodes: NodeSet = "nodes", nodes;
-    /// A fault: `f1`.
+    /// Encodes a fault ID, such as `f1`.
     FaultName: FaultId = "fault", fault, |fault, about| about.fault = Some(*fault);
 }
 
@@ -143,7 +151,7 @@ impl Form<u32> for Number {
     }
 }
 
-/// A text.
+/// Encodes a string.
 pub(crate) struct Text;
 
 impl<T: AsRef<str> + From<String>> Form<T> for Text {
@@ -159,7 +167,7 @@ impl<T: AsRef<str> + From<String>> Form<T> for Text {
     }
 }
 
-/// The name of a value of an enum.
+/// Encodes an enum as the name of its variant.
 pub(crate) struct Name;
 
 impl<T: Named> Form<T> for Name {
@@ -187,30 +195,30 @@ fn names<T: Named>() -> Vec<&'static str> {
     T::VALUES.iter().map(|value| value.value_name()).collect()
 }
 
-/// An `Option` in the form `F`. `None` is left out.
+/// Encodes an `Option` with the codec `F`, omitting the field if it is `None`.
 pub(crate) struct Maybe<F>(PhantomData<F>);
 
-/// A value in the form `F`. The default is left out: zero, or what is empty.
+/// Encodes a value with the codec `F`, omitting the field if it has its default value.
 pub(crate) struct NonDefault<F>(PhantomData<F>);
 
-/// A text, if there is one.
+/// Encodes an optional string.
 pub(crate) type MaybeText = Maybe<Text>;
-/// The name of a value of an enum, if there is one.
+/// Encodes an optional enum.
 pub(crate) type MaybeName = Maybe<Name>;
-/// A number; zero is left out.
+/// Encodes a number, omitting it if it is zero.
 pub(crate) type NonZero = NonDefault<Number>;
-/// A text; the empty one is left out.
+/// Encodes a string, omitting it if it is empty.
 pub(crate) type SomeText = NonDefault<Text>;
-/// Whether something is so; left out if not.
+/// Encodes a boolean, omitting it if it is `false`.
 pub(crate) type IfTrue = NonDefault<Flag>;
-/// Another node; 0 is left out.
+/// Encodes a peer, omitting it if it is 0 (no node).
 pub(crate) type MaybePeer = NonDefault<Peer>;
-/// A set of nodes; the empty one is left out.
+/// Encodes a set of nodes, omitting it if it is empty.
 pub(crate) type SomeNodes = NonDefault<Nodes>;
-/// The fault that the event is, or that is the reason for it; 0 is left out.
+/// Encodes a fault ID, omitting it if it is 0 (no fault).
 pub(crate) type Fault = NonDefault<FaultName>;
 
-/// Adds a field that may be absent to the schema.
+/// Appends the schemas of `F`'s keys, marking all of them as optional.
 fn add_optional<T, F: Form<T>>(
     kind: &str,
     key: &'static str,

@@ -1,9 +1,11 @@
-//! When are two runs the same? When every field of every event is the same: their rolling hashes are
-//! equal then.
+//! The run hash, a fingerprint of all events in a run.
 //!
-//! The hash takes the fields as they are in memory, never their text, because a sweep hashes
-//! millions of events and writes none. Each form of a field ([`crate::form`]) gives the numbers that
-//! distinguish one value from another. The kind of an event is a hash of its name.
+//! Two runs with the same events have the same hash, so comparing hashes is a cheap way to check
+//! determinism and to confirm that a replay matches its trace. The hash is not cryptographic.
+//!
+//! A sweep hashes millions of events without ever writing them, so fields are hashed as integers,
+//! not as formatted text. The event kind is represented by a hash of its name, which means that
+//! adding or reordering kinds doesn't change existing run hashes.
 
 use std::fmt;
 
@@ -13,29 +15,30 @@ use squall_system::Digest;
 use crate::event::Event;
 use crate::line::KindTable;
 
-/// The rolling hash of a run.
+/// A rolling hash over the events of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunHash(Digest);
 
 impl RunHash {
-    /// The hash of a run without events.
+    /// Creates the hash of an empty run.
     #[must_use]
     pub const fn new() -> Self {
         RunHash(Digest::new())
     }
 
-    /// Adds the next event.
+    /// Feeds the next event into the hash.
     #[inline(always)]
     pub fn event(&mut self, event: &Event) {
         let mut words = Words { digest: self.0.pair(event.seq, event.at), odd: None };
-        // One number for both: causes are small, and names differ in their upper bits.
+        // The kind and the cause share one word. They can't cancel out, because causes are small
+        // and kind hashes differ in their upper 32 bits.
         words.add(KindTable::name(&event.kind).hash ^ event.cause);
         event.kind.write(&mut words);
         words.flush();
         self.0 = words.digest;
     }
 
-    /// The hash so far.
+    /// Returns the hash of the events so far.
     #[inline]
     #[must_use]
     pub fn value(&self) -> u64 {
@@ -43,20 +46,21 @@ impl RunHash {
     }
 }
 
-/// A hash as people see it: the upper 48 bits, as 12 hex digits.
+/// Formats a hash for display, as its upper 48 bits in 12 hex digits.
 #[must_use]
 pub fn hash_text(value: u64) -> String {
     format!("{:012x}", value >> 16)
 }
 
-/// The numbers of an event, hashed in pairs: two at the price of one.
+/// A [`Sink`] that hashes the fields of one event. It buffers words in pairs, because mixing two
+/// words costs the same as mixing one.
 struct Words {
     digest: Digest,
-    /// A number that waits for the next one.
+    /// The first word of an incomplete pair.
     odd: Option<u64>,
 }
 
-/// Replaces a field that is left out: a number that no field has (ASCII `absent`).
+/// The word that is hashed in place of an omitted field (`absent` in ASCII).
 const ABSENT: u64 = 0x6162_7365_6e74;
 
 impl Words {
@@ -68,7 +72,7 @@ impl Words {
         }
     }
 
-    /// Hashes a number that waits.
+    /// Hashes the buffered word, if there is one.
     #[inline]
     fn flush(&mut self) {
         if let Some(last) = self.odd.take() {

@@ -1,4 +1,4 @@
-//! What does a replay of a trace need? The first line: scenario, seed, faults, build.
+//! The header of a trace, which holds everything needed to replay the run.
 
 use serde_json::Value;
 use squall_history::json::{Fields, Object, Sink as _};
@@ -6,58 +6,60 @@ use squall_system::Digest;
 
 use crate::hash::hash_text;
 
-/// The version of the format that is written. Readers take every version with the same major.
+/// The trace format version that this build writes, as `major.minor`. It reads any trace with the
+/// same major version.
 pub const TRACE_VERSION: &str = "2.0";
 
-/// The program that wrote the trace.
+/// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Build {
-    /// The version of this program.
+    /// The Squall version.
     pub squall: String,
-    /// The name of the system under test (`raft-rs`).
+    /// The name of the system under test, such as `raft-rs`.
     pub system: String,
-    /// Its version.
+    /// The version of the system under test.
     pub system_version: String,
-    /// How it was compiled: `release`, `debug`, `checked`.
+    /// The Cargo profile, such as `release`.
     pub profile: String,
-    /// The machine that it was compiled for, such as `x86_64-unknown-linux-gnu`. This and what follows
-    /// is empty in traces of older versions.
+    /// The target triple, such as `x86_64-unknown-linux-gnu`. Empty in older traces.
     pub target: String,
-    /// The version of the compiler.
+    /// The Rust compiler version. Empty in older traces.
     pub rustc: String,
-    /// The libraries that it was compiled with: the beginning of the git hash of `Cargo.lock`.
+    /// A prefix of the git hash of `Cargo.lock`, which identifies the dependency versions. Empty in
+    /// older traces.
     pub lock: String,
 }
 
-/// Everything that a run depends on, and the program that ran it. The scenario and its faults are
-/// documents here: the `scenario` crate writes and reads them.
+/// The first line of a trace: all inputs of the run, and the build that ran it.
+///
+/// The scenario and the faults are stored as JSON values, which `squall_scenario` interprets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The name of the scenario.
     pub name: String,
     /// The scenario, with the overrides applied.
     pub scenario: Value,
-    /// The mistake that is planted in the nodes, if there is one.
+    /// The name of the bug that was injected into the nodes, if any.
     pub flaw: Option<String>,
-    /// How many nodes can take part, `n1` to this.
+    /// The number of nodes, including those that may join later. They are numbered from `n1`.
     pub nodes: u64,
-    /// How many clients there are, `c1` to this.
+    /// The number of clients. They are numbered from `c1`.
     pub clients: u64,
-    /// The seed.
+    /// The seed from which all random choices are derived.
     pub seed: u64,
-    /// Every fault of the plan, scripted and drawn: `f1` is the first.
+    /// All planned faults, both scripted and random. The first one has the ID `f1`.
     pub faults: Vec<Value>,
-    /// What the seed drew before the faults, for people.
+    /// The knob values that were sampled from the seed. Informational only.
     pub knobs: Vec<(String, u64)>,
-    /// What the command line changed in the scenario, for people.
+    /// The scenario keys that were overridden on the command line, with their values. Informational
+    /// only.
     pub overrides: Vec<(String, String)>,
-    /// The program that wrote the trace.
+    /// The build that wrote the trace.
     pub build: Build,
 }
 
 impl Header {
-    /// The name of the run: a hash of what it depends on besides the build. 12 hex digits, of
-    /// which people type as many as are needed.
+    /// Returns the run ID: 12 hex digits that hash the inputs of the run, but not the build.
     #[must_use]
     pub fn run(&self) -> String {
         let mut text = String::new();
@@ -67,7 +69,7 @@ impl Header {
         run_of(&text)
     }
 
-    /// Writes the line, without a line feed.
+    /// Appends the header to `out` as JSON, without a trailing newline.
     pub fn write(&self, out: &mut String) {
         let mut line = Object::open(out);
         line.text("squall", "trace");
@@ -111,7 +113,8 @@ impl Header {
         }
     }
 
-    /// Writes the nodes and clients, for readers that do not know scenarios.
+    /// Lists the nodes and clients explicitly, so that readers don't have to interpret the
+    /// scenario.
     fn write_cluster(&self, line: &mut Object<'_>) {
         let names = |object: &mut Object<'_>, key: &str, tag: char, count: u64| {
             let ids = (1..=count).map(|id| format!("\"{tag}{id}\"")).collect::<Vec<_>>();
@@ -123,7 +126,7 @@ impl Header {
         });
     }
 
-    /// Reads the line.
+    /// Parses a header and verifies its run ID.
     pub(crate) fn parse(line: Fields<'_>) -> Result<Header, String> {
         let object = |key: &str| {
             let value = line.need(key)?;
@@ -180,8 +183,10 @@ fn run_of(inputs: &str) -> String {
     hash_text(Digest::new().bytes(inputs.as_bytes()).finish())
 }
 
-/// Checks that the name of the run still fits its inputs. Compares texts and not scenarios, so that a
-/// scenario may gain options with later versions.
+/// Checks that the run ID matches the inputs in the header.
+///
+/// This hashes the JSON as it was written, not a parsed scenario, so old traces stay valid when
+/// scenarios gain new options.
 fn intact(line: Fields<'_>) -> Result<(), String> {
     let mut text = String::new();
     let mut inputs = Object::open(&mut text);

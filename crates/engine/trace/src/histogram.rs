@@ -1,67 +1,74 @@
-//! Durations, counted by their size: enough for a percentile over millions of runs, in integers.
+//! A mergeable histogram of durations, for percentiles over millions of runs.
+//!
+//! Buckets are log-linear, as in HdrHistogram: each power of two is divided into eight equal
+//! buckets, so a reported percentile is within 12.5% of the true value. For example, the range from
+//! 1024 to 2047 ns has buckets that are 128 ns wide. All arithmetic is on integers, so results
+//! don't depend on the platform or on the order of merging.
 
 use std::collections::BTreeMap;
 
 use squall_system::Nanos;
 
-/// Buckets for each doubling: a duration is exact to an eighth of its size.
+/// Each power of two is divided into `2^SUB_BUCKET_BITS` buckets.
 const EIGHTHS: u32 = 3;
 
-/// How many durations there were of each size.
+/// A histogram of durations, with a relative error of at most 12.5%.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
-    /// By bucket; see [`bucket`].
+    /// The count for each non-empty bucket, keyed by [`bucket`].
     buckets: BTreeMap<u32, u64>,
 }
 
 impl Histogram {
-    /// Adds a duration.
+    /// Records one duration.
     pub fn add(&mut self, duration: Nanos) {
         *self.buckets.entry(bucket(duration)).or_default() += 1;
     }
 
-    /// Adds all durations of another one. The order in which histograms are joined is of no
-    /// consequence.
+    /// Adds all durations in `other` to this histogram. Merging is commutative and associative.
     pub fn join(&mut self, other: &Histogram) {
         for (bucket, count) in &other.buckets {
             *self.buckets.entry(*bucket).or_default() += count;
         }
     }
 
-    /// The buckets that are not empty, the shortest durations first: the number of each and how
-    /// many durations it holds. [`Histogram::from_buckets`] is the way back.
+    /// Returns `(bucket, count)` for each non-empty bucket, in ascending order. This is the inverse
+    /// of [`Histogram::from_buckets`].
     pub fn buckets(&self) -> impl Iterator<Item = (u32, u64)> {
         self.buckets.iter().map(|(bucket, count)| (*bucket, *count))
     }
 
-    /// The histogram with these buckets.
+    /// Creates a histogram from `(bucket, count)` pairs, as returned by [`Histogram::buckets`].
     #[must_use]
     pub fn from_buckets(buckets: impl IntoIterator<Item = (u32, u64)>) -> Self {
         Histogram { buckets: buckets.into_iter().filter(|(_, count)| *count > 0).collect() }
     }
 
-    /// How many durations there are.
+    /// Returns the number of recorded durations.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.buckets.values().sum()
     }
 
-    /// The same, rounded down to the beginning of its bucket: what is surely exceeded.
+    /// Returns a lower bound for a quantile, or `None` if the histogram is empty.
+    ///
+    /// `per_mille` selects the quantile: 500 is the median, and 990 is the 99th percentile.
     ///
     /// # Panics
     ///
-    /// If `part` is above 1 000.
+    /// Panics if `per_mille` is greater than 1000.
     #[must_use]
     pub fn at_least(&self, part: u64) -> Option<Nanos> {
         self.bucket_at(part).map(|bucket| bucket.checked_sub(1).map_or(0, |b| longest(b) + 1))
     }
 
-    /// The duration that `part` of 1 000 do not exceed, rounded up to the end of its bucket: 500
-    /// for the median, 990 for the 99th percentile. `None` if there are no durations.
+    /// Returns an upper bound for a quantile, or `None` if the histogram is empty.
+    ///
+    /// `per_mille` selects the quantile: 500 is the median, and 990 is the 99th percentile.
     ///
     /// # Panics
     ///
-    /// If `part` is above 1 000.
+    /// Panics if `per_mille` is greater than 1000.
     #[must_use]
     pub fn at_most(&self, part: u64) -> Option<Nanos> {
         self.bucket_at(part).map(longest)
@@ -78,8 +85,8 @@ impl Histogram {
     }
 }
 
-/// Durations below 16 ns have a bucket each, 0 to 15; from there on each doubling has eight: the
-/// position of the highest bit, and the three bits after it.
+/// Returns the bucket for a duration. Durations below 16 ns have one bucket each. Longer ones are
+/// grouped by the position of their highest set bit and the three bits that follow it.
 fn bucket(duration: Nanos) -> u32 {
     let low = 1 << (EIGHTHS + 1);
     if duration < low {
@@ -89,7 +96,7 @@ fn bucket(duration: Nanos) -> u32 {
     (shift << EIGHTHS) + (duration >> shift) as u32
 }
 
-/// The longest duration of a bucket.
+/// Returns the longest duration that falls into `bucket`.
 fn longest(bucket: u32) -> Nanos {
     if bucket < 1 << (EIGHTHS + 1) {
         return u64::from(bucket);

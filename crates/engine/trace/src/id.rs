@@ -1,26 +1,28 @@
-//! What are messages and faults called in a trace?
+//! IDs of messages and faults.
 
 use std::fmt;
 
 use squall_history::line::{parse_tagged, plain_number};
 use squall_system::NodeId;
 
-/// Names a fault of the plan, from 1 (`f1`); 0 for none.
+/// The one-based position of a fault in the plan, displayed as `f1`, `f2` and so on. Zero means no
+/// fault.
 pub type FaultId = u32;
 
-/// Names a message: the number of the message on its directed link, from 1. Removing a fault
-/// elsewhere does not renumber it.
+/// Identifies a message by its sender, its receiver and its sequence number on that link.
+///
+/// It is displayed as `n1>n3#88`, the 88th message from n1 to n3. Numbering each link separately
+/// keeps IDs stable when the shrinker removes a fault that affects other links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageId {
-    /// The sender.
+    /// The node that sent the message.
     pub from: NodeId,
-    /// The receiver.
+    /// The node that the message is addressed to.
     pub to: NodeId,
-    /// Counts the messages of this link.
+    /// The sequence number of the message on this link, starting at 1.
     pub number: u64,
 }
 
-/// `n1>n3#88`.
 impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "n{}>n{}#{}", self.from, self.to, self.number)
@@ -28,7 +30,7 @@ impl fmt::Display for MessageId {
 }
 
 impl MessageId {
-    /// Reads a name as it is written.
+    /// Parses an ID such as `n1>n3#88`, or returns `None` if `text` is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<MessageId> {
         let (link, number) = text.split_once('#')?;

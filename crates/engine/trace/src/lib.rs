@@ -1,17 +1,38 @@
-//! What a run leaves: events, their lines in a file, and what people ask of them.
+//! The events of a simulation run, and the trace files that record them.
 //!
-//! * [`event`], [`fault`], [`id`], [`about`], [`hash`]: what happened, one event at a time, and when
-//!   two runs are the same.
-//! * [`verdict`], [`situation`]: what was judged, and which rare things a sweep should have seen.
-//! * [`header`], [`line`](mod@line), [`checkpoint`], [`footer`], [`write`](mod@write), [`read`],
-//!   [`trace_schema`](mod@trace_schema): a run as a file, one line of JSON for each event.
-//! * [`text`], [`time`], [`query`], [`state`]: that file for people.
-//! * [`recorded`]: the history in a trace. [`histogram`]: durations over many runs.
+//! Everything that happens in a run (a message is sent, a node crashes, a client gets a response)
+//! is an [`Event`]. Events are the only input to the checkers, the run hash and the reports, so
+//! anything that these can conclude during a run can also be concluded later from its trace.
 //!
-//! **Invariant:** nothing here knows a clock, a file, a thread or a float. Files are `Read` and
-//! `Write`, and what is written depends on the arguments alone. A scenario is a document here.
+//! * **Events.** [`event`] declares every [`EventKind`], and [`fault`] describes the targets of a
+//!   fault. [`RunHash`] reduces all events of a run to one number, which is how determinism is
+//!   checked.
+//! * **Trace files.** A trace is a JSON Lines file: a [`TraceHeader`] with the inputs of the run,
+//!   one line per event, periodic [`Checkpoint`]s, and a [`TraceFooter`] with the verdict.
+//!   [`TraceWriter`] writes it, [`TraceReader`] reads and verifies it, and [`trace_schema()`]
+//!   describes it for programs in other languages.
+//! * **Inspection.** [`text`] formats events for display, a [`Query`] filters them, and a
+//!   [`StateTable`] reconstructs the state of each node at any point. [`client_history`] extracts
+//!   the client operations.
+//! * **Results.** A run ends with a [`Verdict`] and the set of [`CoveragePoint`]s that it reached.
+//!   A [`Histogram`] aggregates durations across runs.
 //!
-//! **Not done here:** running and judging.
+//! The output of this crate is a pure function of its input: it uses no clocks, threads or floating
+//! point, and does I/O only through `Read` and `Write`. It treats the scenario in a header as
+//! opaque JSON.
+//!
+//! # Examples
+//!
+//! Parse a line of a trace and match it against a filter:
+//!
+//! ```
+//! use squall_trace::{Query, parse_line};
+//!
+//! let line = r#"{"seq":7,"t":9,"k":"raft.role","node":"n3","role":"leader","term":2}"#;
+//! let event = parse_line(line)?.expect("`raft.role` is a known event kind");
+//! assert!(Query::parse("k:raft node:n3 term:>=2")?.matches(&event));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 pub mod about;
 pub mod checkpoint;

@@ -1,6 +1,7 @@
-//! Which word was probably meant?
+//! Spelling suggestions for error messages.
 
-/// The known word that was probably meant, if one is close enough.
+/// Returns the entry of `known` with the smallest edit distance to `word`, or `None` if no entry is
+/// close enough to be a likely typo.
 #[must_use]
 pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let limit = match word.chars().count() {

@@ -1,19 +1,23 @@
-//! Which events does a person want to see? `node:n1 type:Append -type:AppendResp term:>=2
-//! t:1.2s..1.5s "text"`: every term must hold, and a term with a minus must not.
+//! Event filters, as used by `squall inspect` and by fault triggers in scenarios.
 //!
-//! | Term | An event matches if |
+//! A filter is a list of terms separated by whitespace, such as `node:n1 k:msg -type:Heartbeat
+//! t:1.2s..1.5s`. An event matches if it satisfies every term. A leading `-` negates a term.
+//!
+//! | Term | Matches |
 //! |---|---|
-//! | `node:n1` | it is about the node, as sender or receiver too |
-//! | `from:n1`, `to:n3` | it is about a message that the node sends, or is to receive |
-//! | `client:c2` | it is about the client |
-//! | `op:c2.4` | it is about the operation, or a violation names it |
-//! | `msg:n1>n3#88` | it is about the message |
-//! | `fault:f1` | the fault is its reason |
-//! | `k:raft.role`, `k:raft` | its kind is this, or of this family |
-//! | `type:Append` | it is about a message of exactly this type |
-//! | `term:2`, `index:>=9`, `seq:1..5` | it has the number, and the number is in the range |
-//! | `t:1.2s..1.5s`, `t:>1s` | it happened then; both ends belong to the range |
-//! | `word`, `"some text"` | its line for people contains the text, whatever the case |
+//! | `node:n1` | events that involve the node, including messages that it sends or receives |
+//! | `from:n1`, `to:n3` | message events with this sender or receiver |
+//! | `client:c2` | events that belong to one of the client's operations |
+//! | `op:c2.4` | events that belong to the operation, and violations that involve it |
+//! | `msg:n1>n3#88` | events for this message |
+//! | `fault:f1` | the start and end of the fault, and the events that it causes directly |
+//! | `k:raft.role`, `k:raft` | events of this kind, or of any kind in this family |
+//! | `type:Append` | message events of this message type |
+//! | `term:2`, `index:>=9`, `seq:1..5` | events that have this field, with a value in the range |
+//! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
+//! | `word`, `"some text"` | events whose [text form](crate::text::event_line) contains the text, ignoring case |
+//!
+//! Ranges of the form `a..b` include both ends, and either end may be omitted.
 
 mod sieve;
 
@@ -30,12 +34,12 @@ use crate::text::event_line;
 pub use sieve::Sieve;
 use sieve::{KIND_NAMES, is_in_family};
 
-/// What is wrong with a query.
+/// A syntax error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryProblem {
-    /// Where the term begins, in bytes from the start of the query.
+    /// The byte offset of the invalid term in the filter.
     pub at: usize,
-    /// What is wrong, and what was expected.
+    /// A description of the error and of the expected syntax.
     pub message: String,
 }
 
@@ -47,7 +51,9 @@ impl fmt::Display for QueryProblem {
 
 impl std::error::Error for QueryProblem {}
 
-/// A filter of events. The empty one matches every event.
+/// A parsed event filter. See the [module documentation](self) for the syntax.
+///
+/// The default filter is empty and matches every event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     text: String,
@@ -83,7 +89,7 @@ enum Number {
     Time,
 }
 
-/// Both ends belong to it.
+/// An inclusive range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Range {
     from: u64,
@@ -91,11 +97,11 @@ struct Range {
 }
 
 impl Query {
-    /// Reads a filter.
+    /// Parses a filter.
     ///
     /// # Errors
     ///
-    /// The first term that cannot be understood.
+    /// Returns an error for the first invalid term.
     pub fn parse(text: &str) -> Result<Query, QueryProblem> {
         let mut terms = Vec::new();
         let mut at = 0;
@@ -113,20 +119,21 @@ impl Query {
         Ok(Query { text: text.to_owned(), terms })
     }
 
-    /// The filter as it was written.
+    /// Returns the source text of this filter.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether an event is wanted.
+    /// Returns `true` if `event` satisfies every term of this filter.
     #[must_use]
     pub fn matches(&self, event: &Event) -> bool {
         self.terms.iter().all(|term| term.test.holds(event) == term.wanted)
     }
 }
 
-/// The word at `start`, which may have spaces in quotes, and where it ends.
+/// Returns the term that begins at byte offset `start`, and its end offset. Whitespace inside
+/// quotes doesn't end a term.
 fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
     let mut quoted = false;
     for (offset, c) in text[start..].char_indices() {
@@ -142,7 +149,7 @@ fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
     Ok((&text[start..], text.len()))
 }
 
-/// A kind of event, or a family of kinds.
+/// Parses the value of a `k:` term, which is an event kind or a family of kinds.
 fn kind(value: &str) -> Result<Test, String> {
     match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Test::Kind(value.into())),
@@ -150,7 +157,7 @@ fn kind(value: &str) -> Result<Test, String> {
     }
 }
 
-/// The error for a word that is not among the known ones.
+/// Formats the error for an unknown name, with a suggestion if there is a similar one.
 fn unknown(what: &str, word: &str, known: &[&str]) -> String {
     let near = crate::nearest(word, known);
     let near = near.map_or(String::new(), |near| format!(", perhaps `{near}`"));
@@ -231,7 +238,10 @@ impl Range {
     }
 }
 
-/// Reads `1.5s`, `20ms`, `3us`, `7ns`, `2m`, exactly. A number without a unit is refused.
+/// Parses a duration such as `1.5s`, `20ms`, `3us`, `7ns` or `2m` into nanoseconds, using exact
+/// integer arithmetic.
+///
+/// Returns `None` if `text` is malformed, has no unit, or overflows.
 #[must_use]
 pub fn duration(text: &str) -> Option<Nanos> {
     const UNITS: [(&str, u64); 5] =

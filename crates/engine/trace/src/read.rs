@@ -1,10 +1,15 @@
-//! How is a trace read that may be cut, damaged, from another version, or no trace at all?
+//! Reading and verifying trace files.
 //!
-//! * Lines are read one by one: a trace of any length needs the memory of its longest line, and
-//!   no line may be longer than [`LINE_BYTES_MAX`].
-//! * Damage is found where it is: a line of our own version must be exactly what the writer would
-//!   write, and the hash of the run must agree with every mark and with the footer.
-//! * A trace that is cut is still readable up to the cut, see [`Reader::truncated`].
+//! The input is untrusted: it may be truncated, corrupt, written by another version, or not a trace
+//! at all.
+//!
+//! * Lines are streamed and limited to [`MAX_LINE_BYTES`], so memory use doesn't depend on the
+//!   length of the trace.
+//! * Corruption is reported close to where it occurs. Each line must be byte for byte what this
+//!   build would write (unless the trace has a newer minor version), and the hash of the events
+//!   must match every checkpoint and the footer.
+//! * A truncated trace can be read up to the point where it ends; see
+//!   [`TraceReader::is_truncated`].
 
 mod first;
 mod open;
@@ -27,44 +32,45 @@ pub use open::{open_reader, reader};
 pub use problem::TraceProblem;
 use problem::differs;
 
-/// The longest line that is read, in bytes.
+/// The maximum length of a line in a trace, in bytes.
 pub const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// A line after the header.
+/// A line of a trace other than the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Its number, from 1; the header is line 1.
+    /// The one-based line number. The header is line 1.
     pub number: u64,
-    /// Its text, without the line feed.
+    /// The text of the line, without the trailing newline.
     pub text: String,
-    /// The event; `None` for checkpoints, for the footer, and for kinds that this build does not
-    /// know.
+    /// The event on this line, or `None` for a checkpoint, the footer, or an event kind that this
+    /// build doesn't know.
     pub event: Option<Event>,
 }
 
-/// A whole trace in memory.
+/// A trace that has been loaded into memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recording {
-    /// The first line.
+    /// The inputs of the run.
     pub header: Header,
-    /// The events that this build knows.
+    /// The events in order, except for those of kinds that this build doesn't know.
     pub events: Vec<Event>,
-    /// The last line; `None` if the trace is cut.
+    /// The result of the run, or `None` if the trace is truncated.
     pub footer: Option<Footer>,
 }
 
-/// Reads a trace: an iterator over its lines.
+/// An iterator that parses and verifies the lines of a trace.
 ///
-/// After a problem in one line the next line can be read all the same; after a problem of the
-/// file itself the iterator ends.
+/// After an error in one line, iteration continues with the next line. It stops after an I/O error,
+/// an oversized line or data after the footer.
 pub struct Reader<R> {
     input: R,
     header: Header,
-    /// Whether a newer minor version wrote it: then there may be things that we do not know.
+    /// True if the trace has a newer minor version, and so may contain unknown fields and kinds.
     newer: bool,
     number: u64,
     events: u64,
-    /// `None` after a line that was not understood: later ones cannot be verified.
+    /// The hash of the events so far. It becomes `None`, which disables verification, once a line
+    /// could not be parsed.
     hash: Option<RunHash>,
     state: StateTable,
     verified: u64,
@@ -74,11 +80,12 @@ pub struct Reader<R> {
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads the header of a trace that is not compressed.
+    /// Creates a reader for an uncompressed trace and reads its header.
     ///
     /// # Errors
     ///
-    /// A file that is not a trace, or whose header cannot be read.
+    /// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
+    /// header.
     pub fn new(mut input: R) -> Result<Self, TraceProblem> {
         let mut line = Vec::new();
         if let Err(error) = take_line(&mut input, &mut line) {
@@ -101,35 +108,36 @@ impl<R: BufRead> Reader<R> {
         })
     }
 
-    /// The first line.
+    /// Returns the header of the trace.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// The last line, once it was read.
+    /// Returns the footer, or `None` if it has not been read yet.
     #[must_use]
     pub fn footer(&self) -> Option<&Footer> {
         self.footer.as_ref()
     }
 
-    /// The state of the cluster after the events that were read.
+    /// Returns the cluster state after the events that have been read so far.
     #[must_use]
     pub fn state(&self) -> &StateTable {
         &self.state
     }
 
-    /// Whether the trace ended without a footer: it was cut. Known once the iterator has ended.
+    /// Returns `true` if the trace ended without a footer. The result is only meaningful after the
+    /// iterator has returned `None`.
     #[must_use]
     pub fn truncated(&self) -> bool {
         self.truncated
     }
 
-    /// Reads all that is left.
+    /// Reads the rest of the trace into memory.
     ///
     /// # Errors
     ///
-    /// The first problem. A cut is none.
+    /// Returns the first error in the remaining lines. Truncation is not an error.
     pub fn read_all(mut self) -> Result<Recording, TraceProblem> {
         let mut events = Vec::new();
         for line in &mut self {
@@ -222,7 +230,7 @@ impl<R: BufRead> Reader<R> {
         Ok(())
     }
 
-    /// Ends the reading because the file is cut here.
+    /// Stops iteration at the end of the input, and records whether the footer is missing.
     fn cut(&mut self) -> Option<Result<Line, TraceProblem>> {
         self.truncated = self.footer.is_none();
         self.done = true;
@@ -269,7 +277,7 @@ impl<R: BufRead> Iterator for Reader<R> {
     }
 }
 
-/// Reads a line with its line feed; nothing at the end of the file.
+/// Reads one line, including its newline, into `line`. Reads nothing at the end of the input.
 fn take_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
     input.by_ref().take(LINE_BYTES_MAX + 1).read_until(b'\n', line)?;
     if line.len() as u64 > LINE_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! What did the clients of a recorded run see? The history in a trace.
+//! Extraction of the client history from a trace, for linearizability checking.
 
 use squall_history::HistoryBuilder;
 use squall_history::foreign::{self, Foreign, Format, FormatHints, HistoryProblem, Model};
@@ -7,7 +7,8 @@ use squall_system::Value;
 use crate::event::{Event, Kind};
 use crate::read::{TraceProblem, reader};
 
-/// Takes one event into a history; all but invocations and returns are passed over.
+/// Adds `event` to `history` if it is the invocation or completion of a client operation, and
+/// ignores it otherwise.
 pub fn observe(history: &mut HistoryBuilder, event: &Event) {
     match &event.kind {
         Kind::Invoke { id, op } => history.invoke(*id, op, event.seq, event.at),
@@ -16,11 +17,11 @@ pub fn observe(history: &mut HistoryBuilder, event: &Event) {
     }
 }
 
-/// Reads a history of any format that is known, traces included.
+/// Parses a client history from a Squall trace or from any format that `squall_history` can import.
 ///
 /// # Errors
 ///
-/// The first thing that is wrong, with its line.
+/// Returns the first error in the input, with its line number. A truncated trace is an error.
 pub fn read_history(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let plain = foreign::without_mark(bytes);
     match hints.format.map_or_else(|| foreign::detect(plain), Ok)? {

@@ -1,11 +1,15 @@
-//! Which rare situations must a good sweep reach? Scenarios require them by name, and summaries count
-//! them. The `checker` crate detects them, under the same names.
+//! Coverage points: rare situations that a thorough sweep should reach.
 //!
-//! A sweep in which no leader crashed between a write and its sync has not tested that case, however
-//! many seeds passed (*FoundationDB: code probes; Antithesis: "sometimes"*). Each situation lists what
-//! it needs: a situation that is impossible in a scenario does not count as missing.
+//! If no leader ever crashed between a write and its fsync, then a sweep has not tested that case,
+//! no matter how many seeds passed. Coverage points make such gaps visible, like FoundationDB's
+//! code probes and Antithesis's "sometimes" assertions. Scenarios can require them, sweep summaries
+//! count them, and `squall_checker` detects them.
 //!
-//! **Invariant:** a name keeps its meaning, because scenarios and summaries elsewhere contain it.
+//! Each point lists its [`Precondition`]s, so that it isn't reported as missing from a scenario in
+//! which it can't occur.
+//!
+//! Scenarios and saved summaries refer to coverage points by name, so the meaning of a name must
+//! never change.
 
 mod need;
 
@@ -19,31 +23,33 @@ use Need::{
 
 macro_rules! situations {
     ($($variant:ident = $name:literal, [$($need:expr),*], $about:literal;)*) => {
-        /// One rare thing that can happen in a run.
+        /// A rare situation that a run may reach, such as a leader crashing between a write and its
+        /// fsync.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(u8)]
         pub enum Situation { $(#[doc = $about] $variant,)* }
 
         impl Situation {
-            /// All of them, in the order in which they are listed.
+            /// All coverage points, in declaration order.
             pub const ALL: &[Situation] = &[$(Situation::$variant,)*];
 
-            /// How many there are.
+            /// The number of coverage points.
             pub const COUNT: usize = Situation::ALL.len();
 
-            /// Its name in scenarios and summaries.
+            /// Returns the name used in scenarios and summaries, such as `leader-deposed`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Situation::$variant => $name,)* }
             }
 
-            /// What it is, in one sentence.
+            /// Returns a one-sentence description.
             #[must_use]
             pub fn about(self) -> &'static str {
                 match self { $(Situation::$variant => $about,)* }
             }
 
-            /// What a scenario must have for it to be possible; all of this.
+            /// Returns the preconditions that a scenario must all meet for this point to be
+            /// reachable.
             #[must_use]
             pub fn needs(self) -> &'static [Need] {
                 match self { $(Situation::$variant => &[$($need),*],)* }
@@ -75,7 +81,7 @@ situations! {
     CrashedLeaderLeadsAgain = "crashed-leader-leads-again", [Crash],
         "A leader crashes, restarts, and is the next one to be elected.";
 
-    // The log.
+    // Log replication.
     TailTruncated = "tail-truncated", [Voters(2), Disturbance],
         "A node drops entries that contradict the leader's.";
     RestartedTailTruncated = "restarted-tail-truncated", [Voters(2), Crash],
@@ -198,7 +204,7 @@ situations! {
 }
 
 impl Situation {
-    /// The one of this name.
+    /// Returns the coverage point with the given name, if there is one.
     #[must_use]
     pub fn named(name: &str) -> Option<Situation> {
         Situation::ALL.iter().copied().find(|situation| situation.name() == name)

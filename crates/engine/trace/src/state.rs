@@ -1,7 +1,8 @@
-//! What is the state of every node at one moment? A fold over the events up to it, as a table.
+//! Reconstruction of the cluster state from events.
 //!
-//! Traces repeat the state every [`crate::MARK_EVERY`] events ([`crate::checkpoint`]), so that a
-//! reader can start there.
+//! Feeding a prefix of a run's events to a [`StateTable`] yields the state of every node at that
+//! point. Traces also store this state in a [checkpoint](crate::checkpoint) every
+//! [`crate::CHECKPOINT_INTERVAL`] events, so that a reader doesn't have to start at the beginning.
 
 use std::collections::BTreeMap;
 
@@ -18,54 +19,56 @@ use crate::id::FaultId;
 use crate::text;
 
 fields! {
-    /// The state of one node, as its events give it.
+    /// The state of one node, reconstructed from its events.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     NodeState {
-        /// Whether it runs.
+        /// Whether the node is running.
         up: bool = Flag,
-        /// Counts its starts, from 0.
+        /// The number of times that the node has restarted.
         incarnation: u64 = Number("inc"),
-        /// Why it does not run: `crashed (f2)`, `halted: corrupt`, `panicked`.
+        /// The reason why the node is down, such as `crashed (f2)`, `halted: corrupt` or
+        /// `panicked`.
         down: String = SomeText,
-        /// Its role.
+        /// The node's Raft role.
         role: Role = Name,
-        /// Its term.
+        /// The node's current term.
         term: u64 = Term,
-        /// The leader that it knows; 0 for none.
+        /// The leader that the node knows of. Absent (0 in Rust) if it knows of none.
         leader: NodeId = MaybePeer("lead"),
-        /// The candidate that it voted for last; 0 for none.
+        /// The candidate that the node most recently voted for. Absent (0 in Rust) if it has not
+        /// voted.
         vote: NodeId = MaybePeer,
-        /// The term of that vote.
+        /// The term in which the node cast its most recent vote.
         vote_term: u64 = NonZero,
-        /// Its commit index.
+        /// The node's commit index.
         commit: u64 = Number,
-        /// The index up to which its state machine has applied the log.
+        /// The index of the last entry applied to the state machine.
         applied: u64 = Number,
-        /// The first index of its log.
+        /// The index of the first log entry.
         first_index: u64 = Number("first"),
-        /// The last index of its log.
+        /// The index of the last log entry.
         last_index: u64 = Number("last"),
-        /// The index at which each term begins in its log. The first pair may be the entry before the
-        /// log.
+        /// The terms in the log, run-length encoded as (first index, term) pairs. The first pair
+        /// may describe the entry just before the start of the log.
         terms: Vec<(u64, u64)> = LogTerms,
-        /// The index up to which its log is durable.
+        /// The index of the last durable log entry.
         synced: u64 = Number,
-        /// The last index of its snapshot; 0 without one.
+        /// The last index included in the node's snapshot, or 0 if it has none.
         snapshot_index: u64 = NonZero("snap"),
-        /// The voters of its configuration.
+        /// The voters in the node's current configuration.
         voters: NodeSet = SomeNodes,
-        /// The voters of the configuration being left; empty unless joint.
+        /// The outgoing voters. Empty unless the configuration is joint.
         outgoing: NodeSet = SomeNodes,
-        /// The learners of its configuration.
+        /// The learners in the node's current configuration.
         learners: NodeSet = SomeNodes,
-        /// The last answer of its disk, if that was an error.
+        /// The error from the most recent disk operation, if that operation failed.
         disk_error: Option<DiskError> = MaybeName("err"),
-        /// Whether it is reading its log from the disk.
+        /// Whether the node is replaying its log from disk.
         recovering: bool = IfTrue,
     }
 }
 
-/// The state of all nodes, and the faults that are on.
+/// The state of every node and the set of active faults, at one point in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateTable {
     nodes: BTreeMap<NodeId, NodeState>,
@@ -73,17 +76,17 @@ pub struct StateTable {
 }
 
 impl StateTable {
-    /// The table before the first event.
+    /// Creates an empty table, which represents the state before the first event.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds the next event.
+    /// Updates the table with the next event of the run.
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
             Kind::Start { node, incarnation } => {
-                // Only what is on the disk survives a restart, and recovery reports it again.
+                // A restart discards all volatile state. Recovery reports the durable state again.
                 let state =
                     NodeState { up: true, incarnation: *incarnation, ..NodeState::default() };
                 self.nodes.insert(*node, state);
@@ -118,39 +121,40 @@ impl StateTable {
         state.leader = 0;
     }
 
-    /// The state of a node; `None` if it has never started.
+    /// Returns the state of `node`, or `None` if it has never started.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<&NodeState> {
         self.nodes.get(&node)
     }
 
-    /// The states of all nodes.
+    /// Returns the state of every node that has started, in order of node ID.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeState)> {
         self.nodes.iter().map(|(id, state)| (*id, state))
     }
 
-    /// The faults that are on, each with its kind.
+    /// Returns the ID, kind and details of each active fault.
     pub fn faults(&self) -> impl Iterator<Item = (FaultId, &Word, &FaultDetail)> {
         self.faults.iter().map(|(id, (name, detail))| (*id, name, detail))
     }
 
-    /// Sets the state of a node, as a checkpoint has it.
+    /// Replaces the state of `node`, for restoring from a checkpoint.
     pub fn set_node(&mut self, node: NodeId, state: NodeState) {
         self.nodes.insert(node, state);
     }
 
-    /// Adds a fault that is on, as a checkpoint has it.
+    /// Marks a fault as active, for restoring from a checkpoint.
     pub fn set_fault(&mut self, fault: FaultId, name: Word, detail: FaultDetail) {
         self.faults.insert(fault, (name, detail));
     }
 
-    /// The groups of the last partition, if it separates groups.
+    /// Returns the node groups of the active partition with the highest fault ID. The result is
+    /// empty if there is no partition or it isn't defined by groups.
     fn groups(&self) -> &[NodeSet] {
         let partition = self.faults.values().rev().find(|(name, _)| name == fault::PARTITION);
         partition.map_or(&[], |(_, detail)| &detail.groups)
     }
 
-    /// The table under a line with the time, and the faults that are in force below it.
+    /// Formats the table as text: the time `at`, then one row per node, then the active faults.
     #[must_use]
     pub fn render(&self, at: Nanos) -> String {
         let groups = self.groups();
@@ -173,7 +177,7 @@ impl StateTable {
 }
 
 impl NodeState {
-    /// The last index of its log, and the term of that entry.
+    /// Returns the index and term of the last log entry.
     #[must_use]
     pub fn last(&self) -> (u64, u64) {
         (self.last_index, self.terms.last().map_or(0, |(_, term)| *term))
@@ -235,14 +239,15 @@ impl NodeState {
         }
     }
 
-    /// Makes the log empty; `term` is that of the entry before it.
+    /// Resets the log to be empty and start at `first_index`. `term` is the term of the preceding
+    /// entry.
     fn begin_log(&mut self, first_index: u64, term: u64) {
         let before = first_index.saturating_sub(1);
         (self.first_index, self.last_index) = (first_index, before);
         self.terms = vec![(before, term)];
     }
 
-    /// Removes the entries from an index on.
+    /// Removes all entries at or after index `from`.
     fn cut_log(&mut self, from: u64) {
         self.terms.retain(|(index, _)| *index < from);
         self.last_index = from.saturating_sub(1);
@@ -267,7 +272,7 @@ impl NodeState {
     }
 }
 
-/// Rows as text, each column as wide as its widest cell, without spaces at the ends of lines.
+/// Formats `rows` as left-aligned columns, without trailing whitespace.
 fn columns<const N: usize>(rows: &[[String; N]]) -> String {
     let mut widths = [0; N];
     for row in rows {

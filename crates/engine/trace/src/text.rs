@@ -1,4 +1,7 @@
-//! How does a person read one event? As one line, the same in tests, in terminals and in reports.
+//! Human-readable formatting of events and times, shared by the CLI, reports and tests.
+//!
+//! Text terms in a [`Query`](crate::Query) match against [`event_line`], and scenarios use such
+//! filters as fault triggers. Rewording an event can therefore change when a fault fires.
 
 use std::fmt::Write as _;
 
@@ -11,7 +14,8 @@ use crate::form::verb;
 use crate::id::FaultId;
 pub use crate::time::{exact_time, time};
 
-/// Bytes: as they are if they are printable, else `0x` and hex digits.
+/// Formats a key or value: as text if it is printable UTF-8, and otherwise as `0x` followed by hex
+/// digits.
 #[must_use]
 pub fn bytes(bytes: &[u8]) -> String {
     let printable = |text: &&str| !text.is_empty() && !text.chars().any(char::is_control);
@@ -25,13 +29,15 @@ pub fn bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// One event as one line: time, subject, what happened.
+/// Formats an event as a single line with its time, [`actor`] and [description](describe).
 #[must_use]
 pub fn event_line(event: &Event) -> String {
     format!("{} {:<3} {}", exact_time(event.at), who(&event.kind), what(&event.kind))
 }
 
-/// The subject of an event: a node, a message, a client, or `--` for the cluster.
+/// Returns a short label for the node, message or client that an event belongs to.
+///
+/// The label is `--` for cluster-wide events and `!!` for violations.
 #[must_use]
 pub fn who(kind: &Kind) -> String {
     match (kind, kind.about()) {
@@ -46,7 +52,7 @@ pub fn who(kind: &Kind) -> String {
     }
 }
 
-/// What happened, without time and subject.
+/// Describes an event, without its time and actor.
 #[must_use]
 pub fn what(kind: &Kind) -> String {
     match kind {
@@ -202,13 +208,14 @@ fn summary(s: &Summary) -> String {
     text
 }
 
-/// `put x 7`.
+/// Formats an operation and its arguments, for example as `put x 7`.
 #[must_use]
 pub fn operation(op: &Op) -> String {
     op.words(bytes)
 }
 
-/// `ok -> 3 (lease)`, `fail: not-leader`, `unknown: timeout`.
+/// Formats the outcome of an operation, for example as `ok -> 3 (lease)`, `fail: not-leader` or
+/// `unknown: timeout`.
 #[must_use]
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {

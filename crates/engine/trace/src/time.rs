@@ -1,10 +1,10 @@
-//! How does a person read a time?
+//! Formatting of times.
 
 use squall_system::Nanos;
 
 const SECOND: Nanos = 1_000_000_000;
 
-/// A time to be compared: `1.303029958s`, without trailing zeros.
+/// Formats a time in seconds at full precision, without trailing zeros: `1.303029958s`, `0.5s`.
 #[must_use]
 pub fn exact_time(nanos: Nanos) -> String {
     let (whole, rest) = (nanos / SECOND, nanos % SECOND);
@@ -15,7 +15,7 @@ pub fn exact_time(nanos: Nanos) -> String {
     format!("{whole}.{}s", digits.trim_end_matches('0'))
 }
 
-/// A time to be looked at: `1.303s`, cut to the millisecond.
+/// Formats a time in seconds, truncated to milliseconds: `1.303s`.
 #[must_use]
 pub fn time(nanos: Nanos) -> String {
     format!("{}.{:03}s", nanos / SECOND, nanos % SECOND / 1_000_000)

@@ -1,5 +1,7 @@
-//! What may a line of a trace contain? A JSON Schema, for programs in other languages.
-//! It names what every line of this version has; readers must allow more.
+//! The JSON Schema of trace files, for tools written in other languages.
+//!
+//! The schema describes the current format version. Later minor versions may add fields and event
+//! kinds, so readers should ignore those that they don't know.
 
 use serde_json::{Map, Value, json};
 use squall_system::{MessageKind, ReadPath};
@@ -10,7 +12,8 @@ use crate::form::{FieldSchema, field};
 use crate::header::TRACE_VERSION;
 use crate::line::{KindSchema, KindTable as _};
 
-/// The schema of a line: of the header, of an event, of a checkpoint, or of the footer.
+/// Returns the JSON Schema for one line of a trace: the header, an event, a checkpoint or the
+/// footer.
 #[must_use]
 pub fn trace_schema() -> Value {
     let mut lines = vec![json!({"$ref": "#/$defs/header"})];
@@ -24,7 +27,7 @@ pub fn trace_schema() -> Value {
     })
 }
 
-/// The line of a kind of event.
+/// Returns the schema for an event kind, including the fields that all events share.
 fn event(kind: KindSchema) -> Value {
     let common = vec![
         field("seq", "number", "The event's place in the total order of the run, from 0."),
@@ -56,7 +59,7 @@ fn object(fields: Vec<FieldSchema>) -> Value {
     json!({"type": "object", "properties": properties, "required": required})
 }
 
-/// A doc comment without its links.
+/// Converts a doc comment to a schema description by removing its intra-doc link brackets.
 fn plain(about: &str) -> Value {
     about.trim().replace("[`", "`").replace("`]", "`").into()
 }

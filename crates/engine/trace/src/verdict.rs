@@ -1,20 +1,21 @@
-//! How a run ended.
+//! The result of checking a run.
 
 use squall_history::Violation;
 
-/// How a run was judged.
+/// The overall result of checking a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every check had something to judge and found nothing.
+    /// No check found a violation.
     Pass,
-    /// Promises were broken. The first violation gives the failure its signature.
+    /// At least one check failed. The first violation determines the signature of the failure.
     Fail(Vec<Violation>),
-    /// There is no judgement: a budget was spent, or there was nothing to judge. The text says which.
+    /// The run is inconclusive, for example because a limit was reached or there was nothing to
+    /// check. The string gives the reason.
     Unknown(String),
 }
 
 impl Verdict {
-    /// `pass`, `fail` or `unknown`.
+    /// Returns `"pass"`, `"fail"` or `"unknown"`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -24,7 +25,7 @@ impl Verdict {
         }
     }
 
-    /// The signature of a failure.
+    /// Returns the signature of the first violation, or `None` if the run didn't fail.
     #[must_use]
     pub fn signature(&self) -> Option<String> {
         match self {

@@ -1,9 +1,8 @@
-//! How is a trace written to a file? Header, events with checkpoints between them, footer: line by
-//! line.
+//! Writing trace files.
 //!
-//! * After every [`MARK_EVERY`] events, [checkpoints](crate::checkpoint) repeat the hash of the run,
-//!   so that damage has a place, and the state of the cluster, so that a reader can start there.
-//! * Only a file with a footer is whole.
+//! A trace consists of a header, the events and a footer, each on its own line. A trace without a
+//! footer is truncated. After every [`CHECKPOINT_INTERVAL`] events, the writer inserts
+//! [checkpoints](crate::checkpoint) with the run hash and the cluster state.
 
 use std::io::{self, Write};
 
@@ -15,18 +14,16 @@ use crate::header::Header;
 use crate::line::write_line;
 use crate::state::StateTable;
 
-/// How many events are between two marks.
+/// The number of events between two groups of checkpoints.
 pub const MARK_EVERY: u64 = 1000;
 
-/// Bytes that are collected before they are written.
+/// The writer flushes once it has buffered this many bytes.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// Writes a trace.
+/// A buffered writer for trace files.
 ///
-/// # Invariants
-///
-/// * A line is written whole or, if the process ends before, not at all or cut: never mixed.
-/// * What is written depends on header, events and footer alone.
+/// The output depends only on the header, events and footer that are passed in. Call
+/// [`finish`](Self::finish) to complete the trace; dropping the writer discards any buffered lines.
 pub struct Writer<W: Write> {
     out: W,
     buffer: String,
@@ -36,11 +33,11 @@ pub struct Writer<W: Write> {
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins a trace.
+    /// Creates a writer and buffers the header.
     ///
     /// # Errors
     ///
-    /// What `out` errs with.
+    /// Currently never fails, because nothing is written to `out` until the first flush.
     pub fn new(out: W, header: &Header) -> io::Result<Self> {
         let mut writer = Writer {
             out,
@@ -54,11 +51,11 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// Writes the next event.
+    /// Writes the next event, followed by checkpoints if they are due.
     ///
     /// # Errors
     ///
-    /// What the file errs with.
+    /// Returns any I/O error from the underlying writer.
     pub fn event(&mut self, event: &Event) -> io::Result<()> {
         self.hash.event(event);
         self.state.observe(event);
@@ -75,38 +72,38 @@ impl<W: Write> Writer<W> {
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// How many events were written.
+    /// Returns the number of events written so far.
     #[must_use]
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// The hash of the events written so far.
+    /// Returns the run hash of the events written so far.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash.value()
     }
 
-    /// Writes everything so far to the file.
+    /// Writes all buffered lines to the underlying writer and flushes it.
     ///
     /// # Errors
     ///
-    /// What the file errs with.
+    /// Returns any I/O error from the underlying writer.
     pub fn flush(&mut self) -> io::Result<()> {
         self.out.write_all(self.buffer.as_bytes())?;
         self.buffer.clear();
         self.out.flush()
     }
 
-    /// Ends the trace and returns the file.
+    /// Writes the footer, flushes, and returns the underlying writer.
     ///
     /// # Errors
     ///
-    /// What the file errs with.
+    /// Returns any I/O error from the underlying writer.
     ///
     /// # Panics
     ///
-    /// If the footer has the count or the hash of other events.
+    /// Panics if the event count or hash in `footer` doesn't match the events that were written.
     pub fn finish(mut self, footer: &Footer) -> io::Result<W> {
         assert_eq!(footer.events, self.events, "the footer counts other events than were written");
         assert_eq!(footer.hash, self.hash(), "the footer has the hash of another run");
@@ -117,12 +114,14 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// A compressed file for [`Writer`] (`.jsonl.zst`). When the writer returns it, call its own
-/// `finish`.
+/// Wraps `out` in a zstd encoder, for writing a `.jsonl.zst` trace.
+///
+/// After [`TraceWriter::finish`] returns the encoder, call the encoder's own `finish` method to
+/// complete the file.
 ///
 /// # Errors
 ///
-/// What the compressor errs with.
+/// Returns an error if the encoder cannot be initialized.
 pub fn compressed<W: Write>(out: W) -> io::Result<zstd::Encoder<'static, W>> {
     let mut encoder = zstd::Encoder::new(out, 3)?;
     encoder.include_checksum(true)?;

@@ -1,4 +1,4 @@
-//! What notes and events feed.
+//! Tests for tracking exercised checks.
 
 use squall_history::{OpId, Operation};
 use squall_system::{Op, Output};

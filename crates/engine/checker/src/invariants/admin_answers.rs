@@ -1,17 +1,15 @@
-//! What a cluster answers to an administrator is true (*Raft §6; thesis §3.10, §4.3*).
+//! Admin operations that report success have really taken effect (Raft §6; thesis §3.10, §4.3).
 //!
-//! * A change of members that is called done was in force, and no longer as a joint
-//!   configuration, at some time between the question and the answer. It may have been so before:
-//!   then there was nothing to do. An earlier attempt, or another client, may have made it.
-//! * A transfer of leadership that is called done made its target a leader, in a term after that
-//!   of the leader that was asked; or the target led already. The same is asked when the node that
-//!   began the transfer reports its end.
+//! * If a membership change succeeds, then at some point between the request and the response a
+//!   non-joint configuration that includes the change was in effect. It doesn't matter who made the
+//!   change, or whether it was already in effect when the request was sent.
+//! * If a leadership transfer succeeds, then the target either was already leader or became leader
+//!   in a term later than the one in which the transfer began. The same is required when a node
+//!   reports that a transfer it started has completed.
 //!
-//! Only what was answered as done is judged, and a system that reports neither configurations
-//! nor leaders cannot be.
-//!
-//! Not done here: that the change lasts, which no node promised, and that it was made as it was
-//! asked for, which [`super::config_safety`] judges where it matters.
+//! Failed operations aren't checked, and neither is a system that doesn't report configurations or
+//! leaders. A later change may undo a successful one. [`super::config_safety`] checks that the
+//! individual steps were safe.
 
 use squall_history::OpId;
 use squall_system::{Admin, ConfChange, NodeId, Note, Role};
@@ -22,69 +20,69 @@ use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// a change or transfer called done was made (thesis, 3.10 and 4.3)
+    /// successful membership changes and transfers took effect (thesis §3.10, §4.3)
     "admin-answers" needs AdminDone {
-        /// a transfer was called done, and the leadership had not moved
+        /// a leadership transfer reported success, but the target did not become leader
         NotMoved = "not-moved",
-        /// a change was called done, and the members had not changed
+        /// a membership change reported success, but it never took effect
         NotInForce = "not-in-force",
-        /// a change was called done, and the configuration was still joint
+        /// a membership change reported success while the configuration was still joint
         StillJoint = "still-joint",
     }
 }
 
-/// A question that waits for its answer.
+/// An admin operation that has not completed yet.
 #[derive(Debug)]
 struct AdminRequest {
     id: OpId,
-    /// The event that asked.
+    /// The sequence number of the invocation.
     seq: u64,
     wish: Goal,
 }
 
-/// What is asked for, and how far it has come.
+/// The requested outcome of an admin operation, and the progress observed so far.
 #[derive(Debug)]
 enum Goal {
     Change {
         changes: Vec<ConfChange>,
-        /// The highest index that had made a configuration by then: a report of it, or of
-        /// an older one, is not new.
+        /// The index of the latest configuration at the time of the request. Reports of this or an
+        /// older configuration don't count as progress.
         base: u64,
-        /// Whether it was in force.
+        /// Whether a configuration that includes the changes has been in effect.
         met: bool,
-        /// The node that entered a joint configuration last, and the event.
+        /// The most recent report of a joint configuration, as a node and a sequence number.
         joint: Option<(NodeId, u64)>,
     },
     Transfer {
         to: NodeId,
-        /// The lowest term in which such a transfer began.
+        /// The earliest term in which a node started a transfer to this target.
         term: Option<u64>,
-        /// Whether the target led when asked, or became a leader later.
+        /// Whether the target was leader at the time of the request, or has become leader since.
         led: bool,
     },
 }
 
-/// Remembers open requests, leaders, and transfers under way.
+/// Tracks pending admin operations, leaders and transfers in progress.
 #[derive(Debug, Default)]
 pub(crate) struct AdminAnswers {
-    /// Few at any time.
+    /// The pending operations. There are few enough for a linear search.
     open: Vec<AdminRequest>,
-    /// The highest term that each node led.
+    /// The highest term in which each node was leader.
     led: PerNode<u64>,
-    /// The term of the transfer that each node began, and the event that reported it.
+    /// The term and sequence number of each node's transfer in progress.
     begun: PerNode<Option<(u64, u64)>>,
-    /// Whether any node ever reported a configuration, and a leader.
+    /// Whether any node has ever reported a configuration. The next field is the same for leaders.
     tells_configuration: bool,
     tells_leader: bool,
 }
 
 impl AdminAnswers {
-    /// A node starts: it knows of no transfer.
+    /// Forgets the node's transfer in progress when it restarts.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.begun[node] = None;
     }
 
-    /// Something is asked for, while `configuration` is the newest.
+    /// Records the invocation of an admin operation. `configuration` is the latest committed one.
     pub(crate) fn asked(
         &mut self,
         (seq, id): (u64, OpId),
@@ -108,7 +106,7 @@ impl AdminAnswers {
         self.open.push(AdminRequest { id, seq, wish });
     }
 
-    /// That is over; `done` if it is answered as done.
+    /// Records the completion of an admin operation, and checks it if it succeeded.
     pub(crate) fn answered(&mut self, seq: u64, id: OpId, done: bool, findings: &mut Findings) {
         let Some(place) = self.open.iter().position(|open| open.id == id) else { return };
         let open = self.open.swap_remove(place);
@@ -132,7 +130,7 @@ impl AdminAnswers {
         }
     }
 
-    /// Takes in a note; `replica` already has.
+    /// Processes a Raft event, which `replica` must already reflect.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,
@@ -190,7 +188,7 @@ impl AdminAnswers {
         }
     }
 
-    /// A node says that the transfer it began has moved the leadership.
+    /// Checks a node's claim that the transfer it started has completed.
     fn moved(
         &self,
         event: NodeNote<'_>,
@@ -233,7 +231,7 @@ fn change_not_made(
     }
 }
 
-/// The highest term that a node led, in words.
+/// Describes the last term in which `node` was leader, for a violation message.
 fn led(node: NodeId, term: u64) -> String {
     if term == 0 {
         format!("n{node} never led")
@@ -242,7 +240,7 @@ fn led(node: NodeId, term: u64) -> String {
     }
 }
 
-/// Whether a configuration is what `changes` lead to, and on the way to nowhere else.
+/// Returns `true` if `configuration` is not joint and reflects all of `changes`.
 fn meets(configuration: &Configuration, changes: &[ConfChange]) -> bool {
     let Configuration { voters, outgoing, learners, .. } = configuration;
     outgoing.is_empty()

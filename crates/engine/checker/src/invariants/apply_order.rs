@@ -1,5 +1,5 @@
-//! Committed entries are applied in the order of the log, each once and none left out, and no
-//! entry is applied before it is committed (*Raft §5.3; figure 2: lastApplied*).
+//! Each node applies entries in log order, exactly once per incarnation, and only after they are
+//! committed (Raft §5.3; `lastApplied` in figure 2).
 
 use squall_system::Note;
 
@@ -7,18 +7,18 @@ use crate::findings::{Findings, NodeNote};
 use crate::replica::Replica;
 
 invariant! {
-    /// entries are applied once committed, in order, none left out (section 5.3)
+    /// entries are applied in order, without gaps, and only once committed (Raft §5.3)
     "apply-order" needs Apply {
-        /// a node applied an entry a second time
+        /// a node applied the same index twice
         Again = "again",
-        /// a node applied an entry and had left out one before it
+        /// a node skipped an index when applying entries
         Gap = "gap",
-        /// a node applied an entry that it did not know to be committed
+        /// a node applied an entry beyond its commit index
         Uncommitted = "uncommitted",
     }
 }
 
-/// Checks a note against `replica` as it was before.
+/// Checks an apply event against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
     let Note::Apply { index, .. } = *event.note else { return };
     let (node, last) = (event.node, replica.applied);
@@ -35,7 +35,7 @@ pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Fin
     } else if index > last + 1 {
         report(Kind::Gap, since.applied, format!("n{node} applied index {index} after {last}"));
     }
-    // A system that reports no commits cannot be judged by them.
+    // Skip this check for systems that don't report their commit index.
     if replica.tells_commit && index > replica.commit {
         let commit = replica.commit;
         report(

@@ -1,5 +1,5 @@
-//! A node's commit index never falls while it runs, and what it holds committed never leaves its
-//! log, where it was when the node called it committed (*Raft figure 2: volatile state; §5.3*).
+//! Within an incarnation, a node's commit index never decreases and never exceeds its last log
+//! index, and the node never truncates a committed entry (Raft §5.3, figure 2).
 
 use squall_system::{NodeId, Note};
 
@@ -8,31 +8,33 @@ use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// no commit index goes back or beyond the log, nothing committed is truncated
+    /// a commit index never decreases, and committed entries stay in the log (Raft §5.3)
     "commit-monotonic" needs Commit {
-        /// the commit index of a node fell
+        /// a node's commit index decreased without a restart
         WentBack = "went-back",
-        /// the commit index of a node is higher than its last entry
+        /// a node's commit index exceeded its last log index
         BeyondLog = "beyond-log",
-        /// a node removed an entry that it knew as committed
+        /// a node truncated an entry that it knew to be committed
         TruncatedCommitted = "truncated-committed",
     }
 }
 
-/// Remembers the commit index of each node.
+/// Tracks the commit index of each node.
 #[derive(Debug, Default)]
 pub(crate) struct CommitMonotonic {
-    /// The commit index in this life, and the event that reported it.
+    /// The commit index in the current incarnation, and the sequence number of the event that
+    /// reported it.
     commit: PerNode<(u64, u64)>,
 }
 
 impl CommitMonotonic {
-    /// A node starts: its commit index is what it recovers.
+    /// Resets the commit index of a restarting node. It may legitimately recover a lower one.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.commit[node] = (0, 0);
     }
 
-    /// A node has reported all that it recovered; `replica` is as it was before it went on.
+    /// Checks the recovered commit index against the recovered log. `event` is the first event
+    /// after recovery, and `replica` doesn't reflect it yet.
     pub(crate) fn recovered(
         &self,
         event: NodeNote<'_>,
@@ -44,7 +46,7 @@ impl CommitMonotonic {
         beyond_log("recovered", commit, &proof, replica, findings);
     }
 
-    /// Takes in a note; `replica` already has.
+    /// Checks an event that changes the commit index or truncates the log.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,
@@ -80,7 +82,8 @@ impl CommitMonotonic {
     }
 }
 
-/// What is committed must be in the log, of a node that reports its log.
+/// Reports a violation if `commit` is past the end of the node's log. Does nothing for a node that
+/// has never reported an entry.
 fn beyond_log(
     how: &str,
     commit: u64,

@@ -1,15 +1,15 @@
-//! What is called committed is durable on a majority of the voters and, while the configuration
-//! is joint, on one of the voters being left (*Raft §5.3, §5.4; thesis §4.3*).
+//! An entry is committed only once it is durable on a quorum (Raft §5.3, §5.4; thesis §4.3).
 //!
-//! * The first node to call an index committed is judged, and by the configuration that it is in:
-//!   it is the leader, since every other node learns of a commit from it. A commit that a node
-//!   finds on its disk was not reported because the node ended before it could; it is not judged,
-//!   as far as the log reaches that was found with it.
-//! * A node that ended holds what it had made durable.
-//! * A leader counts only for entries of its own term; those before them are committed with them
-//!   (*Raft §5.4.2, figure 8*).
+//! Only the first node to report an index as committed is checked, using that node's configuration.
+//! In a correct system this node is the leader, because all others learn about commits from it. A
+//! node that has crashed still counts toward the quorum for the entries that it persisted.
 //!
-//! Not done here: commits of a system that never reports what is durable.
+//! A leader may commit by counting replicas only if the entry is from its own term. Entries from
+//! earlier terms are committed indirectly (Raft §5.4.2, figure 8).
+//!
+//! Two cases aren't checked. One is a commit index that a node recovers from disk (up to the end of
+//! its recovered log), because the node may have crashed before it could report the commit. The
+//! other is a node that never reports its persisted state.
 
 use squall_system::{NodeId, NodeSet, Note, Role};
 
@@ -18,24 +18,24 @@ use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// what is called committed is durable on a majority (section 5.3)
+    /// an entry is committed only once it is durable on a quorum (Raft §5.3)
     "commit-quorum" needs Commit, Append, Durable, Members {
-        /// an entry was committed that no majority had made durable
+        /// an entry was committed before a quorum had persisted it
         NotDurable = "not-durable",
-        /// a leader counted replicas to commit an entry of another term
+        /// a leader committed an entry from an earlier term by counting replicas
         EarlierTerm = "earlier-term",
     }
 }
 
-/// Remembers how far commits were judged.
+/// Tracks the highest commit that has been checked.
 #[derive(Debug, Default)]
 pub(crate) struct CommitQuorum {
-    /// The highest index that any node called committed.
+    /// The highest index that any node has reported as committed.
     committed: u64,
 }
 
 impl CommitQuorum {
-    /// Takes in a note; its replica already has.
+    /// Checks a Raft event, which the node's replica must already reflect.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,

@@ -1,19 +1,18 @@
-//! Configuration safety: neighbouring configurations cannot decide apart, and a node that
-//! decides has a majority of each half of its configuration (*Raft §6; thesis §4.1-4.3*).
+//! Membership changes never allow two disjoint quorums (Raft §6; thesis §4.1-4.3).
 //!
-//! * One index makes one configuration, on every node.
-//! * A step adds or removes one voter; or it enters a joint configuration, which is left to the
-//!   voters that it was entered for.
-//! * A leader appends a change only when the one before is committed: one at a time.
-//! * A leader has votes from a majority of the voters and, while joint, of the voters being
-//!   left. Of commits the same is asked in [`super::commit_quorum`].
+//! * All nodes agree on the configuration at each index.
+//! * Each change adds or removes at most one voter, enters a joint configuration from the current
+//!   voters, or leaves a joint configuration for its incoming voters.
+//! * A leader appends a change only after the previous one is committed.
+//! * A leader is elected by a majority of the voters and, in a joint configuration, a majority of
+//!   the outgoing voters. [`super::commit_quorum`] checks the same for commits.
 //!
-//! A system may use a configuration when it is appended, as the paper does, or when it is
-//! applied, as the `raft` crate does; what it notes is what it uses.
+//! A system may adopt a configuration when the entry is appended, as the paper does, or when it is
+//! applied, as the `raft` crate does. The check uses whichever configuration the node reports.
 //!
-//! Not done here: the rule that a leader must have committed an entry of its own term before it
-//! appends a change (the correction of thesis §4.1). Only systems that use a configuration
-//! when it is appended need it.
+//! This module doesn't check that a leader commits an entry from its own term before appending a
+//! change (the 2015 correction to thesis §4.1). That rule is needed only by systems that adopt
+//! configurations on append.
 
 use std::collections::BTreeMap;
 
@@ -24,44 +23,44 @@ use crate::findings::{Findings, NodeNote};
 use crate::replica::Replica;
 
 invariant! {
-    /// one change of members at a time, and a majority of each half elects (thesis, chapter 4)
+    /// membership changes happen one at a time and keep quorums overlapping (thesis §4)
     "config-safety" needs Change {
-        /// two nodes hold different members as of the same index
+        /// two nodes have different configurations at the same index
         Diverged = "diverged",
-        /// a node went back to an earlier configuration
+        /// a new configuration appeared at a lower index than the latest one
         OutOfOrder = "out-of-order",
-        /// one change replaced more than one voter
+        /// a change added or removed more than one voter without joint consensus
         Jumped = "jumped",
-        /// a joint change began at other members than there were
+        /// a joint configuration's outgoing voters differ from the previous voters
         JointFromElsewhere = "joint-from-elsewhere",
-        /// a joint change ended at other members than it began with
+        /// the voters after a joint configuration differ from its incoming voters
         LeftToElsewhere = "left-to-elsewhere",
-        /// a joint change began during another one
+        /// a joint configuration directly followed another joint configuration
         JointFromJoint = "joint-from-joint",
-        /// a change was appended while another one was not yet committed
+        /// a leader appended a membership change before the previous one was committed
         TwoAtOnce = "two-at-once",
-        /// a node led without a majority of votes of each half
+        /// a node became leader without votes from a quorum of its configuration
         ElectedWithoutQuorum = "elected-without-quorum",
     }
 }
 
-/// Remembers every configuration, and every vote.
+/// Tracks every committed configuration and every vote.
 #[derive(Debug, Default)]
 pub(crate) struct ConfigSafety {
-    /// Every configuration that was in force, by its index, with the node that reported it first
-    /// and the event; the founding one needs no report.
+    /// Each committed configuration by index, with the node and sequence number of its first
+    /// report. The initial configuration is known even if no node reports it.
     known: BTreeMap<u64, (Configuration, Option<(NodeId, u64)>)>,
-    /// The votes for a candidate in a term: the nodes and the events.
+    /// The votes for each `(term, candidate)`, as `(voter, sequence number)` pairs.
     votes: BTreeMap<(u64, NodeId), Vec<(NodeId, u64)>>,
 }
 
 impl ConfigSafety {
-    /// Knows the founding configuration.
+    /// Creates the check with the cluster's initial configuration.
     pub(crate) fn new(founding: Configuration) -> Self {
         ConfigSafety { known: [(founding.index, (founding, None))].into(), votes: BTreeMap::new() }
     }
 
-    /// Takes in a note; `replica` already has.
+    /// Checks a Raft event, which `replica` must already reflect.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,
@@ -86,7 +85,8 @@ impl ConfigSafety {
         }
     }
 
-    /// A node is in a configuration.
+    /// Checks a committed configuration against the one known for its index or, if it is new,
+    /// against its predecessor.
     fn entered(&mut self, event: NodeNote<'_>, new: Configuration, findings: &mut Findings) {
         let new_event = (event.node, event.seq);
         if let Some((old, first)) = self.known.get_mut(&new.index) {
@@ -115,12 +115,12 @@ impl ConfigSafety {
         self.known.insert(new.index, (new, Some(new_event)));
     }
 
-    /// A node leads. Checks the votes that elected it.
+    /// Checks that a new leader received votes from a quorum.
     fn elected(&self, event: NodeNote<'_>, term: u64, replica: &Replica, findings: &mut Findings) {
         let Some(configuration) = &replica.configuration else { return };
         let given = self.votes.get(&(term, event.node)).map_or(&[][..], Vec::as_slice);
         let votes: NodeSet = given.iter().map(|(node, _)| *node).collect();
-        // A system that reports no votes at all cannot be judged by them.
+        // Skip this check for systems that don't report votes.
         if !self.votes.is_empty() && !configuration.has_quorum(votes) {
             let message = format!(
                 "n{} leads term {term} by the votes of {votes} in {configuration}",
@@ -132,7 +132,7 @@ impl ConfigSafety {
     }
 }
 
-/// A change joins a log: a leader's own must be the only one under way.
+/// Checks that a leader appending a membership change has no earlier uncommitted one in its log.
 fn one_at_a_time(
     event: NodeNote<'_>,
     (index, leads): (u64, bool),
@@ -149,7 +149,7 @@ fn one_at_a_time(
     findings.report(Kind::TwoAtOnce, &proof, message);
 }
 
-/// What is wrong with a step between two configurations, if anything.
+/// Returns the kind of violation if going directly from `old` to `new` is unsafe.
 fn misstep(old: &Configuration, new: &Configuration) -> Option<Kind> {
     let differ = old.voters.difference(new.voters).union(new.voters.difference(old.voters));
     match (old.outgoing.is_empty(), new.outgoing.is_empty()) {

@@ -1,4 +1,4 @@
-//! Convergence: when the faults are over, nodes that applied the same entries hold the same state.
+//! After all faults are healed, nodes that have applied the same index have the same state.
 
 use squall_system::NodeSet;
 
@@ -7,14 +7,15 @@ use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// once all is healed, all replicas hold the same
+    /// all replicas reach the same state after faults are healed
     "convergence" needs Apply, End {
-        /// after healing, two replicas hold different states
+        /// two replicas had different states at the same index after healing
         Diverged = "diverged",
     }
 }
 
-/// Compares the members that run, at the event `seq`.
+/// Compares the state digests of all running members. `seq` is the event that triggers the
+/// comparison.
 pub(crate) fn compare(
     seq: u64,
     members: NodeSet,

@@ -1,8 +1,13 @@
-//! What was acknowledged is on the disks of a quorum at the end, read from them alone, with the
-//! power cut (*Raft §5.4, figure 2: updated on stable storage before responding*).
+//! Every acknowledged write is on the disks of a quorum at the end of the run (Raft §5.4, figure
+//! 2).
 //!
-//! Not done here: writes acknowledged without a log index. Whether those were kept is for the
-//! final reads to show, and for linearizability to judge.
+//! The run ends with a simulated power failure, after which each node's state is recovered from its
+//! disk alone. For each acknowledged write, this check looks up the entry that was committed at the
+//! write's index. A disk holds that entry if its log has the same term and digest at the index, or
+//! if it has a snapshot with the expected digest that covers the index.
+//!
+//! Writes that were acknowledged without a log index are left to [`super::lost_writes`] and the
+//! linearizability check.
 
 use std::collections::BTreeMap;
 
@@ -16,58 +21,62 @@ use crate::findings::Findings;
 use crate::states::States;
 
 invariant! {
-    /// what was acknowledged is on the disks at the end
+    /// acknowledged writes survive a power failure at the end of the run
     "durability" needs Write, End {
-        /// an acknowledged write is not on a majority's disks at the end
+        /// an acknowledged write is missing at the end of the run
         AckedWriteLost = "acked-write-lost",
-        /// a write was acknowledged that was never committed
+        /// a write was acknowledged at an index that was never committed
         AckedNotCommitted = "acked-not-committed",
-        /// an acknowledged write cannot be read from the disks at the end
+        /// an acknowledged write is on a quorum only if unrecoverable disks are counted
         Unreadable = "unreadable",
     }
 }
 
-/// How many of the lost operations a violation names.
+/// The maximum number of lost operations that a violation lists.
 const OPS_MAX: usize = 8;
 
-/// What the disks hold.
+/// Collects the state recovered from each disk.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     disks: BTreeMap<NodeId, (u64, Autopsy)>,
-    /// The event at which all had converged after the storm, before clients wrote once more. What
-    /// was committed only then is not what was acknowledged before.
+    /// The sequence number at which the cluster had converged after the fault phase, before the
+    /// final writes. An index that is first committed after this point can't hold a write that was
+    /// acknowledged before it.
     settled: Option<u64>,
-    /// The highest index of an acknowledged write that the history has dropped.
+    /// The highest index of any acknowledged write that was pruned from the history.
     folded_writes: u64,
-    /// No committed entry after this index was dropped.
+    /// The highest index whose committed entry may have been pruned.
     folded_log: u64,
 }
 
 impl Durability {
-    /// Takes in what was read from a disk.
+    /// Records the state recovered from a node's disk.
     pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &Autopsy) {
         self.disks.insert(node, (seq, found.clone()));
     }
 
-    /// All nodes have converged.
+    /// Records the event at which the cluster has converged.
     pub(crate) fn settled(&mut self, seq: u64) {
         self.settled = Some(seq);
     }
 
-    /// The history drops these operations.
+    /// Records that the operations in `decided` are being pruned from the history.
     pub(crate) fn fold_writes(&mut self, decided: &History) {
         assert!(self.settled.is_none(), "a fold after the storm");
         let indexes = decided.operations.iter().filter_map(acknowledged_at);
         self.folded_writes = indexes.fold(self.folded_writes, u64::max);
     }
 
-    /// Committed entries up to `index` may be dropped.
+    /// Records that committed entries up to `index` may have been pruned.
     pub(crate) fn fold_log(&mut self, index: u64) {
         self.folded_log = self.folded_log.max(index);
     }
 
-    /// Whether the disks certainly hold every write that was dropped, or whose entry was. It is not known
-    /// any more which indexes were acknowledged, so all are asked for.
+    /// Returns `true` if the disks are certain to hold every write whose operation or log entry was
+    /// pruned.
+    ///
+    /// It is no longer known which of the pruned indexes were acknowledged, so this requires all of
+    /// them to be durable.
     pub(crate) fn holds_folded(
         &self,
         configuration: &Configuration,
@@ -93,8 +102,8 @@ impl Durability {
         })
     }
 
-    /// Looks for every acknowledged write. Without any autopsy, or where no node ever called anything
-    /// committed, there is nothing to say.
+    /// Checks every acknowledged write in `history`. Does nothing if no disk was read, or if no
+    /// node ever reported a commit or a state.
     pub(crate) fn finish(
         &self,
         history: &History,
@@ -110,7 +119,7 @@ impl Durability {
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
             if committed.entries.is_dropped(index) {
-                continue; // See `holds_folded`.
+                continue; // Checked by `holds_pruned` instead.
             }
             let found = if self.is_of_another(operation.returned_seq, index, committed, states) {
                 Some((Kind::AckedNotCommitted, never_committed(index)))
@@ -130,8 +139,9 @@ impl Durability {
         !self.disks.is_empty() && (committed.last_index() > 0 || !states.is_empty())
     }
 
-    /// Whether what was committed at `index` cannot be an operation, for all had converged without
-    /// that index when the operation returned.
+    /// Returns `true` if the entry at `index` can't belong to an operation that returned at
+    /// `returned_seq`: the cluster converged after the operation returned, but the index was
+    /// committed only after that.
     fn is_of_another(
         &self,
         returned_seq: u64,
@@ -145,7 +155,7 @@ impl Durability {
         returned_seq < settled && known.is_some_and(|known| known > settled)
     }
 
-    /// What is wrong with the entry at `index`, if anything.
+    /// Returns the kind and description of the violation if the entry at `index` is not durable.
     fn judge(
         &self,
         index: u64,
@@ -193,7 +203,8 @@ impl Durability {
         held.is_none() && is_in_snapshot(found, entry.index, states)
     }
 
-    /// Proven by the first of the writes, and by what every disk holds.
+    /// Builds a violation whose evidence is the first of `operations` and the contents of every
+    /// disk.
     fn violation(&self, kind: Kind, operations: &[&Operation], message: &str) -> Violation {
         let first = operations[0];
         let more = match operations.len() {
@@ -209,7 +220,8 @@ impl Durability {
     }
 }
 
-/// Whether a disk has a snapshot that includes `index` and has the right state.
+/// Returns `true` if the disk has a snapshot that covers `index`, and its digest doesn't contradict
+/// any reported state.
 fn is_in_snapshot(found: &Autopsy, index: u64, states: &States) -> bool {
     found.snapshot_index >= index
         && states
@@ -221,7 +233,8 @@ fn never_committed(index: u64) -> String {
     format!("index {index}, which no node called committed")
 }
 
-/// The log index at which a write was acknowledged. A cas that did not swap wrote nothing.
+/// Returns the log index at which a write was acknowledged, or `None` for reads, unsuccessful
+/// operations and compare-and-swaps that didn't swap.
 fn acknowledged_at(operation: &Operation) -> Option<u64> {
     match &operation.outcome {
         Outcome::Ok { output: Output::Value(_) | Output::Swapped(false), .. } => None,

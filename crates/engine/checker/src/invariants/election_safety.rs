@@ -1,9 +1,13 @@
-//! Election safety: at most one leader in a term, and one that leads it once (*Raft §5.2*).
+//! Election safety: each term has at most one leader, which is elected only once (Raft §5.2).
 //!
-//! A node that leads a term again, after it stepped down or started again, asked for votes in it
-//! twice, or counted votes that were given to another life. A term that no other node can know of,
-//! and that was not durable when the node ended, counts as never led: a cluster of one may win it
-//! again, or lend its vote in it to a node that does not yet know that the others were removed.
+//! A node that becomes leader a second time in the same term, after stepping down or restarting,
+//! has either campaigned twice in that term or counted votes that were granted to an earlier
+//! incarnation.
+//!
+//! There is one exception. If a node crashes before it has persisted a term or sent any message in
+//! it, then nobody can know that it led that term, so the leadership is forgotten. This happens
+//! legitimately to a sole voter, which may then win the same term again, or vote in it for a node
+//! that doesn't yet know that it was removed.
 
 use std::collections::BTreeMap;
 
@@ -15,27 +19,28 @@ use crate::per_node::PerNode;
 use crate::requests::FirstReport;
 
 invariant! {
-    /// at most one leader in a term, which leads it once (Raft, section 5.2)
+    /// each term has at most one leader, which is elected only once (Raft §5.2)
     "election-safety" needs Leader {
-        /// two nodes led the same term
+        /// two nodes became leader in the same term
         TwoLeaders = "two-leaders-one-term",
-        /// a node led a term, restarted, and led the same term again
+        /// a node became leader twice in the same term
         LedTwice = "led-twice",
     }
 }
 
-/// Remembers the leader of each term.
+/// Tracks the leader of each term.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionSafety {
     leaders: BTreeMap<u64, (NodeId, u64)>,
-    /// The term that each node leads; 0 if it does not lead.
+    /// The term in which each node is currently leader, or 0 if it is not a leader.
     leads: PerNode<u64>,
-    /// The highest term in which each node sent a message.
+    /// The highest term in which each node has sent a message.
     sent: PerNode<u64>,
 }
 
 impl ElectionSafety {
-    /// The highest term that had a leader, and that leader.
+    /// Returns the highest term that has had a leader, and the event in which that leader was
+    /// elected.
     pub(crate) fn highest(&self) -> FirstReport {
         let highest = self.leaders.last_key_value();
         highest.map_or(FirstReport::default(), |(&value, &(node, seq))| FirstReport {
@@ -45,17 +50,19 @@ impl ElectionSafety {
         })
     }
 
-    /// A message leaves a node.
+    /// Records the term of an outgoing message.
     pub(crate) fn send(&mut self, node: NodeId, summary: &Summary) {
-        // A node that asks whether it would be elected is not in that term yet.
+        // A pre-vote carries a term that the sender has not entered yet.
         if !matches!(summary.kind, PreVote | PreVoteResponse | Other) {
             let sent = &mut self.sent[node];
             *sent = summary.term.max(*sent);
         }
     }
 
-    /// A node starts, with a durable term. Returns the first term that it never led, whatever it
-    /// reported in the life before.
+    /// Handles the restart of a node whose persisted term is `durable`.
+    ///
+    /// Returns the first term that the node neither persisted nor revealed to others. Its
+    /// leadership of that or any later term is forgotten.
     pub(crate) fn start(&mut self, node: NodeId, durable: u64) -> u64 {
         self.leads[node] = 0;
         let never = self.sent[node].max(durable).saturating_add(1);
@@ -64,7 +71,7 @@ impl ElectionSafety {
         never
     }
 
-    /// Takes in a note.
+    /// Checks a role change.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>, findings: &mut Findings) {
         let Note::Role { role, term, .. } = *event.note else { return };
         let leads = if role == Role::Leader { term } else { 0 };

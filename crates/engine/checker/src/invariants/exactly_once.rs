@@ -1,14 +1,17 @@
-//! A request takes effect once, however often it is tried (*thesis §6.3*), as the clients see it.
+//! A request takes effect at most once, however often it is retried (thesis §6.3).
 //!
-//! * No read at a log index sees a write that says that it took effect after that index: it has
-//!   taken effect before, too.
-//! * What was appended once is in a value once.
+//! The check uses only the client history, and looks for two symptoms:
 //!
-//! Only what is certain counts: a value is taken apart from its end, as long as one operation
-//! alone can have written the piece there, down to a value that one operation alone has put.
+//! * A read at some log index sees a write that was acknowledged at a later index, so the write
+//!   must also have been applied earlier.
+//! * A value contains the same append twice.
 //!
-//! Not done here: a request that took effect twice in a row, or whose traces were overwritten
-//! before a client looked. No client can see it.
+//! To find the writes that a read saw, the check strips known appends from the end of the value
+//! until it reaches a known put or the empty string. For example, after `put a`, `append 1;` and
+//! `append 2;`, the value `a1;2;1;` decomposes into the put and three appends, one of which is a
+//! duplicate. If any step is ambiguous, the read is skipped.
+//!
+//! A duplicate that no read can observe, such as a put applied twice in a row, isn't detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,29 +22,30 @@ use squall_system::{Change, Key, Output, Value};
 use crate::findings::Findings;
 
 invariant! {
-    /// a request takes effect once, however often it is tried (thesis, 6.3)
+    /// a request takes effect at most once, however often it is retried (thesis §6.3)
     "exactly-once" needs Retry, Write {
-        /// one append is in the value twice
+        /// a value contains the same append twice
         AppendedTwice = "appended-twice",
-        /// a read saw an append that took effect at a later index
+        /// a read saw a write that was acknowledged at a later log index
         SeenBefore = "seen-before",
     }
 }
 
-/// Pieces into which one value is taken apart, at most.
+/// The maximum number of writes that one value is decomposed into.
 const PIECES_MAX: usize = 1_000;
 
-/// The writer of each value on one key; `None` if several operations may have written it.
+/// The puts, appends and reads of one key. The maps give the writer of each value, or `None` if
+/// several operations may have written it.
 #[derive(Default)]
 struct Writers<'a> {
     whole: BTreeMap<&'a [u8], Option<&'a Operation>>,
     pieces: BTreeMap<&'a [u8], Option<&'a Operation>>,
-    /// The lengths of pieces.
+    /// The distinct lengths of appended values.
     lengths: BTreeSet<usize>,
     reads: Vec<(&'a Operation, &'a Value, u64)>,
 }
 
-/// Looks for the first request of each kind that took effect twice.
+/// Checks every read in `history` for writes that took effect twice.
 pub(crate) fn find(history: &History, findings: &mut Findings) {
     let mut keys: BTreeMap<&Key, Writers<'_>> = BTreeMap::new();
     for operation in &history.operations {
@@ -97,12 +101,14 @@ impl<'a> Writers<'a> {
         }
     }
 
-    /// The operations that made the value; `None` if that is not certain.
+    /// Returns the writes that produced `value`, newest first, or `None` if they can't be
+    /// determined unambiguously.
     fn take_apart(&self, value: &[u8]) -> Option<Vec<&'a Operation>> {
         let mut rest = value;
         let mut seen = Vec::new();
         while seen.len() < PIECES_MAX {
-            // Before the first append the key was absent, or held an empty value: nobody can tell.
+            // Before the first append, the key may have been absent or empty. Reads can't tell
+            // which.
             if rest.is_empty() {
                 return Some(seen);
             }

@@ -1,4 +1,4 @@
-//! Leader append-only: a leader never overwrites or deletes entries in its log (*Raft §5.3*).
+//! Leader append-only: a leader never overwrites or deletes entries in its own log (Raft §5.3).
 
 use squall_system::{Note, Role};
 
@@ -6,14 +6,14 @@ use crate::findings::{Findings, NodeNote};
 use crate::replica::Replica;
 
 invariant! {
-    /// a leader never takes back what is in its log (section 5.3)
+    /// a leader never overwrites or deletes entries in its own log (Raft §5.3)
     "leader-append-only" needs Leader, Append {
-        /// a leader removed an entry from its own log
+        /// a leader truncated its own log
         Truncated = "truncated",
     }
 }
 
-/// Checks a note against `replica` as it was before.
+/// Checks a truncation against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
     let Note::Truncate { from } = *event.note else { return };
     if replica.role == Role::Leader && from <= replica.log.last_index() {

@@ -1,10 +1,13 @@
-//! Leader completeness: what was committed in a term is in the log of every leader of a later
-//! term (*Raft §5.4.1, §5.4.3*).
+//! Leader completeness: an entry committed in some term is in the log of every leader of a later
+//! term (Raft §5.4.1, §5.4.3).
 //!
-//! * Looking at the highest such entry is enough: log matching speaks for those in front of it.
-//! * A commit may be reported after the election of the leader that lacks the entry: the quorum was
-//!   there before, and the leader that counted it reported it late. So every leader's log is
-//!   remembered by its last entry, and a commit of an earlier term is held against it.
+//! When a leader is elected, it is enough to check the highest such entry, because log matching
+//! implies the rest.
+//!
+//! The events can also arrive in the opposite order: an old leader may process its acknowledgements
+//! and report a commit after its successor was elected. The check therefore remembers the last
+//! entry that each leader had at its election, and compares each new commit against the leaders of
+//! later terms.
 
 use std::collections::BTreeMap;
 
@@ -16,42 +19,44 @@ use crate::findings::{Findings, NodeNote};
 use crate::replica::Replica;
 
 invariant! {
-    /// what is committed is in the log of every later leader (section 5.4)
+    /// every new leader has all entries committed in earlier terms (Raft §5.4)
     "leader-completeness" needs Leader, Commit, Append {
-        /// a new leader's log lacks a committed entry
+        /// a node became leader without an entry that was committed in an earlier term
         MissingCommitted = "missing-committed",
     }
 }
 
-/// The log of a node when it became leader.
+/// The extent of a node's log at the time it became leader.
 #[derive(Clone, Copy, Debug)]
 struct Election {
-    /// The event that reported it.
+    /// The sequence number of the role change.
     seq: u64,
-    /// The index up to which a snapshot replaced the log.
+    /// The last index that had been compacted out of the log.
     base_index: u64,
     last_index: u64,
-    /// The term of the last entry, if it is known.
+    /// The term of the last entry, if known.
     last_term: Option<u64>,
-    /// The event that reported the last entry.
+    /// The sequence number of the event that appended the last entry.
     last_seq: u64,
 }
 
-/// Remembers every leader.
+/// Tracks every election.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCompleteness {
-    /// By term and node.
+    /// Keyed by `(term, leader)`.
     elections: BTreeMap<(u64, NodeId), Election>,
 }
 
 impl LeaderCompleteness {
-    /// A node starts, which never led the term `never` or a later one, whatever it reported.
+    /// Forgets a restarting node's elections from the term `never` onward, which no other node can
+    /// know about.
     pub(crate) fn start(&mut self, node: NodeId, never: u64) {
         let later = self.elections.split_off(&(never, 0));
         self.elections.extend(later.into_iter().filter(|((_, leader), _)| *leader != node));
     }
 
-    /// Checks a note, with what was committed and with `replica` as it now is.
+    /// Checks a new leader's log against the committed entries. `replica` must already reflect the
+    /// event.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,
@@ -73,15 +78,15 @@ impl LeaderCompleteness {
         let Some(entry) = committed.highest_before(term) else { return };
         let held = log.term_at(entry.index);
         if held.is_none() && entry.index <= log.base_index() {
-            return; // In the snapshot.
+            return; // The entry is covered by the snapshot.
         }
         if held != Some(entry.term) {
             missing((term, event.node), &election, entry, held, findings);
         }
     }
 
-    /// A node reports, in `term`, that an entry is committed: the leaders of later terms must
-    /// have had it when they were elected. `logs` knows every entry that was in a log.
+    /// Checks that all leaders of terms after `term` had `entry` when they were elected. `logs` is
+    /// used to reconstruct their logs at that time.
     pub(crate) fn committed(
         &self,
         term: u64,
@@ -89,7 +94,8 @@ impl LeaderCompleteness {
         logs: &LogMatching,
         findings: &mut Findings,
     ) {
-        // It was not committed in a term before its own, whatever the node reported of its term.
+        // An entry can't be committed before its own term, even if the node's reported term lags
+        // behind.
         let term = term.max(entry.term);
         for (&(later, node), election) in self.elections.range((term + 1, 0)..) {
             let &Election { base_index, last_index, last_term, .. } = election;
@@ -103,7 +109,8 @@ impl LeaderCompleteness {
     }
 }
 
-/// A leader lacks an entry: it has one of another term there, or its log ends before.
+/// Reports that a leader lacks `entry`. `held` is the term of the entry that it has at that index
+/// instead, if any.
 fn missing(
     (term, leader): (u64, NodeId),
     election: &Election,

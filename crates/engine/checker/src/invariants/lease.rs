@@ -1,7 +1,8 @@
-//! While a leader answers reads by its lease, no node leads a later term (*thesis §6.4.1*).
+//! A leader serves lease reads only as long as no leader has been elected in a later term (thesis
+//! §6.4.1).
 //!
-//! That rests on clocks that differ by less than the lease allows for; a scenario that goes
-//! beyond has to expect this.
+//! Leases rely on bounded clock drift. A scenario that exceeds the bound should expect this
+//! violation.
 
 use squall_system::{Note, ReadPath};
 
@@ -10,15 +11,15 @@ use crate::replica::Replica;
 use crate::requests::RequestAtNode;
 
 invariant! {
-    /// no node leads a later term while a leader reads by its lease (thesis, 6.4.1)
+    /// a leader serves lease reads only while no newer leader exists (thesis §6.4.1)
     "lease" needs LeaseRead {
-        /// a node of a later term led while a leader answered reads by its lease
+        /// a node served a lease read after a leader was elected in a later term
         Deposed = "deposed",
     }
 }
 
-/// Checks an answer of the node `replica`; `request` is when it took the request, which is
-/// when the lease counted.
+/// Checks a lease read. The lease must have been valid when the node received `request`, not
+/// necessarily when it responded.
 pub(crate) fn observe(
     event: NodeNote<'_>,
     request: RequestAtNode,

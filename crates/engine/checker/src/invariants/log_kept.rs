@@ -1,9 +1,11 @@
-//! What a node reported as durable is in its log when it starts again, entry by entry (*Raft figure
-//! 2: persistent state; §5.3: an acknowledged entry is on stable storage*).
+//! Entries that a node reported as persisted are still in its log, unchanged, after a restart (Raft
+//! §5.3, figure 2).
 //!
-//! Entries that it finds beyond that are not durable yet: the next loss of power may take them.
+//! A node may also recover entries that it never reported as persisted. Those don't become durable
+//! by being recovered: they may come from the page cache, and the next power failure can still lose
+//! them.
 //!
-//! A node is not judged if a fault took durable data from its disk.
+//! A node is exempt once a disk fault may have destroyed its durable data.
 
 use squall_system::{NodeId, NodeSet, Note};
 
@@ -12,38 +14,39 @@ use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// what a node made durable is in its log when it starts again (figure 2)
+    /// persisted log entries survive a restart (Raft figure 2)
     "log-kept" needs Append, Durable, Restart {
-        /// a node restarted without entries that it had made durable
+        /// a node restarted without entries that it had persisted
         Forgotten = "forgotten",
-        /// a node restarted with another entry in place of a durable one
+        /// a node restarted with a different entry in place of one that it had persisted
         Changed = "changed",
     }
 }
 
-/// Remembers what each node had made durable.
+/// Tracks how much of each node's log is durable.
 #[derive(Debug, Default)]
 pub(crate) struct LogKept {
-    /// The last index that was durable, and the event that reported it.
+    /// The last durable index, and the sequence number of the event that reported it.
     kept: PerNode<(u64, u64)>,
-    /// The index of a snapshot that took the place of the log and is not durable yet: the old log
-    /// may come back, with another entry there. 0 for none.
+    /// The index of an installed snapshot that is not durable yet, or 0. After a crash, the old log
+    /// may reappear with a different entry at that index.
     replaced_at: PerNode<u64>,
     damaged: NodeSet,
 }
 
 impl LogKept {
-    /// A fault that takes durable data struck the disk of a node.
+    /// Exempts a node whose disk may have lost durable data.
     pub(crate) fn damaged(&mut self, node: NodeId) {
         self.damaged.insert(node);
     }
 
-    /// The last index that a node reported as durable and that nothing has replaced since.
+    /// Returns the last index that the node has persisted and not replaced since.
     pub(crate) fn until(&self, node: NodeId) -> u64 {
         self.kept[node].0
     }
 
-    /// A node has reported all that it recovered; `replica` is as it was before it went on.
+    /// Checks that the recovered log is long enough. `event` is the first event after recovery, and
+    /// `replica` doesn't reflect it yet.
     pub(crate) fn recovered(
         &self,
         event: NodeNote<'_>,
@@ -64,8 +67,8 @@ impl LogKept {
         }
     }
 
-    /// Compares an entry that a node recovers, or the one in front of its log, with what the node
-    /// had there when it reported it as durable. A digest that is not reported is not compared.
+    /// Compares a recovered entry with the one that the node persisted at the same index. `digest`
+    /// is `None` for the entry just before the start of the log, of which only the term is known.
     fn compare(
         &self,
         event: NodeNote<'_>,
@@ -96,7 +99,7 @@ impl LogKept {
         }
     }
 
-    /// Takes in a note; `replica` is as it was before.
+    /// Checks a Raft event against the state of `replica` before the event.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,
@@ -116,7 +119,7 @@ impl LogKept {
                 self.kept[event.node] = (last_index, event.seq);
                 self.replaced_at[event.node] = 0;
             }
-            // From here on the disk may hold the old end or the new one.
+            // Until the next sync, the disk may hold either the old suffix or the new one.
             Note::Truncate { from } if from <= kept => {
                 self.kept[event.node].0 = from.saturating_sub(1);
             }

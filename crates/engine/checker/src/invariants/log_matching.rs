@@ -1,12 +1,13 @@
-//! Log matching: entries with the same index and term are the same and follow the same log
-//! (*Raft §5.3*).
+//! Log matching: if two logs have an entry with the same index and term, they are identical up to
+//! that entry (Raft §5.3).
 //!
-//! That the logs in front of them agree follows by induction if the terms of the entries directly
-//! in front agree, so one look per appended entry is enough.
+//! For each `(index, term)`, the check stores the entry's digest and the term of the preceding
+//! entry, and compares every later append against them. By induction on the index, that is enough
+//! to show that the whole prefixes match, so each append costs constant time.
 //!
-//! An entry that a node appended, never made durable, never saw in another log, and lost by a
-//! crash was never: a cluster of one may win the same term again after that, and fill the place
-//! with something else. If its term was lost, too, another node may win that and do the same.
+//! An entry is forgotten if only one node ever had it, and that node crashed before persisting it.
+//! A sole voter may then win the same term again and append something else at that index. If the
+//! crash also lost the term, another node may do so.
 
 use squall_system::{NodeId, Note};
 
@@ -16,53 +17,55 @@ use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// equal index and term: equal logs up to there (section 5.3)
+    /// logs that share an entry are identical up to that entry (Raft §5.3)
     "log-matching" needs Append {
-        /// two logs agree in index and term of an entry, not in what is before
+        /// two entries with the same index and term differ in content or predecessor
         Diverged = "diverged",
-        /// a node appended an entry that does not follow its last one
+        /// a node appended an entry that left a gap in its log
         Gap = "gap",
-        /// the term of an entry is lower than that of the entry before it
+        /// a node appended an entry with a lower term than the preceding one
         TermsFall = "terms-fall",
     }
 }
 
-/// An entry, as the first node reports it.
+/// The first report of an entry with a particular index and term.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SeenEntry {
     term: u64,
     digest: u64,
-    /// The term of the entry in front; `None` if the node that appended it did not know.
+    /// The term of the preceding entry, or `None` if no node that appended this one knew it.
     previous_term: Option<u64>,
     node: NodeId,
     seq: u64,
-    /// Whether another node had it, too.
+    /// Whether more than one node has had this entry.
     is_shared: bool,
 }
 
-/// Remembers every entry that ever was in a log.
+/// Tracks every entry that has ever been in any node's log.
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
-    /// By index, from 1. Nearly always of length 1: one term for one index.
+    /// The entries seen at each index, one per term. There is almost always just one.
     pub(crate) entries: ByIndex<Vec<SeenEntry>>,
-    /// What each node had when it last recovered: its crash may have taken the rest.
+    /// The state of each node at its most recent recovery. Anything beyond it may have been lost in
+    /// the crash.
     recovered: PerNode<Recovered>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Recovered {
-    /// The term.
     term: u64,
-    /// The last index of the log that was durable.
+    /// The last index that the node had persisted before the crash.
     durable: u64,
-    /// The event that reported it.
+    /// The sequence number of the recovery event.
     seq: u64,
 }
 
 impl LogMatching {
-    /// The term of the entry at `index` in the log whose last entry is at `last`, a pair of index
-    /// and term. `None` if no node reported it. Takes time in proportion to the distance of the
-    /// two.
+    /// Returns the term at `index` in the log that ends with the entry `last`, given as
+    /// `(index, term)`. Returns `None` if it can't be determined.
+    ///
+    /// This follows the chain of predecessors, so it takes time proportional to the distance
+    /// between the two indexes.
     pub(crate) fn term_in_log(&self, last: (u64, u64), index: u64) -> Option<u64> {
         let (mut at, mut term) = last;
         while at > index {
@@ -73,12 +76,13 @@ impl LogMatching {
         (at == index).then_some(term)
     }
 
-    /// A node has read its term and its log, of which it had made the entries up to `durable` so.
+    /// Records that a node has recovered with `term`, and had persisted its log up to the index
+    /// `durable`.
     pub(crate) fn recovered(&mut self, event: NodeNote<'_>, term: u64, durable: u64) {
         self.recovered[event.node] = Recovered { term, durable, seq: event.seq };
     }
 
-    /// Checks a note against `replica` as it was before.
+    /// Checks an append against the state of `replica` before the event.
     pub(crate) fn observe(
         &mut self,
         event: NodeNote<'_>,

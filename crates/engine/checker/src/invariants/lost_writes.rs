@@ -1,11 +1,13 @@
-//! **Durability, seen by the clients** (*Raft §8: a client is answered when its command is
-//! committed and applied*): what was acknowledged is there at the end.
+//! Durability as observed by clients: the final value of a key reflects its last acknowledged write
+//! (Raft §8).
 //!
-//! [`super::durability`] asks the disks, and needs the log index of an acknowledged write. A node
-//! that acknowledges before it knows an index is caught here, by its clients: at the end a key
-//! holds what an earlier write put there, although a later one was acknowledged. Only what is
-//! certain counts: the value at the end has one writer, and that writer had its answer before the
-//! lost write was asked for.
+//! [`super::durability`] inspects the disks, but it needs the log index of each write. This check
+//! uses only the history, so it also catches a node that acknowledges a write before assigning it
+//! an index.
+//!
+//! A write is reported as lost only if that is certain. The last read must have started after the
+//! write completed. It must also have returned either a value whose only possible writer completed
+//! before the lost write began, or no value although no delete could explain that.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +18,9 @@ use squall_system::{Change, Key, Op, Output, Value};
 use super::durability::Kind;
 use crate::findings::Findings;
 
-/// The operations on one key.
 type OfKey<'a> = Vec<&'a Operation>;
 
-/// Looks for the first key that has lost a write.
+/// Reports the first key whose last acknowledged write is missing from its final value.
 pub(crate) fn find(history: &History, findings: &mut Findings) {
     let mut keys: BTreeMap<&Key, OfKey<'_>> = BTreeMap::new();
     for operation in &history.operations {
@@ -41,7 +42,7 @@ fn lost(operations: &OfKey<'_>) -> Option<Violation> {
     if read.invoked_seq < write.returned_seq {
         return None;
     }
-    // A later or concurrent write may have replaced it.
+    // A concurrent or later write may legitimately have replaced the value.
     let others = operations.iter().filter(|o| !o.op.is_read() && o.id != write.id);
     let is_earlier = |o: &Operation| o.returned_seq < write.invoked_seq;
     let (held, writer) = match value {
@@ -68,7 +69,7 @@ fn lost(operations: &OfKey<'_>) -> Option<Violation> {
     Some(Violation::new(Kind::AckedWriteLost, message).with_operations(&proof))
 }
 
-/// Whether the operation has certainly set the key to a value of its own.
+/// Returns `true` if the operation is known to have overwritten the key with a value.
 fn sets(operation: &Operation) -> bool {
     let is_done = matches!(&operation.outcome,
         Outcome::Ok { output, .. } if *output != Output::Swapped(false));
@@ -89,7 +90,8 @@ fn written(op: &Op) -> Option<&Value> {
     }
 }
 
-/// Whether the operation can leave the key with this value. An append can, if it ends so.
+/// Returns `true` if `op` could leave the key with `value`. An append could if `value` ends with
+/// the appended bytes.
 fn may_make(op: &Op, value: &Value) -> bool {
     match op.change() {
         Change::Append(end) => value.ends_with(end),

@@ -1,9 +1,13 @@
-//! Raft's promises, one file each, which declares its check.
+//! The invariants, one per module.
 //!
-//! A new invariant is a file, two lines here, and its calls in [`crate::judge`].
+//! To add an invariant, create a module that declares it with `invariant!`, list it in [`CHECKS`],
+//! and call it from [`Checker`](crate::Checker).
 
-/// Declares the check of an invariant: its promise, its name, what a run must have shown so that
-/// there was something to judge ([`crate::exercised::Seen`]), and the kinds of violation.
+/// Declares an invariant: its description, its name, its
+/// [prerequisites](crate::exercised::Prerequisite) and its kinds of violation.
+///
+/// The doc comments in the declaration are shown by `squall explain`, and each must fit on one
+/// line.
 macro_rules! invariant {
     (#[doc = $about:literal] $name:literal needs $($seen:ident),+ { $($kinds:tt)+ }) => {
         squall_history::check! { #[doc = $about] pub(crate) enum Kind: $name { $($kinds)+ } }
@@ -51,7 +55,7 @@ macro_rules! checks {
     };
 }
 
-/// Every check of a run's events and history, and what each must have seen.
+/// Every check, with the prerequisites that must occur for it to be exercised.
 pub(crate) const CHECKS: &[(Check, &[Seen])] = checks![
     election_safety,
     leader_append_only,
@@ -77,7 +81,7 @@ pub(crate) const CHECKS: &[(Check, &[Seen])] = checks![
     note_order,
 ];
 
-/// Whether a fault of a disk may take what was durable.
+/// Returns `true` if a disk fault can destroy data that was already synced.
 pub(crate) fn takes_durable_data(what: DiskFault) -> bool {
     use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
     matches!(what, BitRot | Unreadable | Misdirect | LyingSync | Wipe | Restore)

@@ -1,10 +1,15 @@
-//! Notes have the order in which things became true ([`squall_system::note`]). An adapter that makes them
-//! by comparing states can get that wrong within one turn, and then the checks see a log that never
-//! was.
+//! Nodes report their Raft events in the order in which they happened.
 //!
-//! * Between two notes of one instant, the order of which would explain what another check found, the
-//!   adapter is reported, and not the Raft.
-//! * From then on, what the notes of that node seem to prove is not counted.
+//! An adapter that derives events by comparing a node's state before and after a step can easily
+//! emit them in the wrong order. For example, it may report a commit before the append that it
+//! covers. The other checks would then see a state that never existed and blame the Raft
+//! implementation.
+//!
+//! This check attributes such violations to the adapter instead. When another check reports a
+//! violation, the event that triggered it becomes a *suspect*. If the same node then reports, at
+//! the same virtual time, an event that should have come first, the violation is replaced by
+//! `adapter/note-order`. Later violations triggered by that node's events are discarded, because
+//! its reports can't be trusted.
 
 use squall_history::violation::ViolationKind;
 use squall_system::{Nanos, NodeId, NodeSet, Note, Role};
@@ -14,15 +19,17 @@ use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// notes stand in their order (squall_system::note); this is about an adapter, not about its Raft
+    /// Raft events are reported in causal order (this checks the adapter, not Raft)
     "adapter" needs Note {
-        /// a node reported facts in the wrong order, so its notes prove nothing
+        /// a node reported Raft events out of order, so other checks can't rely on them
         NoteOrder = "note-order",
     }
 }
 
-/// Pairs of notes: the first must come before the second if both become true at once. Also,
-/// `Recovered` comes before all other notes of a life.
+/// The required order of Raft events, as `(first, second)` pairs of variant names.
+///
+/// If one step of a node produces both events of a pair, it must report them in this order. In
+/// addition, `Recovered` must precede all other events of an incarnation.
 pub const NOTE_ORDER: &[(&str, &str)] = &[
     ("Truncate", "Append"),
     ("Truncate", "Role"),
@@ -37,7 +44,7 @@ pub const NOTE_ORDER: &[(&str, &str)] = &[
     ("SnapshotTaken", "Compact"),
 ];
 
-/// The pair of [`NOTE_ORDER`] that is reversed if `late` comes after `early`.
+/// Returns the pair in [`RAFT_EVENT_ORDER`] that is violated if `late` is reported after `early`.
 fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
     use Note::{
         Append, Apply, Commit, Compact, Persisted, SnapshotInstalled, SnapshotTaken, Truncate,
@@ -45,7 +52,8 @@ fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
     let pair = match (*late, *early) {
         (Truncate { .. }, Note::Role { role: Role::Leader, .. }) => ("Truncate", "Role"),
         (Truncate { from }, Append { index, .. }) if from <= index => ("Truncate", "Append"),
-        // A new leader's own entry comes after its role.
+        // A new leader appends entries from its own term after the role change, so only older
+        // entries count.
         (Append { term, .. }, Note::Role { role: Role::Leader, term: led, .. }) if term < led => {
             ("Append", "Role")
         }
@@ -75,7 +83,8 @@ fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
     Some(pair)
 }
 
-/// A note at which another check found something. A later note of the same instant may explain it.
+/// An event that triggered a violation, which a later event at the same virtual time may show to be
+/// an ordering error.
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
     at: Nanos,
@@ -84,19 +93,19 @@ struct Suspect {
     note: Note,
 }
 
-/// Remembers which nodes had notes in the wrong order.
+/// Detects misordered events and tracks the nodes that have reported them.
 #[derive(Debug, Default)]
 pub(crate) struct NoteOrder {
     suspect: Option<Suspect>,
-    /// The last note of all, with its time.
+    /// The time and sequence number of the most recent Raft event from any node.
     last: (Nanos, u64),
-    /// When each node last reported that it leads, with the event.
+    /// The time and sequence number at which each node last reported being leader.
     led: PerNode<Option<(Nanos, u64)>>,
     disordered: NodeSet,
 }
 
 impl NoteOrder {
-    /// Checks a note against `replica` as it was before.
+    /// Runs before the other checks see `event`. `replica` doesn't reflect the event yet.
     #[inline]
     pub(crate) fn before(
         &mut self,
@@ -119,7 +128,8 @@ impl NoteOrder {
             Note::Truncate { from } => {
                 let last = replica.log.last_index();
                 let newest = replica.log.seq_at(last);
-                // Nothing happened between them: the entries that are cut off are the new ones.
+                // The truncation directly follows an append, so it would remove the entry that was
+                // just added.
                 let is_next = self.last == (event.at, newest) && newest + 1 == event.seq;
                 if *from <= last && is_next {
                     self.report(event, newest, ("Truncate", "Append"), findings);
@@ -132,7 +142,8 @@ impl NoteOrder {
         }
     }
 
-    /// All checks have seen the note; before, there were `known` findings.
+    /// Runs after the other checks have seen `event`. `known` is the number of violations before
+    /// it.
     #[inline]
     pub(crate) fn after(&mut self, event: NodeNote<'_>, known: usize, findings: &mut Findings) {
         let NodeNote { at, node, seq, note } = event;
@@ -156,7 +167,7 @@ impl NoteOrder {
         }
     }
 
-    /// Whether this note should have come before the suspicious one.
+    /// Replaces the suspect's violations with an ordering error if `event` should have preceded it.
     fn explain(&mut self, suspect: Suspect, event: NodeNote<'_>, findings: &mut Findings) {
         if event.at != suspect.at {
             self.suspect = None;
@@ -189,8 +200,8 @@ impl NoteOrder {
     }
 }
 
-/// Whether a note is about the log, so that a restarted node must have reported what it recovered
-/// before.
+/// Returns `true` if the event modifies the log, in which case a restarted node must first have
+/// reported `Recovered`.
 fn is_of_log(note: &Note) -> bool {
     matches!(note, Note::Append { .. } | Note::Truncate { .. } | Note::Compact { .. })
 }

@@ -1,11 +1,11 @@
-//! A read that claims to be linearizable is answered from a state that holds all that any node
-//! had called committed when the request reached the node that answers (*thesis §6.4*).
+//! A linearizable read reflects every entry that was committed before its request reached the
+//! serving node (thesis §6.4).
 //!
-//! Clients see a stale read only if the right one of them asks for the right key; this sees every
-//! one.
+//! The linearizability check notices a stale read only if it happens to be for a key that has
+//! changed. This check compares log indexes, so it catches every one.
 //!
-//! Not done here: reads from a node's own state, which promise nothing, and answers that the
-//! session table remembered, which are as old as the first attempt.
+//! Local reads are exempt because they make no freshness guarantee. So are responses replayed from
+//! the session table, which date from an earlier attempt.
 
 use squall_system::{Note, ReadPath};
 
@@ -13,14 +13,14 @@ use crate::findings::{Findings, NodeNote};
 use crate::requests::RequestAtNode;
 
 invariant! {
-    /// a read holds all that was committed when it was asked (thesis, 6.4)
+    /// a read reflects all entries committed before it was received (thesis §6.4)
     "read-freshness" needs Read, Commit {
-        /// a read was served from a state older than its request
+        /// a node served a read from a state that lacked earlier commits
         Stale = "stale",
     }
 }
 
-/// Checks an answer; `request` is when the node took the request.
+/// Checks a served read against the commit index at the time the node received `request`.
 pub(crate) fn observe(event: NodeNote<'_>, request: RequestAtNode, findings: &mut Findings) {
     let Note::Read { path, index, .. } = *event.note else { return };
     let promises = match path {

@@ -1,12 +1,13 @@
-//! A leader that answers a read without an entry of the log has asked a majority of the voters, after
-//! it took the request, whether it still leads (*thesis §6.4, step 3*).
+//! A leader serves a ReadIndex read only after a quorum has confirmed its leadership (thesis §6.4,
+//! step 3).
 //!
-//! Clients see a stale read only if another leader has committed something by then, which is rare. This
-//! sees who cannot have confirmed the read: a node of which the leader has received no message that was
-//! sent after the request had arrived.
+//! Skipping the confirmation causes a stale read only if a new leader has already committed
+//! something, which is rare. This check detects the omission itself. A voter can have confirmed the
+//! read only if the leader has received a message that the voter sent after the request arrived, so
+//! the voters with such a message, together with the leader, must form a quorum.
 //!
-//! Not done here: answers of followers, whose leader was asked elsewhere, and reads that waited while
-//! the configuration changed or the leader was deposed.
+//! Follower reads aren't checked, and neither are reads during which the configuration changed or
+//! the leader stepped down.
 
 use squall_system::{NodeSet, Note, ReadPath, Role};
 use squall_trace::MessageId;
@@ -17,17 +18,18 @@ use crate::replica::Replica;
 use crate::requests::RequestAtNode;
 
 invariant! {
-    /// a majority confirms a leader before it answers a read (thesis, 6.4)
+    /// a quorum confirms the leader before it serves a ReadIndex read (thesis §6.4)
     "read-quorum" needs IndexRead, Members {
-        /// a leader answered a read that no majority had confirmed
+        /// a leader served a ReadIndex read without hearing from a quorum
         Unconfirmed = "unconfirmed",
     }
 }
 
-/// Remembers who sent what to whom last.
+/// Tracks when each node last heard from each other node.
 #[derive(Debug, Default)]
 pub(crate) struct ReadQuorum {
-    /// By receiver and sender: the event in which the newest message left that has arrived.
+    /// For each receiver and sender, the highest sequence number of a send whose message was
+    /// delivered.
     heard: PerNode<Heard>,
 }
 
@@ -41,14 +43,14 @@ impl Default for Heard {
 }
 
 impl ReadQuorum {
-    /// A message arrives, which had left in the event `sent`.
+    /// Records the delivery of a message. `sent` is the sequence number of its send event.
     #[inline]
     pub(crate) fn receive(&mut self, message: MessageId, sent: u64) {
         let last = &mut self.heard[message.to].0[message.from as usize];
         *last = sent.max(*last);
     }
 
-    /// Checks an answer of the node `replica`; `request` is when it took the request.
+    /// Checks that a quorum can have confirmed a read since the node received `request`.
     pub(crate) fn observe(
         &self,
         event: NodeNote<'_>,

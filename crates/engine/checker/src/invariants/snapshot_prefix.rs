@@ -1,5 +1,7 @@
-//! A snapshot is the log prefix that it replaces: the state in it is the one that applying up to
-//! its index leads to, and nothing leaves a log that no snapshot holds (*Raft §7*).
+//! A snapshot is equivalent to the log prefix that it replaces (Raft §7).
+//!
+//! Its state equals the result of applying the log up to its index, and a node compacts only
+//! entries that its snapshot covers.
 
 use squall_system::Note;
 
@@ -8,18 +10,18 @@ use crate::replica::Replica;
 use crate::states::Mismatch;
 
 invariant! {
-    /// a snapshot is the log prefix that it replaces (section 7)
+    /// a snapshot is equivalent to the log prefix that it replaces (Raft §7)
     "snapshot-prefix" needs Snapshot {
-        /// a snapshot holds another log than the one that was committed
+        /// a snapshot differs from another report of the state at the same index
         Differs = "differs",
-        /// a node took a snapshot of entries that it had not applied
+        /// a node took a snapshot at an index that it had not applied
         Ahead = "ahead",
-        /// a node compacted entries that no snapshot of it holds
+        /// a node compacted entries that its snapshot does not cover
         CompactedBeyond = "compacted-beyond",
     }
 }
 
-/// A snapshot is not the state or the snapshot of another node at the same index.
+/// Reports a mismatch in which at least one of the two states comes from a snapshot.
 pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
     let Mismatch { index, old, new } = mismatch;
     let holder = if new.is_snapshot { new } else { old };
@@ -32,7 +34,7 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
     findings.report(Kind::Differs, &mismatch.proof(), message);
 }
 
-/// Checks a note against `replica` as it was before.
+/// Checks a snapshot or compaction against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
     let (kind, since, message) = match *event.note {
         Note::SnapshotTaken { index, .. } if index > replica.applied => {

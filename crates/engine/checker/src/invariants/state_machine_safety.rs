@@ -1,20 +1,20 @@
-//! State machine safety: no two nodes apply different entries at one index (*Raft §5.4.3*).
+//! State machine safety: no two nodes apply different entries at the same index (Raft §5.4.3).
 //!
-//! Whether a snapshot is what was applied up to its index is asked in
-//! [`super::snapshot_prefix`], whether entries come in their order in [`super::apply_order`].
+//! [`super::snapshot_prefix`] makes the same comparison for snapshots, and [`super::apply_order`]
+//! checks the order of applied entries.
 
 use crate::findings::Findings;
 use crate::states::Mismatch;
 
 invariant! {
-    /// no two nodes apply different entries at one index (section 5.4)
+    /// all nodes apply the same entry at each index (Raft §5.4.3)
     "state-machine-safety" needs Apply {
-        /// two nodes applied different entries at one index
+        /// two nodes applied different entries, or reached different states, at one index
         ApplyMismatch = "apply-mismatch",
     }
 }
 
-/// Two nodes applied their way to one index and hold different states.
+/// Reports a mismatch between two states that were both reached by applying entries.
 pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
     let Mismatch { index, old, new } = mismatch;
     let what = if mismatch.terms_differ() {

@@ -1,4 +1,4 @@
-//! A node's own end is a finding too: it panicked, or gave up over what it should have handled.
+//! The system under test doesn't panic, and doesn't halt without a good reason.
 
 use squall_history::Violation;
 use squall_system::{HaltReason, NodeId, NodeSet};
@@ -7,36 +7,36 @@ use squall_trace::PanicInfo;
 use crate::findings::Findings;
 
 invariant! {
-    /// no node panics, refuses to start or ends itself
+    /// no node panics, halts unexpectedly or refuses to start
     "sut" needs Start {
-        /// the code of a node panicked; the place follows after `#`
+        /// a node panicked; the signature ends in `#` and the source location
         Panic = "panic",
-        /// a node ended itself, or refused to start; the reason follows after `#`
+        /// a node halted or refused to start; the signature ends in `#` and the reason
         Halt = "halt",
     }
 }
 
-/// A node's code panicked.
+/// Reports a panic, which is always a violation.
 pub(crate) fn panicked(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut Findings) {
     let message = format!("n{node} panicked{}: {}", panic.at_place(), panic.message);
     let found = Violation::new(Kind::Panic, message).with_place(&panic.place);
     findings.add(found.with_events(&[(node, seq)]));
 }
 
-/// Remembers which disks are damaged.
+/// Tracks which nodes have a legitimate reason to find their data corrupt.
 #[derive(Debug, Default)]
 pub(crate) struct Sut {
     damaged: NodeSet,
 }
 
 impl Sut {
-    /// A fault that takes durable data struck the disk of a node.
+    /// Records that a fault may have destroyed durable data on the node's disk.
     pub(crate) fn damaged(&mut self, node: NodeId) {
         self.damaged.insert(node);
     }
 
-    /// A node ended itself. Being stopped, being removed and a failed disk are good reasons, and
-    /// so is finding the damage that was done to its disk.
+    /// Reports a halt, unless the node was stopped, was removed from the cluster, hit a disk error,
+    /// or detected corruption that a fault caused.
     pub(crate) fn halted(
         &self,
         seq: u64,

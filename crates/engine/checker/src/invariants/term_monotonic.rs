@@ -1,5 +1,5 @@
-//! A node's term never falls: not while it runs, and over restarts not below what it had made
-//! durable (*Raft figure 2: persistent state*).
+//! A node's term never decreases within an incarnation, and a restart never takes it below the
+//! persisted term (Raft §5.1, figure 2).
 
 use squall_system::{NodeId, Note};
 
@@ -7,34 +7,34 @@ use crate::findings::{Findings, NodeNote};
 use crate::per_node::PerNode;
 
 invariant! {
-    /// no term goes back, not by a restart either (section 5.1)
+    /// a node's term never decreases, except to its persisted term on restart (Raft §5.1)
     "term-monotonic" needs Term {
-        /// the term of a node fell, perhaps over a restart
+        /// a node's term decreased, or it recovered a lower term than it had persisted
         WentBack = "went-back",
     }
 }
 
-/// Remembers the highest term of each node, in memory and on disk.
+/// Tracks the current and persisted term of each node.
 #[derive(Debug, Default)]
 pub(crate) struct TermMonotonic {
-    /// The term in this life, and the event that reported it.
+    /// The term in the current incarnation, and the sequence number of the event that reported it.
     current: PerNode<(u64, u64)>,
-    /// The durable term.
+    /// The persisted term, and the sequence number of the event that reported it.
     durable: PerNode<(u64, u64)>,
 }
 
 impl TermMonotonic {
-    /// The durable term of a node.
+    /// Returns the highest term that `node` has persisted.
     pub(crate) fn durable(&self, node: NodeId) -> u64 {
         self.durable[node].0
     }
 
-    /// A node starts: only its disk binds it.
+    /// Forgets the in-memory term of a restarting node.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.current[node] = (0, 0);
     }
 
-    /// Takes in a note.
+    /// Checks an event that carries the node's term.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>, findings: &mut Findings) {
         let place = event.node;
         let (term, bound, how) = match *event.note {

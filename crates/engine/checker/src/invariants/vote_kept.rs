@@ -1,7 +1,7 @@
-//! A node votes for at most one candidate in a term, restarts included (*Raft §5.2, figure 2*).
+//! A node votes for at most one candidate per term, even across restarts (Raft §5.2, figure 2).
 //!
-//! A vote binds as soon as others may know of it: it is durable, or a message with it was sent. A
-//! vote that was only decided before a crash does not bind.
+//! A vote becomes *binding* once it is persisted or sent to another node. A vote that existed only
+//! in memory may be lost in a crash, after which the node is free to vote differently.
 
 use squall_system::{MessageKind, NodeId, Note, Summary};
 
@@ -9,11 +9,11 @@ use crate::findings::{Findings, NodeNote};
 use crate::per_node::PerNode;
 
 invariant! {
-    /// one vote in a term, kept over restarts (section 5.2)
+    /// a node votes at most once per term, even across restarts (Raft §5.2)
     "vote-kept" needs Vote {
-        /// a node voted for two candidates in one term
+        /// a node voted for two different candidates in the same term
         Changed = "changed",
-        /// a node restarted without the vote that it had given
+        /// a node restarted without a vote that it had already persisted or sent
         Forgotten = "forgotten",
     }
 }
@@ -25,22 +25,23 @@ struct Ballot {
     seq: u64,
 }
 
-/// Remembers the last vote of each node.
+/// Tracks the most recent vote of each node.
 #[derive(Debug, Default)]
 pub(crate) struct VoteKept {
-    /// The last vote decided in this life.
+    /// The latest vote in the current incarnation, binding or not.
     decided: PerNode<Ballot>,
-    /// The last vote that others may know of.
+    /// The latest vote that was persisted or sent.
     binding: PerNode<Ballot>,
 }
 
 impl VoteKept {
-    /// A node starts: only what binds it counts.
+    /// Forgets a restarting node's in-memory vote.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.decided[node] = Ballot::default();
     }
 
-    /// A message leaves a node: if it asks for votes or gives one, the vote binds.
+    /// Marks the node's vote as binding if this message reveals it, by requesting or granting a
+    /// vote.
     pub(crate) fn send(&mut self, node: NodeId, seq: u64, summary: &Summary) {
         let shows = match summary.kind {
             MessageKind::Vote => true,
@@ -54,7 +55,7 @@ impl VoteKept {
         }
     }
 
-    /// Takes in a note.
+    /// Checks an event that carries the node's vote.
     pub(crate) fn observe(&mut self, event: NodeNote<'_>, findings: &mut Findings) {
         let place = event.node;
         match *event.note {

@@ -1,10 +1,4 @@
-//! How is a long run judged in little memory? The judge drops what is decided.
-//!
-//! * Of the history: operations that are linearizable and took effect once ([`squall_history::fold`]).
-//! * Of the log: what was reported of indexes that no node holds any more.
-//!
-//! **Invariant:** a judge that has folded can only confirm. If it finds anything, or needs anything that it
-//! has dropped, its verdict is unknown, and a judge that keeps everything must see the run.
+//! Pruning of checker state in long runs.
 
 use std::ops::RangeInclusive;
 
@@ -16,30 +10,35 @@ use super::{Judge, has_success};
 use crate::by_index::{Needed, Table};
 use crate::invariants::exactly_once;
 
-/// The newest operations, which are never dropped: they show whether a cut is in the right place.
+/// The number of most recent operations that are never pruned. They are used to validate the point
+/// at which the history is split.
 const OPERATIONS_RECENT: usize = 1024;
 
-/// Indexes that are kept before and after a node's log, at least.
+/// The minimum number of indexes to retain on either side of each node's log.
 const INDEXES_MARGIN: u64 = 256;
 
-/// What a judge knows of its last fold.
+/// The state after the most recent pruning.
 #[derive(Debug, Default)]
 pub(super) struct Folded {
-    /// How many operations remained.
+    /// The number of operations that remained in the history.
     operations: usize,
-    /// The logs of the nodes. A crash may undo a snapshot that a node has installed since.
+    /// The index ranges of the nodes' logs. They are retained for one more round, because a crash
+    /// can undo a snapshot that was installed since.
     logs: Vec<RangeInclusive<u64>>,
 }
 
 impl Judge {
-    /// Drops what is decided, here and in `history`. Only for the time of the storm. From now on
-    /// [`Judge::finish`] says `Pass` or `Unknown`, never `Fail`.
+    /// Discards state that is no longer needed, both in the checker and in `history`. Call this
+    /// only during the fault phase.
     ///
-    /// A node that starts again may find `compacted_max` entries on its disk that it had compacted. If it
-    /// finds more, the run may not be confirmed.
+    /// Afterwards, [`finish`](Self::finish) returns `Pass` or `Unknown`, but never `Fail`.
+    ///
+    /// `compacted_max` is the number of already compacted entries that a node may still find on its
+    /// disk when it restarts. If it finds more, the verdict may be `Unknown`.
     pub fn fold(&mut self, history: &mut HistoryBuilder, limits: Limits, compacted_max: u64) {
         let mut folded = self.folded.take().unwrap_or_default();
-        // What cannot be cut is tried again only when the history has doubled.
+        // Wait until the history has doubled, so that the cost stays amortized even if nothing can
+        // be pruned.
         if history.retained() >= 2 * folded.operations + OPERATIONS_RECENT {
             history.fold(OPERATIONS_RECENT, limits, &mut |decided| {
                 exactly_once::find(decided, &mut self.findings);
@@ -56,25 +55,26 @@ impl Judge {
         self.folded = Some(Folded { logs, ..folded });
     }
 
-    /// Whether [`Judge::fold`] was called.
+    /// Returns `true` if [`prune`](Self::prune) has been called.
     #[must_use]
     pub fn has_folded(&self) -> bool {
         self.folded.is_some()
     }
 
-    /// Whether nothing was found so far, and nothing that was dropped was needed.
+    /// Returns `true` if the run can still pass: no violation has been found, and no check has
+    /// needed a pruned record.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         self.violations().is_empty() && !self.tables().iter().any(|table| table.has_missed())
     }
 
-    /// Of how many indexes of the log it holds something.
+    /// Returns the number of log indexes for which the checker holds records.
     #[must_use]
     pub fn retained(&self) -> usize {
         self.tables().iter().map(|table| table.retained()).max().unwrap_or(0)
     }
 
-    /// The verdict of a judge that has folded, after the checks of the end.
+    /// Returns the verdict of a pruned checker, which is `Pass` or `Unknown`.
     pub(super) fn confirm(&self, history: &History, limits: Limits) -> Verdict {
         let Judge { durability, configuration, committed, states, .. } = self;
         let is_durable = self.stopped || durability.holds_folded(configuration, committed, states);
@@ -94,7 +94,8 @@ impl Judge {
         [&self.committed.entries, &self.states.reports, &self.log_matching.entries]
     }
 
-    /// The indexes that each node may report, also one that is down.
+    /// Returns the ranges of log indexes that the nodes may still report, including nodes that are
+    /// down.
     fn logs(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
         let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.last_life]);
         let ranges = logs.map(|log| {
@@ -107,7 +108,8 @@ impl Judge {
     }
 }
 
-/// What is needed of a log that is committed up to `commit`, if nodes hold `ranges` of it.
+/// Computes the indexes to retain, given the cluster's commit index and the `ranges` that nodes may
+/// still report.
 fn needed(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> Needed {
     let current = ranges.iter().filter(|range| *range.end() >= commit);
     let first = current.map(|range| *range.start()).fold(commit, u64::min);

@@ -1,4 +1,4 @@
-//! Which invariants see a note, and in which order?
+//! Dispatch of Raft events to the invariants.
 
 use squall_history::OpId;
 use squall_system::Note;
@@ -19,7 +19,7 @@ impl Judge {
         self.note_order.after(event, known, &mut self.findings);
     }
 
-    /// Asks the invariants that need the node as it was.
+    /// Runs the checks that need the node's state before `event`.
     fn before(&mut self, event: NodeNote<'_>) {
         let findings = &mut self.findings;
         let replica = &self.replicas[event.node];
@@ -52,7 +52,7 @@ impl Judge {
         }
     }
 
-    /// Asks the invariants that need the node as it is now.
+    /// Runs the checks that need the node's state after `event`.
     fn after(&mut self, event: NodeNote<'_>) {
         let findings = &mut self.findings;
         let replica = &self.replicas[event.node];
@@ -104,7 +104,7 @@ impl Judge {
         }
     }
 
-    /// A node reports a state.
+    /// Compares a reported state digest with the first one reported for the same index.
     fn state(&mut self, event: NodeNote<'_>) {
         let Some(mismatch) = self.states.observe(event) else { return };
         if mismatch.old.is_snapshot || mismatch.new.is_snapshot {

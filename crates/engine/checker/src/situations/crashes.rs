@@ -1,4 +1,4 @@
-//! Nodes that end and start again, and what they were doing when they ended.
+//! Coverage points for crashes and restarts.
 
 use squall_system::{EffectKind, NodeId, NodeSet, Role};
 use squall_trace::Situation;
@@ -6,7 +6,7 @@ use squall_trace::Situation;
 use super::{Cluster, Node, SnapshotFile, Tally};
 use crate::per_node::PerNode;
 
-/// What a crash fell on, and what it took.
+/// The effect that a crash interrupted, and the data that it lost.
 pub(super) struct Loss {
     pub(super) during: Option<EffectKind>,
     pub(super) bytes: u64,
@@ -19,7 +19,7 @@ pub(super) fn started(id: NodeId, incarnation: u64, node: &mut Node, cluster: &m
     cluster.live.insert(id);
 }
 
-/// The node says its role for the first time since it started.
+/// Handles the first role that a node reports after starting, which marks the end of recovery.
 pub(super) fn recovered(
     id: NodeId,
     node: &mut Node,
@@ -77,7 +77,7 @@ fn leader_crashed(id: NodeId, nodes: &PerNode<Node>, cluster: &mut Cluster, tall
     }
 }
 
-/// The node is no more, for whatever reason.
+/// Resets the state of a node that has crashed, halted or panicked.
 pub(super) fn ended(id: NodeId, node: &mut Node, cluster: &mut Cluster) {
     if node.role == Role::Leader {
         cluster.is_orphaned |= !cluster.outgoing.is_empty();

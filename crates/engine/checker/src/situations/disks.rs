@@ -1,4 +1,4 @@
-//! What a node's files are in the middle of.
+//! Coverage points for disks.
 
 use squall_system::EffectKind::{self, Append, Remove, Rename, Sync, SyncDir, Write};
 use squall_system::{FileNames, HaltReason};
@@ -6,7 +6,7 @@ use squall_trace::Situation;
 
 use super::{Node, SnapshotFile, Tally};
 
-/// A disk has done, or failed to do, what a node asked.
+/// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
 pub(super) fn done(
     node: &mut Node,
     act: EffectKind,
@@ -23,7 +23,7 @@ pub(super) fn done(
                     node.file = SnapshotFile::None;
                 }
             }
-            // What recovery removes was never in use.
+            // Files that recovery removes are leftovers, not compacted segments.
             Remove => tally.hit_if(!node.is_recovering, Situation::SegmentReleased),
             _ => {}
         }

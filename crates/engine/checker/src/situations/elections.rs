@@ -1,11 +1,11 @@
-//! Elections: candidates, leaders, and deposed leaders that do not know it yet.
+//! Coverage points for elections.
 
 use squall_system::{NodeId, Role};
 use squall_trace::{Situation, fault};
 
 use super::{Cluster, Node, Tally};
 
-/// A node has another role, term or leader.
+/// Handles a change of a node's role, term or known leader.
 pub(super) fn role(
     id: NodeId,
     node: &mut Node,
@@ -45,7 +45,8 @@ fn steps_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, tally: &mut T
     if is_deposed {
         tally.hit(Situation::LeaderDeposed);
     } else {
-        // A leader whose vote was taken steps down in its own term, too.
+        // A leader that was removed from the voters also steps down within its term, so exclude
+        // that case.
         tally.hit_if(is_voter, Situation::LeaderLosesQuorum);
     }
 }
@@ -72,7 +73,7 @@ fn leads(id: NodeId, term: u64, cluster: &mut Cluster, tally: &mut Tally) {
     );
 }
 
-/// A leader takes a proposal, while there are several leaders.
+/// Handles a proposal that a node accepts while several nodes believe that they are leader.
 pub(super) fn proposed(node: &Node, cluster: &Cluster, tally: &mut Tally) {
     let is_deposed = node.role == Role::Leader && node.term < cluster.leader_term;
     tally.hit_if(is_deposed, Situation::ProposalAtDeposedLeader);

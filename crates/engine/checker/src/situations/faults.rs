@@ -1,4 +1,4 @@
-//! Which kinds of fault are on? A bit for each kind that the run has had.
+//! The set of active fault kinds.
 
 use squall_history::Word;
 use squall_system::{NodeId, NodeSet};
@@ -6,23 +6,24 @@ use squall_trace::fault;
 
 use super::NO_FAULT;
 
-/// The kinds of fault of a run, and which are on.
+/// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.
 #[derive(Debug)]
 pub(super) struct Faults {
-    /// The kinds, by their bit; [`fault::CRASH`] is the first.
+    /// The name of the kind for each bit. Bit 0 is always [`fault::CRASH`].
     kinds: Vec<Word>,
-    /// How many of each kind are on.
+    /// The number of active faults of each kind.
     open: [u32; KINDS_MAX],
-    /// A bit for each kind that is on.
+    /// A bit mask of the kinds that have at least one active fault.
     on: u32,
-    /// Nodes that crashed and have not recovered: a crash has no end of its own.
+    /// The nodes that have crashed and not yet recovered. A crash has no end event, so it counts as
+    /// active until recovery.
     crashed: NodeSet,
 }
 
-/// The bit of no fault.
+/// The mask bit that means that no fault is active.
 const NONE: u32 = 1 << 31;
 
-/// Kinds that are distinguished; there are fewer words than this in scenarios.
+/// The number of bits available for fault kinds, which exceeds the number of kinds that exist.
 const KINDS_MAX: usize = 31;
 
 impl Faults {
@@ -35,24 +36,24 @@ impl Faults {
         }
     }
 
-    /// The kinds that are on, or the bit of none.
+    /// Returns the mask of active kinds, or [`NO_FAULT_BIT`] if there are none.
     pub(super) fn mask(&self) -> u32 {
         let mask = self.on | u32::from(!self.crashed.is_empty());
         if mask == 0 { NONE } else { mask }
     }
 
-    /// Whether a kind is on.
+    /// Returns `true` if a fault of the kind `name` is active.
     pub(super) fn is_on(&self, name: &str) -> bool {
         let bit = self.kinds.iter().position(|kind| kind == name);
         bit.is_some_and(|bit| self.on & 1 << bit != 0)
     }
 
-    /// Whether links are cut.
+    /// Returns `true` if a partition, steady or flapping, is active.
     pub(super) fn is_partition(&self) -> bool {
         self.is_on(fault::PARTITION) || self.is_on(fault::FLAP)
     }
 
-    /// The names of the kinds in a mask.
+    /// Returns the sorted names of the kinds in `mask`.
     pub(super) fn names(&self, mask: u32) -> Vec<Word> {
         let kinds = self.kinds.iter().enumerate();
         let mut names: Vec<Word> =
@@ -64,9 +65,9 @@ impl Faults {
         names
     }
 
-    /// A fault begins. One without an end stays on until all is healed.
+    /// Marks a fault as active until its end event, or until all faults are healed.
     pub(super) fn begin(&mut self, name: &Word) {
-        // What follows a restart is a crash with another setup.
+        // Crashes and restarts are tracked per node instead, through `crashed`.
         if name == fault::CRASH || name == fault::RESTART {
             return;
         }
@@ -80,7 +81,7 @@ impl Faults {
         self.on |= 1 << bit;
     }
 
-    /// A fault ends.
+    /// Marks one fault of the kind `name` as ended.
     pub(super) fn end(&mut self, name: &str) {
         let Some(bit) = self.kinds.iter().position(|kind| kind == name) else { return };
         self.open[bit] = self.open[bit].saturating_sub(1);
@@ -89,17 +90,15 @@ impl Faults {
         }
     }
 
-    /// A node crashes.
     pub(super) fn crash(&mut self, node: NodeId) {
         self.crashed.insert(node);
     }
 
-    /// A node has recovered.
     pub(super) fn recovered(&mut self, node: NodeId) {
         self.crashed.remove(node);
     }
 
-    /// All is healed.
+    /// Marks all faults as ended.
     pub(super) fn heal(&mut self) {
         (self.open, self.on, self.crashed) = ([0; KINDS_MAX], 0, NodeSet::EMPTY);
     }

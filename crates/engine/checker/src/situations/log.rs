@@ -1,4 +1,4 @@
-//! Entries that come, go and are committed.
+//! Coverage points for log replication.
 
 use squall_system::{EntryKind, Role};
 use squall_trace::Situation;

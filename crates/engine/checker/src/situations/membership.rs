@@ -1,4 +1,4 @@
-//! Configurations that come into force.
+//! Coverage points for membership changes.
 
 use squall_system::{NodeId, NodeSet, Role};
 use squall_trace::Situation;
@@ -6,10 +6,11 @@ use squall_trace::Situation;
 use super::{Cluster, Node, Tally};
 use crate::per_node::PerNode;
 
-/// A learner lags if its log ends so many entries before the change that promotes it.
+/// A promoted learner counts as lagging if its log ends at least this many entries before the
+/// promotion.
 const LAG_MIN: u64 = 10;
 
-/// A configuration, as a node reports it.
+/// A configuration that a node has reported.
 #[derive(Clone, Copy)]
 pub(super) struct Conf {
     pub(super) index: u64,
@@ -18,7 +19,7 @@ pub(super) struct Conf {
     pub(super) learners: NodeSet,
 }
 
-/// A node has it in force.
+/// Handles a node adopting a configuration.
 pub(super) fn in_force(
     id: NodeId,
     conf: Conf,
@@ -37,7 +38,7 @@ pub(super) fn in_force(
     }
 }
 
-/// No node was in it before.
+/// Handles the first report of a configuration by any node.
 fn is_new(conf: Conf, nodes: &PerNode<Node>, cluster: &mut Cluster, tally: &mut Tally) {
     tally.hit_if(tally.faults.is_partition(), Situation::ChangeInPartition);
     let was_joint = !cluster.outgoing.is_empty();

@@ -1,13 +1,10 @@
-//! Which situations did a run come into? Rare things are counted here as they happen, each with
-//! the kinds of fault that were on at that moment.
+//! Detects and counts the [coverage points](squall_trace::CoveragePoint) that a run reaches.
 //!
-//! What each situation means is written beside its name in [`squall_trace::situation`]; here is how it
-//! is recognised. An event costs a few nanoseconds: it is looked at by its kind, and what must be
-//! remembered of a node is a handful of numbers.
+//! Each hit also records which kinds of fault were active at the time. Coverage doesn't affect the
+//! verdict of a run.
 //!
-//! **Invariant:** nothing is judged. A run that comes into no situation is not worse.
-//! **Invariant:** log and snapshots are distinguished by the names of their files, which the system
-//! declares.
+//! The tracker sees every event of every seed, so it keeps only a few integers per node. It tells
+//! log files from snapshot files by the name prefixes that the system declares.
 
 mod crashes;
 mod disks;
@@ -26,61 +23,64 @@ use squall_trace::{DropReason, Event, Kind, Phase, Situation};
 use crate::configuration::Founding;
 use crate::per_node::PerNode;
 
-/// A situation that a run came into.
+/// The hit count of one coverage point in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reached {
-    /// Which.
+    /// The coverage point that was reached.
     pub situation: Situation,
-    /// How often, at least once.
+    /// The number of times that it was reached. Always at least 1.
     pub hits: u32,
-    /// The kinds of fault, as [`Kind::FaultStart`] names them, that were on at one of these
-    /// moments at least; [`NO_FAULT`] if at one of them none was. A crash is on until the node
-    /// has recovered.
+    /// The kinds of fault that were active during at least one hit, sorted by name. Includes
+    /// [`NO_FAULT`] if some hit occurred while no fault was active. A crash counts as active until
+    /// the node has recovered.
     pub faults: Vec<Word>,
 }
 
-/// The name for no fault.
+/// The entry in [`CoverageHits::faults`] that stands for a hit while no fault was active.
 pub const NO_FAULT: &str = "none";
 
-/// Watches one run: [`Situations::observe`] every event, then ask what it [`Situations::reached`].
+/// Counts the coverage points that one run reaches.
+///
+/// Call [`observe`](Self::observe) for every event in order, and then [`reached`](Self::reached).
 #[derive(Debug)]
 pub struct Situations {
     nodes: PerNode<Node>,
     cluster: Cluster,
     tally: Tally,
-    /// The last operation of each client; `asked[0]` is the nemesis.
+    /// The latest operation of each client, indexed by client ID. Client 0 is the nemesis.
     asked: Vec<LastOperation>,
     files: FileNames,
 }
 
-/// What is remembered of a node.
+/// The per-node state that is needed to detect coverage points.
 #[derive(Clone, Copy, Debug, Default)]
 struct Node {
     role: Role,
     term: u64,
-    /// It has started and not reported its role yet.
+    /// The node has started but has not reported a role yet.
     is_recovering: bool,
-    /// It has restarted, and does not know of a leader since.
+    /// The node has restarted and has not discovered a leader since.
     is_rejoining: bool,
-    /// The last index of its log.
+    /// The index of the last log entry.
     last: u64,
     commit: u64,
-    /// The last index that it found at its start and still has.
+    /// The last index that was recovered from disk and is still in the log.
     recovered: u64,
-    /// As a leader: its first entry of the term; [`Node::NOT_YET`] until that is in the log.
+    /// The index of the leader's first entry in its term, or [`NodeProgress::NOT_YET`] until it
+    /// appends one.
     first_of_term: u64,
-    /// The last entry that it put into the log itself; 0 for none.
+    /// The index of the last entry that the node appended as leader, or 0.
     own: u64,
-    /// The last change of the configuration in its log; 0 for none.
+    /// The index of the last configuration entry in the log, or 0.
     change: u64,
-    /// It has decided on a vote that is not durable.
+    /// The node has cast a vote that it has not persisted yet.
     votes: bool,
-    /// The write-ahead log holds bytes that are not synced.
+    /// The write-ahead log has unsynced writes.
     is_unsynced: bool,
     file: SnapshotFile,
-    /// Snapshots that it installed since it started.
+    /// The number of snapshots installed in this incarnation.
     installs: u32,
-    /// The nodes to which it is sending a snapshot.
+    /// The nodes to which a snapshot from this node is in flight.
     sent: NodeSet,
 }
 
@@ -88,52 +88,53 @@ impl Node {
     const NOT_YET: u64 = u64::MAX;
 }
 
-/// How far a node is with the file of a snapshot.
+/// A node's progress in saving a snapshot file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum SnapshotFile {
-    /// There is none under way.
+    /// No snapshot is being saved.
     #[default]
     None,
-    /// It is being written.
+    /// The file is being written.
     Written,
-    /// It has its name, which is not durable.
+    /// The file has been renamed, but the directory has not been synced.
     Renamed,
-    /// It is durable, and the write-ahead log does not mention it.
+    /// The file is durable, but the write-ahead log doesn't refer to it yet.
     Unmarked,
 }
 
-/// What is remembered of all nodes together.
+/// The cluster-wide state that is needed to detect coverage points.
 #[derive(Debug, Default)]
 struct Cluster {
     live: NodeSet,
     leaders: NodeSet,
     candidates: NodeSet,
-    /// The highest term that had a leader.
+    /// The highest term that has had a leader.
     leader_term: u64,
-    /// The highest term in which votes were asked for.
+    /// The highest term that has had a candidate.
     candidate_term: u64,
-    /// The last leader, if it crashed; else 0.
+    /// The most recent leader if it has crashed, and otherwise 0.
     crashed_leader: NodeId,
-    /// The newest configuration: the entry that made it so, voters, those being left, learners.
+    /// The index of the latest configuration. The next three fields are its members.
     conf_index: u64,
     voters: NodeSet,
     outgoing: NodeSet,
     learners: NodeSet,
-    /// The joint configuration has lost its leader.
+    /// A leader has crashed or stepped down during the current joint configuration.
     is_orphaned: bool,
 }
 
-/// The last operation of a client, and where its last attempt went.
+/// A client's latest operation, and the node that most recently received a request for it.
 #[derive(Clone, Copy, Debug, Default)]
 struct LastOperation {
     number: u64,
     is_read: bool,
     node: NodeId,
-    /// The node's term when it took the request.
+    /// The term of that node when it received the request.
     term: u64,
 }
 
-/// The counts.
+/// The hit count of each coverage point, and a mask of the fault kinds that were active during its
+/// hits.
 #[derive(Debug)]
 struct Tally {
     total: u64,
@@ -157,7 +158,7 @@ impl Tally {
 }
 
 impl Situations {
-    /// A watcher that has seen no event.
+    /// Creates a tracker for a cluster with the given initial members.
     #[must_use]
     pub fn new(founding: Founding) -> Situations {
         let tally = Tally {
@@ -177,17 +178,17 @@ impl Situations {
         }
     }
 
-    /// The same for a system that names its files like this.
+    /// Sets the file name prefixes that identify the system's log and snapshot files.
     #[must_use]
     pub fn with_files(self, files: FileNames) -> Situations {
         Situations { files, ..self }
     }
 
-    /// Takes in one event. Constant amortised cost.
+    /// Processes the next event of the run, in amortized constant time.
     ///
     /// # Panics
     ///
-    /// If a node's id is above 63.
+    /// Panics if the event has a node ID greater than 63.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
@@ -206,20 +207,20 @@ impl Situations {
         }
     }
 
-    /// How often the run came into a situation.
+    /// Returns the number of times that the run has reached `point`.
     #[must_use]
     pub fn hits(&self, situation: Situation) -> u32 {
         self.tally.hits[situation as usize]
     }
 
-    /// How often the run came into any situation.
+    /// Returns the total number of hits across all coverage points.
     #[inline]
     #[must_use]
     pub fn total(&self) -> u64 {
         self.tally.total
     }
 
-    /// The situations that the run came into, in the order of the catalogue.
+    /// Returns the coverage points that the run has reached, in declaration order.
     #[must_use]
     pub fn reached(&self) -> Vec<Reached> {
         let tally = &self.tally;
@@ -279,7 +280,7 @@ impl Situations {
         }
     }
 
-    /// Events of which a run has few.
+    /// Handles the less frequent event kinds, which are kept out of the inlined fast path.
     fn seldom(&mut self, kind: &Kind) {
         let Situations { nodes, cluster, tally, asked, .. } = self;
         match kind {

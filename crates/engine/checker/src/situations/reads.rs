@@ -1,4 +1,4 @@
-//! Reads, between the question and the answer.
+//! Coverage points for reads.
 
 use squall_history::OpId;
 use squall_system::{NodeId, ReadPath, RequestId, Role};
@@ -6,7 +6,7 @@ use squall_trace::Situation;
 
 use super::{LastOperation, Node, Tally};
 
-/// A client begins an operation.
+/// Records a client's new operation.
 pub(super) fn invoked(id: OpId, is_read: bool, asked: &mut Vec<LastOperation>) {
     let place = usize::try_from(id.client).expect("clients are few");
     if place >= asked.len() {
@@ -15,7 +15,7 @@ pub(super) fn invoked(id: OpId, is_read: bool, asked: &mut Vec<LastOperation>) {
     asked[place] = LastOperation { number: id.number, is_read, node: 0, term: 0 };
 }
 
-/// A node takes a request.
+/// Handles a node receiving a request.
 pub(super) fn asked(
     id: NodeId,
     node: &Node,
@@ -29,7 +29,7 @@ pub(super) fn asked(
     tally.hit_if(last.is_read && waits, Situation::ReadBeforeFirstCommit);
 }
 
-/// A node answers a read.
+/// Handles a node serving a read.
 pub(super) fn served(
     id: NodeId,
     node: &Node,
@@ -49,7 +49,7 @@ pub(super) fn served(
     }
 }
 
-/// The operation, if its client still waits for it.
+/// Returns the record for `op` if it is still its client's latest operation.
 fn of(op: OpId, asked: &mut [LastOperation]) -> Option<&mut LastOperation> {
     let last = asked.get_mut(usize::try_from(op.client).ok()?)?;
     (last.number == op.number).then_some(last)

@@ -1,10 +1,10 @@
-//! Snapshots that arrive.
+//! Coverage points for snapshots.
 
 use squall_trace::Situation;
 
 use super::{Node, Tally};
 
-/// A leader's snapshot replaces log and state of a node.
+/// Handles a node installing a snapshot from the leader.
 pub(super) fn installed(node: &mut Node, index: u64, tally: &mut Tally) {
     node.installs += 1;
     tally.hit(Situation::SnapshotInstalled);

@@ -1,10 +1,10 @@
-//! Configuration safety: for each rule a run that breaks it, and one that nearly does.
+//! Tests for the configuration safety check. Each rule has a violating run and a similar valid one.
 
 use squall_checker::{Founding, Judge};
 use squall_system::{EntryKind, NodeId, NodeSet, Note, Role};
 use squall_trace::{Event, Kind};
 
-/// A run of three founders and as many others as are named, note by note.
+/// A scripted run with three initial voters and two spare nodes.
 struct Run {
     judge: Judge,
     seq: u64,
@@ -83,7 +83,7 @@ fn one_index_makes_one_configuration() {
 #[test]
 fn configurations_come_in_the_order_of_their_entries() {
     let four = [1, 2, 3, 4];
-    // n2 is behind, and goes the way that n1 went.
+    // n2 lags behind and goes through the same configurations as n1.
     let mut run = Run::new();
     run.conf(1, 5, &four, &[]).conf(1, 7, &[1, 2, 4], &[]);
     run.conf(2, 5, &four, &[]).conf(2, 7, &[1, 2, 4], &[]).holds();
@@ -110,18 +110,18 @@ fn a_joint_configuration_comes_from_the_old_and_goes_to_the_new() {
 fn a_leader_has_one_change_under_way() {
     Run::new().lead(1, 1).change(1, 1, 1).commit(1, 1).change(1, 2, 1).holds();
     Run::new().lead(1, 1).change(1, 1, 1).change(1, 2, 1).breaks("two-at-once");
-    // What a follower is sent may hold several: it does not know yet what is committed.
+    // A follower may receive several changes at once, before it learns that they are committed.
     Run::new().change(2, 1, 1).change(2, 2, 1).holds();
-    // The first one left the log.
+    // The first change was truncated.
     let mut run = Run::new();
     run.change(1, 1, 1).say(1, Note::Truncate { from: 1 });
     run.append(1, 1, 2, EntryKind::Empty).lead(1, 3).change(1, 2, 3).holds();
-    // A snapshot replaced the log, and the first one with it.
+    // The first change was discarded when a snapshot replaced the log.
     let mut run = Run::new();
     run.append(1, 1, 1, EntryKind::Command).append(1, 2, 1, EntryKind::Command).change(1, 3, 1);
     run.say(1, Note::SnapshotInstalled { index: 2, term: 2, digest: 7 });
     run.append(1, 3, 2, EntryKind::Empty).lead(1, 3).change(1, 4, 3).holds();
-    // A leader inherits one that is not committed, and adds its own.
+    // A new leader inherits an uncommitted change and appends another.
     Run::new().change(1, 1, 1).lead(1, 2).change(1, 2, 2).breaks("two-at-once");
 }
 
@@ -137,17 +137,17 @@ fn a_leader_has_the_votes_of_both_halves() {
     let mut run = Run::new();
     joint(&mut run);
     run.lead(1, 2).breaks("elected-without-quorum");
-    // A vote for another, or in another term, is none.
+    // Votes for another candidate or in another term don't count.
     Run::new()
         .vote(1, 2, 1)
         .vote(2, 2, 3)
         .vote(2, 3, 1)
         .lead(1, 2)
         .breaks("elected-without-quorum");
-    // A leader without a vote of its own is no exception.
+    // A leader that received no votes at all is caught too.
     Run::new().vote(2, 2, 3).lead(1, 2).breaks("elected-without-quorum");
     Run::new().vote(2, 2, 1).vote(3, 2, 1).lead(1, 2).holds();
-    // A system that tells of no votes.
+    // A system that doesn't report votes is not checked.
     Run::new().lead(1, 2).holds();
 }
 
@@ -159,7 +159,7 @@ fn a_configuration_that_is_used_before_its_commit_may_be_replaced() {
     run.change(2, 1, 2).conf(2, 1, &five, &[]).commit(2, 1);
     run.say(1, Note::Truncate { from: 1 }).change(1, 1, 2).conf(1, 1, &five, &[]).commit(1, 1);
     run.holds();
-    // What is committed is judged.
+    // The conflict becomes a violation once both configurations are committed.
     let mut run = Run::new();
     run.change(1, 1, 1).conf(1, 1, &four, &[]).commit(1, 1);
     run.change(2, 1, 1).conf(2, 1, &five, &[]).holds();

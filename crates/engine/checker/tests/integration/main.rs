@@ -1,4 +1,4 @@
-//! Integration tests of `squall-checker`, linked as one binary to keep builds short.
+//! Integration tests for `squall-checker`, linked into one binary to keep build times short.
 
 mod config_safety;
 mod invariants;

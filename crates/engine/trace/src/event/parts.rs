@@ -1,20 +1,21 @@
-//! What fields of events are made of: their names, and their groups.
+//! Payload types of events.
 
 use crate::form::{Hex, LogEntries, MaybeText, Number, Term, Text, fields};
 
 fields! {
-    /// A panic of the program under test.
+    /// The location and message of a panic in the system under test.
     #[derive(Clone, Debug, PartialEq, Eq)]
     PanicInfo {
-        /// File and line, without the directories of the build machine.
+        /// The source file and line, without the build machine's directory prefix.
         place: String = Text,
-        /// The text.
+        /// The panic message.
         message: String = Text("msg"),
     }
 }
 
 impl PanicInfo {
-    /// " at " and the place. Empty if there is none, as for a process behind pipes.
+    /// Returns `" at "` followed by the source location, or an empty string if the location is
+    /// unknown, as it is for a subprocess.
     #[must_use]
     pub fn at_place(&self) -> String {
         if self.place.is_empty() { String::new() } else { format!(" at {}", self.place) }
@@ -22,72 +23,75 @@ impl PanicInfo {
 }
 
 fields! {
-    /// What recovery reads from a disk when the power has been cut for good.
+    /// The state that a node recovers from its disk after the simulated power failure that ends a
+    /// run.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     Autopsy {
-        /// Why the node refuses to start, if it does.
+        /// The error message, if recovery failed.
         refused: Option<String> = MaybeText,
-        /// The durable term.
+        /// The persisted term.
         term: u64 = Term,
-        /// The durable commit index.
+        /// The persisted commit index.
         commit: u64 = Number,
-        /// The last index that the snapshot holds; 0 without one.
+        /// The last index included in the snapshot, or 0 if there is no snapshot.
         snapshot_index: u64 = Number("snap"),
-        /// The hash of the state in the snapshot; 0 without one.
+        /// The digest of the state in the snapshot, or 0 if there is no snapshot.
         snapshot_digest: u64 = Hex("digest"),
-        /// The first index of the log.
+        /// The index of the first log entry.
         first_index: u64 = Number("first"),
-        /// Term and digest of each entry of the log, from `first_index` on.
+        /// The term and digest of each log entry, in index order.
         entries: Vec<(u64, u64)> = LogEntries,
     }
 }
 
 squall_system::named! {
-    /// The phases of a run.
+    /// A phase of a run. The variants are listed in chronological order.
     pub enum Phase {
-        /// Clients run operations, and faults strike.
+        /// The fault phase: clients run the workload while the nemesis injects faults.
         Storm = "storm",
-        /// Every fault ends.
+        /// All remaining faults are healed.
         Heal = "heal",
-        /// Processes that did not recover are all started again.
+        /// All processes are restarted because the cluster did not recover by itself.
         StartAllOver = "start-all-over",
-        /// The cluster must elect, commit and converge.
+        /// The cluster must elect a leader, commit an entry and converge.
         Settle = "settle",
-        /// Every key is read.
+        /// Clients read every key.
         FinalReads = "final-reads",
-        /// Every client completes a write.
+        /// Every client must complete one write.
         FinalWrites = "final-writes",
-        /// Recovery reads every disk.
+        /// The final durability check: power is cut, and each node's state is recovered from its
+        /// disk.
         Autopsy = "autopsy",
-        /// The run has ended; no event has this phase.
+        /// The run has finished. This phase never appears in an event.
         Over = "over",
     }
 }
 
 squall_system::named! {
-    /// How a node was ended from outside.
+    /// The way in which the simulator crashes a node.
     pub enum CrashKind {
-        /// Loss of power: what was not synced may be lost.
+        /// A power failure, which may lose unsynced writes.
         Power = "power",
-        /// A kill of the process: the operating system keeps what was written.
+        /// A process kill. Completed writes survive in the page cache, even if they were not
+        /// synced.
         Kill = "kill",
     }
 }
 
 squall_system::named! {
-    /// How a message was lost.
+    /// The reason why a message was dropped.
     pub enum DropReason {
-        /// By the chance of the link.
+        /// Random packet loss on the link.
         Loss = "loss",
-        /// By a partition.
+        /// A partition blocked the link.
         Partition = "partition",
-        /// Its receiver was down.
+        /// The receiver was down.
         Down = "down",
-        /// Its receiver's mailbox was full.
+        /// The receiver's mailbox was full.
         Queue = "queue",
-        /// Its receiver's transport refused it: the checksum was wrong.
+        /// The receiving transport detected a checksum mismatch.
         Corrupt = "corrupt",
-        /// It was larger than its transport takes.
+        /// The message exceeded the transport's size limit.
         Size = "size",
     }
 }

@@ -1,9 +1,9 @@
-//! The form of a struct whose fields are fields of the event.
+//! The codec for structs whose fields are written inline.
 
-/// The fields of a struct, each under its own key of the line.
+/// Encodes a struct by writing each of its fields directly into the enclosing line.
 pub(crate) struct Flatten;
 
-/// The key of a field: the name of the field, or what the declaration gives instead.
+/// Expands to the JSON key of a field: the explicit key if one is given, or else the field name.
 macro_rules! key {
     ($field:ident) => {
         stringify!($field)
@@ -13,7 +13,8 @@ macro_rules! key {
     };
 }
 
-/// Declares a struct for [`Flatten`], each field with its form, as in the tables of events.
+/// Declares a struct and implements the [`Flatten`] codec for it. Fields use the same syntax as in
+/// event declarations.
 macro_rules! fields {
     ($(#[$about:meta])* $Type:ident {
         $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Form:ident $(($key:literal))?,)*

@@ -1,4 +1,4 @@
-//! Forms of lists: sets and links of nodes, entries and terms of a log, counts by name.
+//! Codecs for lists.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use squall_system::{NodeId, NodeSet};
 use super::{Form, NonDefault, ParseError};
 use crate::fault::Setting;
 
-/// Declares forms of lists: how one item is written, and how it is read.
+/// Declares list codecs, given closures that write and parse a single item.
 macro_rules! lists {
     ($($(#[$doc:meta])* $Form:ident: $Item:ty = $of:literal, $what:literal,
         |$list:ident, $item:ident| $write:expr, |$value:ident| $parse:expr;)*) => {$(
@@ -32,17 +32,17 @@ macro_rules! lists {
 }
 
 lists! {
-    /// Sets of nodes.
+    /// Encodes a list of node sets.
     GroupList: NodeSet = "groups", "a list of lists of nodes",
         |list, group| list.nodes("", *group), |value| nodes(value);
-    /// Directed links: `n1>n3`.
+    /// Encodes a list of directed links, such as `n1>n3`.
     LinkList: (NodeId, NodeId) = "links", "a list of links like \"n1>n3\"",
         |list, link| list.name("", format_args!("n{}>n{}", link.0, link.1), [link.0, link.1]),
         |value| {
             let (from, to) = value.as_str()?.split_once('>')?;
             Some((parse_tagged(from, 'n')?, parse_tagged(to, 'n')?))
         };
-    /// Names with a number or a word.
+    /// Encodes fault parameters as `[name, value]` pairs.
     SettingList: (Word, Setting) = "settings", "pairs of a name and a number or a word",
         |list, setting| list.list("", [true, false].into_iter(), |pair, is_name| {
             match &setting.1 {
@@ -59,7 +59,7 @@ lists! {
             };
             Some((name.as_str()?.to_owned().into(), setting))
         };
-    /// Term and digest of each entry of a log.
+    /// Encodes log entries as `[term, digest]` pairs.
     LogEntries: (u64, u64) = "entries", "pairs of term and digest",
         |list, entry| {
             let (term, digest) = *entry;
@@ -69,7 +69,7 @@ lists! {
             let [term, digest] = value.as_array()?.as_slice() else { return None };
             Some((term.as_u64()?, hash_digits(digest.as_str()?, 16)?))
         };
-    /// The terms of a log: each with the index at which it begins.
+    /// Encodes the terms in a log as `[first index, term]` pairs.
     LogTerms: (u64, u64) = "terms", "pairs of index and term",
         |list, run| list.value("", format_args!("[{},{}]", run.0, run.1), [run.0, run.1]),
         |value| {
@@ -78,14 +78,14 @@ lists! {
         };
 }
 
-/// Sets of nodes; an empty list is left out.
+/// Encodes a list of node sets, omitting it if it is empty.
 pub(crate) type Groups = NonDefault<GroupList>;
-/// Directed links; an empty list is left out.
+/// Encodes a list of links, omitting it if it is empty.
 pub(crate) type Links = NonDefault<LinkList>;
-/// Names with a number or a word; an empty list is left out.
+/// Encodes fault parameters, omitting them if there are none.
 pub(crate) type Settings = NonDefault<SettingList>;
 
-/// Numbers by name.
+/// Encodes named counters as a JSON object.
 pub(crate) struct Counts;
 
 impl Form<BTreeMap<String, u64>> for Counts {

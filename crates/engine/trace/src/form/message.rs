@@ -1,4 +1,4 @@
-//! Forms of messages: their name, their type, and a summary.
+//! Codecs for messages.
 
 use squall_history::json::{Fields, Sink, wrong};
 use squall_system::{MessageKind, Summary};
@@ -7,7 +7,8 @@ use super::{Form, Name, ParseError};
 use crate::about::About;
 use crate::id::MessageId;
 
-/// Forms of a message's name, `n1>n3#88`, after the end at which the event happens.
+/// Declares codecs for a message ID. They differ in whether the event's `node` is the sender or the
+/// receiver.
 macro_rules! ends {
     ($($(#[$doc:meta])* $Form:ident: $node:ident $(, $to:ident)?;)*) => {$(
         $(#[$doc])*
@@ -39,15 +40,15 @@ macro_rules! ends {
 }
 
 ends! {
-    /// A message, at its sender.
+    /// Encodes a message ID and attributes the event to the sender.
     Sent: from;
-    /// A message, at its sender, with its receiver.
+    /// Encodes a message ID, attributes the event to the sender, and adds the receiver as `to`.
     SentTo: from, to;
-    /// A message, at its receiver.
+    /// Encodes a message ID and attributes the event to the receiver.
     Received: to;
 }
 
-/// The type of the message that the event is about.
+/// Encodes the message type that `type:` filters match against.
 pub(crate) struct MessageType;
 
 impl Form<MessageKind> for MessageType {
@@ -67,7 +68,8 @@ impl Form<MessageKind> for MessageType {
     }
 }
 
-/// A message in a few numbers. Zeros in `d` are left out.
+/// Encodes a message summary. The type, term and size are top-level keys; the other fields go into
+/// a nested object, and are omitted if they are zero.
 pub(crate) struct MessageSummary;
 
 impl Form<Summary> for MessageSummary {
@@ -80,7 +82,8 @@ impl Form<Summary> for MessageSummary {
 
     #[inline(always)]
     fn write(value: &Summary, key: &str, line: &mut impl Sink) {
-        // One number for both: this is the most frequent event of all.
+        // Pack the type and the reject flag into one hash word, because this is the most frequent
+        // event.
         let kind = (value.kind as u64) << 1 | u64::from(value.reject);
         line.name("type", value.kind.name(), [kind]);
         line.number("term", value.term);

@@ -1,5 +1,4 @@
-//! The form of a value that has the kind of its event: a note, an act of a disk, the outcome of an
-//! operation.
+//! The codec for fields that determine the event kind.
 
 use squall_history::json::{Fields, Sink};
 use squall_history::{Outcome, line as ops};
@@ -9,7 +8,10 @@ use super::{FieldSchema, Form, ParseError, field};
 use crate::about::About;
 use crate::line::{KindName, KindSchema, KindTable};
 
-/// A value of another table of kinds: it gives the event its kind, and writes its own fields.
+/// Encodes a field whose value determines the event kind: a Raft event, a disk operation or an
+/// operation's outcome.
+///
+/// The field's own [`KindTable`] supplies the kind name and any further keys.
 pub(crate) struct Nested;
 
 impl<T: KindTable> Form<T> for Nested {
@@ -34,7 +36,7 @@ impl<T: KindTable> Form<T> for Nested {
     }
 }
 
-/// What a disk does. The order is that of [`EffectKind`].
+/// The event kind for each disk operation, indexed by its [`EffectKind`] discriminant.
 pub(crate) const DISK: [(KindName, EffectKind); 7] = [
     (KindName::new("disk.append"), EffectKind::Append),
     (KindName::new("disk.write"), EffectKind::Write),

@@ -1,4 +1,4 @@
-//! Forms of operations: of clients, and of the nemesis, which changes the cluster.
+//! Codecs for client and admin operations.
 
 use serde_json::Value;
 use squall_history::OpId;
@@ -9,7 +9,7 @@ use squall_system::{Admin, ConfChange, Op, RequestId, Transition};
 use super::{Form, ParseError};
 use crate::about::About;
 
-/// The operation that the event is about: `c2.5`.
+/// Encodes an operation ID, such as `c2.5`.
 pub(crate) struct OpName;
 
 impl Form<OpId> for OpName {
@@ -29,7 +29,7 @@ impl Form<OpId> for OpName {
     }
 }
 
-/// As [`OpName`], with its client.
+/// Encodes an operation ID, and its client under a separate key.
 pub(crate) struct ClientOp;
 
 impl Form<OpId> for ClientOp {
@@ -51,7 +51,7 @@ impl Form<OpId> for ClientOp {
     }
 }
 
-/// A request, with the operation that it is for.
+/// Encodes a request ID, and the operation that it belongs to under a separate key.
 pub(crate) struct Request;
 
 impl Form<RequestId> for Request {
@@ -74,7 +74,7 @@ impl Form<RequestId> for Request {
     }
 }
 
-/// An operation on the store.
+/// Encodes a client operation and its arguments.
 pub(crate) struct StoreOp;
 
 impl Form<Box<Op>> for StoreOp {
@@ -95,7 +95,7 @@ impl Form<Box<Op>> for StoreOp {
     }
 }
 
-/// A change of the cluster.
+/// Encodes a membership change or a leadership transfer.
 pub(crate) struct AdminChange;
 
 impl Form<Box<Admin>> for AdminChange {
@@ -142,7 +142,7 @@ impl Form<Box<Admin>> for AdminChange {
     }
 }
 
-/// A verb, and the change that it makes of a node.
+/// The name of a membership change in traces, and its constructor.
 type Verb = (&'static str, fn(u64) -> ConfChange);
 
 const VERBS: [Verb; 3] = [
@@ -151,7 +151,7 @@ const VERBS: [Verb; 3] = [
     ("remove", ConfChange::Remove),
 ];
 
-/// What a change of the membership does.
+/// Returns the name of a membership change in traces, such as `add-voter`.
 pub(crate) fn verb(change: ConfChange) -> &'static str {
     VERBS[place(change)].0
 }

@@ -1,4 +1,4 @@
-//! The form of what a check finds.
+//! The codec for violations.
 
 use serde_json::Value;
 use squall_history::Violation;
@@ -7,7 +7,7 @@ use squall_history::line::{parse_op_id, parse_tagged};
 
 use super::{Form, ParseError};
 
-/// A promise that is broken, and what shows it.
+/// Encodes a violation and its evidence.
 pub(crate) struct BrokenPromise;
 
 impl Form<Box<Violation>> for BrokenPromise {

@@ -1,4 +1,5 @@
-//! Arbitrary events, for tests: every kind and every variant, for each type of field has its values.
+//! Proptest strategies for events. The declaration macros combine the per-type strategies in this
+//! module, so new event kinds are covered automatically.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +19,14 @@ use crate::fault::Setting;
 use crate::form::DISK;
 use crate::id::MessageId;
 
-/// What has arbitrary values.
+/// A type with a default proptest strategy.
 pub(crate) trait Any: Sized {
-    /// Any of them.
+    /// Returns a strategy that generates arbitrary values of this type.
     fn any() -> BoxedStrategy<Self>;
 }
 
-/// Values in nested pairs, because tuples have at most twelve: a strategy, or its pattern.
+/// Builds nested pairs from a list of identifiers, as an expression or a pattern. This works around
+/// proptest's limit of twelve elements per tuple.
 macro_rules! all {
     ($last:ident) => { $last };
     ($first:ident, $($rest:ident),*) => {
@@ -165,7 +167,7 @@ fn violation() -> BoxedStrategy<Violation> {
         .boxed()
 }
 
-/// Any event, of each kind as often as of the others.
+/// Returns a strategy for arbitrary events, about half of which are Raft events.
 pub(crate) fn event() -> BoxedStrategy<Event> {
     let noted = (u64::any(), Note::any()).prop_map(|(node, note)| Kind::Note { node, note });
     let kind = prop_oneof![Kind::any(), noted];

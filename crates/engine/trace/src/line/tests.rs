@@ -1,4 +1,4 @@
-//! Every event survives its line, and the lines are the ones that people keep.
+//! Tests for the JSON encoding of events.
 
 use proptest::prelude::*;
 use squall_history::{OpId, Outcome};
@@ -28,7 +28,7 @@ proptest! {
         prop_assert_eq!(parse_line(&line), Ok(Some(event)), "{}", line);
     }
 
-    /// The hash sees at least what the line shows.
+    /// The hash must distinguish any two events that a trace distinguishes.
     #[test]
     fn events_with_different_lines_have_different_hashes(a in event(), b in event()) {
         let hash = |event: &Event| {
@@ -36,7 +36,7 @@ proptest! {
             hash.event(event);
             hash.value()
         };
-        // The same place and time, so that only the kinds can differ.
+        // Use the same sequence number, time and cause, so that only the payloads can differ.
         let b = Event { seq: a.seq, at: a.at, cause: a.cause, ..b };
         prop_assert_eq!(written(&a) == written(&b), hash(&a) == hash(&b));
     }

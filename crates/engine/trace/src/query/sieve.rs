@@ -1,4 +1,4 @@
-//! A quick test before a filter: most events are of a kind that it cannot match.
+//! A prefilter that rejects events by kind.
 
 use std::sync::LazyLock;
 
@@ -6,23 +6,27 @@ use super::{Query, Test};
 use crate::event::Kind;
 use crate::line::{KindName, KindTable};
 
-/// The names come from the schema, which takes as long to make as a short run.
+/// The names of all event kinds. Cached because building the schema takes about as long as a short
+/// run.
 pub(super) static KIND_NAMES: LazyLock<Vec<&str>> =
     LazyLock::new(|| Kind::kinds().iter().map(|kind| kind.name).collect());
 
-/// Whether a kind is `family` or belongs to it: `raft.role` belongs to `raft`.
+/// Returns `true` if `kind` equals `family` or belongs to it, as `raft.role` belongs to `raft`.
 pub(super) fn is_in_family(kind: &str, family: &str) -> bool {
     let rest = kind.strip_prefix(family);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Kinds of events, as a Bloom filter with one hash: it passes each kind that one of its queries can match, and few
-/// others. The default passes none.
+/// A fast test for whether any of a set of filters could match an event, based only on the event's
+/// kind.
+///
+/// This is a Bloom filter over kind names with a single hash function, so it has occasional false
+/// positives but no false negatives. The default value rejects every event.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sieve([u64; 8]);
 
 impl Sieve {
-    /// Lets pass what a query can match.
+    /// Extends the prefilter to accept every event kind that `query` could match.
     pub fn add(&mut self, query: &Query) {
         for name in KIND_NAMES.iter() {
             let can_match = query.terms.iter().all(|term| match &term.test {
@@ -34,7 +38,7 @@ impl Sieve {
         }
     }
 
-    /// False if no query matches an event of this kind.
+    /// Returns `false` if none of the added filters can match an event of this kind.
     #[inline]
     #[must_use]
     pub fn passes(&self, kind: &Kind) -> bool {

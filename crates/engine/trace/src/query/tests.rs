@@ -1,4 +1,4 @@
-//! What a filter lets through.
+//! Tests for event filters.
 
 use proptest::prelude::*;
 use squall_history::OpId;
@@ -100,7 +100,7 @@ proptest! {
         }
     }
 
-    /// A term and its opposite split the events.
+    /// Every event matches either a term or its negation, but not both.
     #[test]
     fn a_minus_is_the_opposite(event in event()) {
         for term in ["node:n1", "k:raft", "type:Append", "term:>=5", "t:..1s", "\"term\""] {

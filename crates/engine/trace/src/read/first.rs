@@ -1,4 +1,4 @@
-//! Is this a trace, and does this build read it? The first line shows it.
+//! Parsing of the header line.
 
 use std::io;
 
@@ -19,13 +19,15 @@ pub(super) fn unreadable(line: u64, error: &io::Error) -> TraceProblem {
     at(line, format!("cannot be read: {error}"))
 }
 
-/// The text of a JSON error without its place, which [`TraceProblem`] has.
+/// Returns the message of a JSON error without its position, which [`TraceError`] reports
+/// separately.
 pub(super) fn plain(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.split(" at line ").next().unwrap_or_default().to_string()
 }
 
-/// Reads the first line, and whether a newer minor version wrote it.
+/// Parses the header line. Also returns whether the trace has a newer minor version than this
+/// build.
 pub(super) fn header(bytes: &[u8]) -> Result<(Header, bool), TraceProblem> {
     if bytes.is_empty() {
         return Err(at(1, "the file is empty; a trace was expected"));
@@ -57,7 +59,8 @@ pub(super) fn header(bytes: &[u8]) -> Result<(Header, bool), TraceProblem> {
     Ok((header, newer))
 }
 
-/// Whether the minor version is above ours.
+/// Checks that the major version is supported, and returns `true` if the minor version is newer
+/// than this build's.
 fn version(line: Fields<'_>) -> Result<bool, String> {
     let found = line.text("v")?;
     let parts = |text: &str| {

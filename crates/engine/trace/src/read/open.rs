@@ -1,15 +1,16 @@
-//! Opens a trace, which may be compressed.
+//! Opening of compressed and uncompressed traces.
 
 use std::io::{BufRead, BufReader, Cursor, Read};
 
 use super::first::unreadable;
 use super::{Reader, TraceProblem};
 
-/// Reads a trace, compressed or not: the first bytes show which.
+/// Opens a trace, detecting zstd compression from its magic number.
 ///
 /// # Errors
 ///
-/// A file that is not a trace, or whose header cannot be read.
+/// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
+/// header.
 pub fn reader<'a, R: Read + 'a>(
     mut input: R,
 ) -> Result<Reader<Box<dyn BufRead + 'a>>, TraceProblem> {
@@ -20,11 +21,12 @@ pub fn reader<'a, R: Read + 'a>(
     open_reader(Cursor::new(first).chain(input), compressed)
 }
 
-/// Reads a trace; the caller knows whether it is compressed.
+/// Opens a trace, decompressing it with zstd if `compressed` is true.
 ///
 /// # Errors
 ///
-/// A file that is not a trace, or whose header cannot be read.
+/// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
+/// header.
 pub fn open_reader<'a, R: Read + 'a>(
     input: R,
     compressed: bool,

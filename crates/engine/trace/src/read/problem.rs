@@ -1,17 +1,17 @@
-//! What is wrong with a trace, and where.
+//! Errors in trace files.
 
 use std::fmt;
 
 use crate::header::TRACE_VERSION;
 
-/// What is wrong with a trace, and where.
+/// An error encountered while reading a trace, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceProblem {
-    /// The line, from 1.
+    /// The one-based line number.
     pub line: u64,
-    /// The byte in the line, from 1, if it is known.
+    /// The one-based byte offset within the line, if known.
     pub column: Option<u64>,
-    /// What is wrong, and what was expected.
+    /// A description of the error.
     pub message: String,
 }
 
@@ -26,7 +26,7 @@ impl fmt::Display for TraceProblem {
 
 impl std::error::Error for TraceProblem {}
 
-/// Compares a line with what the writer makes of its content.
+/// Checks that a line is identical to its canonical encoding, `expected`.
 pub(super) fn differs(text: &str, expected: &str, name: &str) -> Result<(), String> {
     if text == expected {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Traces that are whole, cut or damaged, and files that are no traces.
+//! Tests for reading complete, truncated and corrupt traces.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -66,7 +66,7 @@ fn written(events: &[Event]) -> Vec<u8> {
     writer.finish(&footer(events)).expect("memory takes everything")
 }
 
-/// All problems of a file, and how many events could be read.
+/// Reads a whole file and returns all errors and the number of events that were parsed.
 fn problems(bytes: &[u8]) -> (Vec<TraceProblem>, usize) {
     let reader = match reader(bytes) {
         Ok(reader) => reader,
@@ -118,7 +118,7 @@ fn a_compressed_trace_is_recognized() {
     assert!(bytes.len() * 5 < written(&events).len());
     let recording = reader(&bytes[..]).expect("a trace").read_all().expect("nothing is wrong");
     assert_eq!(recording.events, events);
-    // Cut, it is readable to the last whole block, and known to be cut.
+    // A truncated compressed trace is readable up to its last complete block.
     let mut cut = reader(&bytes[..bytes.len() - 9]).expect("the header is there");
     assert!(cut.by_ref().all(|line| line.is_ok()));
     assert!(cut.truncated());
@@ -235,7 +235,8 @@ proptest! {
         prop_assert_eq!(recording.expect("nothing is wrong").events, events);
     }
 
-    /// Every change of a byte behind the header is found, and none makes the reader panic.
+    /// Changing any byte after the header causes an error or a visibly different footer, and never
+    /// a panic.
     #[test]
     fn no_flipped_byte_goes_unnoticed(
         events in proptest::collection::vec(arbitrary::event(), 1..6),

@@ -1,55 +1,57 @@
-//! What must a scenario have for a situation to be possible in it?
+//! Preconditions of coverage points.
 
 use std::fmt;
 
-/// One thing that a scenario must have. The `scenario` crate decides whether it does.
+/// A feature that a scenario must have for a [`CoveragePoint`] to be reachable.
+///
+/// `squall_scenario` determines which preconditions a scenario meets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// At least this many founding voters.
+    /// The cluster starts with at least this many voters.
     Voters(u64),
-    /// Something that disturbs the cluster: any fault, or links that lose messages.
+    /// The scenario has at least one fault, or lossy links.
     Disturbance,
-    /// Nodes that crash.
+    /// Nodes can crash.
     Crash,
-    /// Nodes that lose power.
+    /// Nodes can suffer power failures.
     Power,
-    /// Partitions.
+    /// The network can be partitioned.
     Partition,
-    /// Links that are worse than perfect.
+    /// Links can duplicate, delay or corrupt messages.
     Net,
-    /// Disks that fail.
+    /// Disk faults are enabled.
     Disk,
-    /// Nodes that are paused.
+    /// Nodes can be paused.
     Pause,
-    /// Clocks that run wrong.
+    /// Clock faults are enabled.
     Clock,
-    /// Messages that are damaged on the way and refused.
+    /// Links can corrupt messages, and the transport verifies checksums.
     Damage,
-    /// Elections that begin with a pre-vote.
+    /// Pre-vote is enabled.
     PreVote,
-    /// Leaders that step down without a quorum.
+    /// Check-quorum is enabled, so a leader steps down when it can't reach a quorum.
     CheckQuorum,
-    /// Snapshots of the nodes' own state.
+    /// Nodes take snapshots.
     Snapshots,
-    /// Changes of the membership.
+    /// The scenario has membership changes.
     Membership,
-    /// Changes by joint consensus.
+    /// The scenario has membership changes that use joint consensus.
     Joint,
-    /// Learners that can be promoted.
+    /// Learners can be promoted to voters.
     Learners,
-    /// Transfers of leadership.
+    /// The scenario has leadership transfers.
     Transfer,
-    /// Reads.
+    /// The workload includes reads.
     Reads,
-    /// Reads that the leader confirms by a round of heartbeats.
+    /// The workload includes reads that can use the ReadIndex protocol.
     IndexReads,
-    /// Reads by lease.
+    /// The workload includes reads that can be served under a leader lease.
     LeaseReads,
-    /// Client sessions.
+    /// Clients use sessions to deduplicate retries.
     Sessions,
 }
 
-/// Completes "it needs ...".
+/// Formats the precondition as a noun phrase that can follow "requires".
 impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = match self {

@@ -1,4 +1,4 @@
-//! The table at a moment.
+//! Tests for state reconstruction.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -103,7 +103,7 @@ fn a_snapshot_replaces_the_whole_log() {
     let state = table(events);
     let state = state.node(1).expect("it started");
     assert_eq!((state.last(), state.synced, state.snapshot_index), ((3, 2), 3, 3));
-    // What it brings beyond the old log is durable when that is reported.
+    // An installed snapshot doesn't count as durable until the node reports it as persisted.
     let state = table(vec![
         Kind::Start { node: 1, incarnation: 0 },
         append(1, 1, 1),
@@ -124,7 +124,7 @@ fn a_log_that_is_cut_off_whole_is_empty() {
     assert_eq!(state.node(1).expect("it started").last(), (0, 0));
 }
 
-/// The state after `events`, if it was `table` before.
+/// Applies `events` to `table` and returns the result.
 fn fold(mut table: StateTable, events: &[Event]) -> StateTable {
     events.iter().for_each(|event| table.observe(event));
     table
@@ -133,7 +133,7 @@ fn fold(mut table: StateTable, events: &[Event]) -> StateTable {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// A reader may start at a checkpoint.
+    /// Starting at a checkpoint must give the same state as reading from the beginning.
     #[test]
     fn a_checkpoint_and_the_events_after_it_give_the_whole_state(
         mut events in vec(event(), 1..40),

@@ -1,4 +1,4 @@
-//! Every line that is written is one that the schema allows.
+//! Checks that every line that the writer can produce conforms to the schema.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,8 @@ use crate::event::Kind;
 use crate::line::arbitrary::{Any as _, event};
 use crate::line::{KindName, KindTable as _, write_line};
 
-/// As much of JSON Schema as ours uses, patterns aside.
+/// Validates `value` against the subset of JSON Schema that the trace schema uses, ignoring
+/// `pattern`.
 fn valid(root: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     if let Some(name) = schema["$ref"].as_str() {
         let target =
@@ -96,7 +97,7 @@ fn every_kind_of_line_has_a_name_and_a_hash_of_its_own() {
     kinds.extend(Checkpoint::kinds());
     let names: BTreeSet<&str> = kinds.iter().map(|kind| kind.name).collect();
     assert_eq!(names.len(), kinds.len(), "two kinds have the same name");
-    // The lower bits are mixed with the cause.
+    // Compare only the upper bits, because the run hash XORs the cause into the lower ones.
     let hashes: BTreeSet<u64> = names.iter().map(|name| KindName::new(name).hash >> 32).collect();
     assert_eq!(hashes.len(), names.len(), "two names have the same hash");
 }

@@ -1,4 +1,4 @@
-//! Answers to administrators: changes of members, and transfers of leadership.
+//! Tests for the check on responses to membership changes and leadership transfers.
 
 use squall_history::OpId;
 use squall_system::{Admin, ConfChange, NodeId, NodeSet, Note, Transition};
@@ -43,7 +43,7 @@ impl Run {
     }
 }
 
-/// Three nodes that tell their configuration.
+/// Returns a three-node run in which the initial configuration has been reported.
 fn founded() -> Run {
     let mut run = Run::new();
     run.conf(1, 0, &[1, 2, 3], &[]);
@@ -54,16 +54,16 @@ fn founded() -> Run {
 fn a_change_that_is_called_done_was_in_force() {
     let add = [ConfChange::AddVoter(4)];
     founded().want_change(&add).conf(1, 5, &[1, 2, 3, 4], &[]).done().holds();
-    // Somebody else may have applied it first.
+    // Any node may be the first to apply the change.
     founded().want_change(&add).conf(3, 5, &[1, 2, 3, 4], &[]).done().holds();
-    // Another change followed before the answer was there.
+    // Another change is applied before the response arrives.
     let mut run = founded();
     run.want_change(&add).conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 6, &[1, 2, 4], &[]).done();
     run.holds();
     founded().want_change(&add).done().breaks(NOT_IN_FORCE);
     founded().want_change(&add).conf(1, 5, &[1, 2], &[]).done().breaks(NOT_IN_FORCE);
     founded().want_change(&add).given_up().holds();
-    // It comes too late.
+    // The change takes effect only after the response.
     let mut run = founded();
     run.want_change(&add).done().conf(1, 5, &[1, 2, 3, 4], &[]).breaks(NOT_IN_FORCE);
 }
@@ -107,10 +107,10 @@ fn an_older_configuration_is_no_news() {
         run.conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 6, &[1, 2, 3], &[]).want_change(&add);
         run
     };
-    // A slow node, or one that starts, goes through what is over.
+    // A lagging or restarted node replays an old configuration, which doesn't satisfy the request.
     removed().conf(2, 5, &[1, 2, 3, 4], &[]).done().breaks(NOT_IN_FORCE);
     removed().conf(2, 5, &[1, 2, 3, 4], &[]).conf(1, 7, &[1, 2, 3, 4], &[]).done().holds();
-    // What was so already need not be made.
+    // A change that is already in effect succeeds trivially.
     founded().conf(1, 5, &[1, 2, 3, 4], &[]).want_change(&add).done().holds();
 }
 
@@ -136,10 +136,10 @@ fn a_transfer_that_is_called_done_made_its_target_lead() {
         run
     };
     begun().lead(2, 6).handed_over(1, 2, true).done().holds();
-    // Somebody else leads by the time the answer is there.
+    // A third node has become leader by the time the response arrives.
     begun().lead(2, 6).lead(3, 7).handed_over(1, 2, true).done().holds();
     begun().lead(3, 6).handed_over(1, 2, false).holds();
-    // Both the node and the answer may be wrong: one finding.
+    // The node's report and the response are both wrong, but yield a single violation.
     begun().lead(3, 6).handed_over(1, 2, true).done().breaks(NOT_MOVED);
     begun().lead(3, 6).handed_over(1, 2, true).breaks(NOT_MOVED);
     begun().lead(3, 6).done().breaks(NOT_MOVED);
@@ -149,7 +149,7 @@ fn a_transfer_that_is_called_done_made_its_target_lead() {
 
 #[test]
 fn a_leader_that_nobody_knows_of_yet_has_the_leadership() {
-    // n2 won its term before the transfer was asked of a leader of the past.
+    // n2 had already won a later term when the stale leader n1 was asked to transfer to it.
     let late = || {
         let mut run = Run::new();
         run.lead(1, 5).lead(2, 6).follow(2, 7);
@@ -158,7 +158,7 @@ fn a_leader_that_nobody_knows_of_yet_has_the_leadership() {
     late().want_leader(2).hand_over(1, 2).handed_over(1, 2, true).done().holds();
     late().lead(1, 8).want_leader(2).hand_over(1, 2).done().breaks(NOT_MOVED);
     late().want_leader(2).done().breaks(NOT_MOVED);
-    // It leads already.
+    // The target is already the leader.
     Run::new().lead(1, 5).want_leader(1).done().holds();
     Run::new().lead(1, 5).crash(1).want_leader(1).done().breaks(NOT_MOVED);
 }

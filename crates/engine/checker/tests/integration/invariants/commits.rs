@@ -1,10 +1,10 @@
-//! Commits, and whose disks stand behind them.
+//! Tests for the commit quorum check.
 
 use squall_system::Note;
 
 use super::run::Run;
 
-/// The nodes hold an entry of term 1, durably.
+/// Returns a run in which `holders` have persisted one entry from term 1.
 fn held(holders: &[u64]) -> Run {
     let mut run = Run::new();
     run.conf(1, 0, &[1, 2, 3], &[]).lead(1, 1);
@@ -19,11 +19,11 @@ fn what_is_committed_is_durable_on_a_majority() {
     let quorum = "commit-quorum/not-durable";
     held(&[1, 2]).commit(1, 1).holds();
     held(&[1]).commit(1, 1).breaks(quorum);
-    // In memory is not enough.
+    // An entry that is only in memory doesn't count.
     held(&[1]).append(2, 1, 1).commit(1, 1).breaks(quorum);
-    // The leader's own disk is not needed.
+    // The quorum doesn't have to include the leader.
     held(&[2, 3]).append(1, 1, 1).sync(1, 0).commit(1, 1).holds();
-    // A node that has crashed holds what it made durable, also while it starts again.
+    // A crashed node still counts for the entries that it persisted, even while it is restarting.
     held(&[1, 2]).crash(2).commit(1, 1).holds();
     held(&[1, 2]).crash(2).start(2).commit(1, 1).holds();
     held(&[1, 2]).crash(2).start(2).recover(2, 1, 0).commit(1, 1).breaks(quorum);
@@ -51,13 +51,14 @@ fn a_leader_counts_only_for_entries_of_its_own_term() {
     };
     led_again(2).holds();
     led_again(1).breaks("commit-quorum/earlier-term");
-    // Who does not lead has it from the leader.
+    // The rule doesn't apply to a node after it steps down.
     held(&[1, 2]).commit(1, 1).follow(1, 2).holds();
 }
 
 #[test]
 fn a_commit_that_was_found_on_the_disk_is_not_the_followers() {
-    // The leader wrote it down and ended before it said so; it was its own majority.
+    // The leader was a quorum by itself. It persisted its commit index but crashed before reporting
+    // it.
     let alone = |commit| {
         let mut run = Run::new();
         run.lead(1, 1).append(1, 1, 1).sync(1, 1);
@@ -92,7 +93,7 @@ fn what_a_node_cut_off_or_had_replaced_is_not_durable_there() {
         run.lead(1, 2);
         run
     };
-    // The leader's entries took the place of its own, in memory.
+    // n2 replaces its entries with the leader's, but only in memory.
     let cut = |run: &mut Run| {
         run.say(2, Note::Truncate { from: 2 }).append(2, 2, 2).append(2, 3, 2);
     };
@@ -102,11 +103,11 @@ fn what_a_node_cut_off_or_had_replaced_is_not_durable_there() {
     let mut run = long();
     cut(&mut run);
     run.sync(2, 3).commit(1, 3).holds();
-    // A snapshot replaced its log, and nothing follows it.
+    // A snapshot replaces n2's log, so n2 no longer has index 3.
     let mut run = long();
     run.say(2, Note::SnapshotInstalled { index: 2, term: 2, digest: 7 });
     run.commit(1, 3).breaks(quorum);
-    // While it is down, its disk holds what it held.
+    // While n2 is restarting, its disk still has the entries from the old term.
     long().crash(2).start(2).commit(1, 3).breaks(quorum);
 }
 

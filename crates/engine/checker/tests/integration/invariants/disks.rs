@@ -1,4 +1,5 @@
-//! What was promised, on the disks: [`log-kept`] at each start, [`durability`] at the end.
+//! Tests for the checks on disk contents: `log-kept` at each restart, and `durability` at the end
+//! of a run.
 
 use squall_history::linearizability::Limits;
 use squall_history::{History, OpId, Operation, Outcome};
@@ -7,7 +8,7 @@ use squall_trace::{Autopsy, Kind, Verdict};
 
 use super::run::Run;
 
-/// A node starts on a log that ends at `last_index`.
+/// Restarts n1 with a log that ends at `last_index`.
 fn restart(run: &mut Run, last_index: u64) {
     run.crash(1).start(1).recover(1, 1, 0);
     for index in 1..=last_index {
@@ -30,17 +31,17 @@ fn what_a_node_made_durable_is_there_when_it_starts_again() {
     let mut run = three_entries(3);
     restart(&mut run, 2);
     run.breaks("log-kept/forgotten");
-    // What was not durable may be gone, and is not asked for again.
+    // Entries that were never persisted may be lost.
     let mut run = three_entries(2);
     restart(&mut run, 2);
     restart(&mut run, 2);
     run.holds();
-    // What was found at a start is not durable by that.
+    // Recovering an entry doesn't make it durable.
     let mut run = three_entries(2);
     restart(&mut run, 3);
     restart(&mut run, 2);
     run.holds();
-    // An end that a leader replaced may be gone, and the new one not yet there.
+    // A truncated suffix may be gone before its replacement is persisted.
     let mut run = three_entries(3);
     run.say(1, Note::Truncate { from: 2 });
     restart(&mut run, 1);
@@ -49,7 +50,7 @@ fn what_a_node_made_durable_is_there_when_it_starts_again() {
     run.say(1, Note::Truncate { from: 2 });
     restart(&mut run, 0);
     run.breaks("log-kept/forgotten");
-    // A snapshot took the place of all of it.
+    // A snapshot replaced the whole log.
     let mut run = three_entries(3);
     run.say(1, Note::SnapshotInstalled { index: 2, term: 1, digest: 5 });
     restart(&mut run, 2);
@@ -59,7 +60,7 @@ fn what_a_node_made_durable_is_there_when_it_starts_again() {
 #[test]
 fn what_was_durable_comes_back_entry_by_entry() {
     let changed = "log-kept/changed";
-    // Terms of the entries that n1 recovers after `run`.
+    // Restarts n1 with recovered entries that have the given terms.
     let recovers = |run: &mut Run, terms: &[u64]| {
         run.crash(1).start(1).recover(1, 2, 0);
         for (index, &term) in (1..).zip(terms) {
@@ -67,7 +68,7 @@ fn what_was_durable_comes_back_entry_by_entry() {
         }
         run.conf(1, 0, &[1, 2, 3], &[]);
     };
-    // A leader of term 2 replaced the last two.
+    // The leader of term 2 replaced the last two entries.
     let replaced = |durable: u64| {
         let mut run = three_entries(3);
         run.say(1, Note::Truncate { from: 2 }).append(1, 2, 2).append(1, 3, 2);
@@ -82,24 +83,25 @@ fn what_was_durable_comes_back_entry_by_entry() {
     let mut run = replaced(3);
     recovers(&mut run, &[1, 1, 1]);
     run.breaks(changed);
-    // The old end may be there as long as the new one is not durable.
+    // The old suffix may reappear as long as the new one is not durable.
     let mut run = replaced(1);
     recovers(&mut run, &[1, 1, 1]);
     run.holds();
     let mut run = replaced(2);
     recovers(&mut run, &[1, 2]);
     run.holds();
-    // The same term, and another entry: another log had it before, so that is reported as well.
+    // An entry comes back with the same term but different content, which also violates log
+    // matching.
     let mut run = three_entries(3);
     run.crash(1).start(1).recover(1, 1, 0).append_as(1, 1, 1, 7).append(1, 2, 1).append(1, 3, 1);
     run.breaks_all(&["log-kept/changed", "log-matching/diverged"]);
-    // A start that ended before all was reported does not hide what was durable.
+    // An interrupted recovery must not make the checker forget the durable entries.
     let mut run = replaced(3);
     run.crash(1).start(1).recover(1, 2, 0).append(1, 1, 1);
     recovers(&mut run, &[1, 1, 1]);
     run.breaks(changed);
-    // A snapshot of a later term took the place of the log, and the power went before it was
-    // durable: the old log comes back whole, and nothing less.
+    // Power fails before an installed snapshot from a later term is durable. The old log may
+    // reappear, but must still reach the snapshot's index.
     for (index, terms, is_right) in
         [(2, &[1, 1, 1][..], true), (3, &[1, 1, 1], true), (2, &[1], false)]
     {
@@ -108,7 +110,7 @@ fn what_was_durable_comes_back_entry_by_entry() {
         recovers(&mut run, terms);
         if is_right { run.holds() } else { run.breaks("log-kept/forgotten") }
     }
-    // The last entry in front of the log counts, too.
+    // The term of the entry just before the start of the log is checked too.
     let mut run = replaced(3);
     let front = Note::Recovered {
         term: 2,
@@ -120,7 +122,8 @@ fn what_was_durable_comes_back_entry_by_entry() {
         snapshot_digest: 5,
     };
     run.crash(1).start(1).say(1, front).breaks(changed);
-    // And so it does when a snapshot brought it and is durable.
+    // If that term came from an installed snapshot, it is checked only once the snapshot is
+    // durable.
     for is_durable in [true, false] {
         let mut run = three_entries(3);
         run.say(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 5 });

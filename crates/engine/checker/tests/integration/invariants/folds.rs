@@ -1,4 +1,5 @@
-//! A judge that folds holds little, and confirms no run in which what it dropped matters.
+//! Tests that a pruned checker uses bounded memory, and never passes a run that depends on pruned
+//! data.
 
 use squall_history::linearizability::Limits;
 use squall_history::{HistoryBuilder, OpId, Outcome};
@@ -9,8 +10,9 @@ use super::run::Run;
 
 const LAST: u64 = 6000;
 
-/// n1 and n2 commit a put at each index, a client reads it, and the judge folds. n3 is down after index
-/// 1000. The put at index 500 claims the index `claimed`.
+/// Returns a long run in which a put is committed and read back at every index, with regular
+/// pruning. n3 stops after index 1000. The put at index 500 is acknowledged with the index
+/// `claimed`.
 fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
     let (mut run, mut history) = (Run::new(), HistoryBuilder::new());
     for index in 1..=LAST {
@@ -40,7 +42,8 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
     (run, history)
 }
 
-/// Why the run is not confirmed if the disks of n1 and n2 hold this; empty if it is.
+/// Finishes the run with `found` on the disks of n1 and n2. Returns the reason for an unknown
+/// verdict, or an empty string for a pass.
 fn doubt((mut run, history): (Run, HistoryBuilder), found: &Autopsy) -> String {
     for node in 1..=2 {
         run.event(Kind::Autopsy { node, found: Box::new(found.clone()) });
@@ -86,7 +89,8 @@ fn dropped_operations_took_effect_once() {
 
 #[test]
 fn dropped_writes_must_be_on_the_disks() {
-    // The snapshot is old, and the log holds only what the judge has kept.
+    // The snapshot is old and the log starts well after it, which leaves a gap among the pruned
+    // indexes.
     let entries = (4000..=LAST).map(|index| (1, index * 100 + 1)).collect();
     let gap = Autopsy {
         first_index: 4000,

@@ -1,4 +1,4 @@
-//! Every invariant: a run that breaks it, and one that nearly does.
+//! Tests for the invariants. Each has a run that violates it and a similar run that doesn't.
 
 mod run;
 
@@ -29,21 +29,22 @@ fn a_node_leads_a_term_once() {
     let twice = "election-safety/led-twice";
     Run::new().lead(1, 2).follow(1, 2).lead(1, 3).holds();
     Run::new().lead(1, 2).follow(1, 2).lead(1, 2).breaks(twice);
-    // Over a restart, in a term that was durable.
+    // The node restarts after persisting the term.
     let mut run = Run::new();
     run.vote(1, 2, 1).vote(2, 2, 1).persist(1, 2, 1).lead(1, 2).crash(1).start(1);
     run.recover(1, 2, 1).lead(1, 2).breaks(twice);
-    // In one that others may have known of: it had asked for their votes.
+    // The node restarts after revealing the term in a message.
     let mut run = Run::new();
     run.vote(1, 2, 1).send_vote(1, 2, 2).vote(2, 2, 1).lead(1, 2).crash(1).start(1);
     run.recover(1, 2, 1).lead(1, 2).breaks(twice);
-    // In one that nobody knew of: a cluster of one wins it again.
+    // The term was neither persisted nor revealed, so a sole voter may win it again.
     let mut run = Run::new();
     run.conf(1, 1, &[1, 2], &[]).conf(1, 2, &[1], &[]).vote(1, 2, 1).lead(1, 2);
     run.crash(1).start(1).recover(1, 1, 1).vote(1, 2, 1).lead(1, 2).holds();
 }
 
-/// n1, the only voter, leads term 2 by its own vote, and loses its power before that is durable.
+/// Returns a run in which n1, the sole voter, elects itself in term 2 and loses power before
+/// persisting that term.
 fn led_and_lost(is_reported: bool) -> Run {
     let mut run = Run::new();
     run.append(1, 1, 1).append(2, 1, 1).append(3, 1, 1).sync(1, 1);
@@ -58,7 +59,7 @@ fn led_and_lost(is_reported: bool) -> Run {
 
 #[test]
 fn a_term_that_was_lost_before_anybody_knew_of_it_was_never_led() {
-    // n2 does not know yet that it was removed, and n1 lends it its vote.
+    // n2 doesn't know yet that it was removed, and n1 votes for it.
     let elect = |mut run: Run| {
         run.conf(2, 1, &[1], &[1, 2, 3]).vote(2, 2, 2).vote(1, 2, 2).lead(2, 2);
         run.append(2, 2, 2);
@@ -66,9 +67,9 @@ fn a_term_that_was_lost_before_anybody_knew_of_it_was_never_led() {
     };
     elect(led_and_lost(false)).append_as(2, 3, 2, 7).append_as(1, 2, 2, 202).holds();
     elect(led_and_lost(true)).breaks("election-safety/two-leaders-one-term");
-    // It is held to nothing that term 1 commits after that.
+    // The forgotten leader doesn't need to have entries that term 1 commits later.
     led_and_lost(false).lead(2, 1).append(2, 2, 1).append(2, 3, 1).commit(2, 3).holds();
-    // And it ends nobody's lease.
+    // The forgotten leader doesn't invalidate the lease of term 1 either.
     let mut run = led_and_lost(false);
     run.lead(2, 1).ask(2, 1).answer(2, 1, ReadPath::Lease, 1).holds();
 }
@@ -95,16 +96,16 @@ fn an_entry_that_nobody_else_saw_and_a_crash_took_was_never() {
     let mut run = Run::new();
     again(run.append(1, 1, 2));
     run.holds();
-    // It was in another log.
+    // The entry had reached another node.
     let mut run = Run::new();
     again(run.append(1, 1, 2).append(2, 1, 2));
     run.breaks("log-matching/diverged");
-    // It was durable.
+    // The entry had been persisted.
     let durable = Note::Persisted { term: 1, vote: 1, commit: 0, last_index: 1 };
     let mut run = Run::new();
     again(run.append(1, 1, 2).say(1, durable));
     run.breaks_all(&["log-kept/changed", "log-matching/diverged"]);
-    // There was no crash.
+    // The node didn't crash.
     Run::new().append(1, 1, 2).append_as(1, 1, 2, 7).breaks("log-matching/diverged");
 }
 
@@ -120,7 +121,7 @@ fn equal_entries_stand_behind_equal_logs() {
 fn the_terms_of_a_log_rise() {
     Run::new().append(1, 1, 2).append(1, 2, 2).append(1, 3, 3).holds();
     Run::new().append(1, 1, 2).append(1, 2, 1).breaks("log-matching/terms-fall");
-    // What it holds in front of the log is a snapshot.
+    // The preceding term comes from a snapshot.
     let installed = Note::SnapshotInstalled { index: 4, term: 3, digest: 9 };
     Run::new().say(1, installed).append(1, 5, 2).breaks("log-matching/terms-fall");
 }
@@ -135,7 +136,7 @@ fn a_leader_holds_what_earlier_terms_committed() {
     committed().lead(2, 2).holds();
     committed().lead(3, 1 + 1).breaks("leader-completeness/missing-committed");
     committed().append(3, 1, 2).lead(3, 3).breaks("leader-completeness/missing-committed");
-    // What was committed in term 5 does not bind the leader of term 4, who may be a ghost.
+    // A commit in term 5 puts no requirement on a stale leader of term 4.
     Run::new().lead(1, 5).append(1, 1, 5).commit(1, 1).lead(3, 4).holds();
     let installed = Note::SnapshotInstalled { index: 1, term: 1, digest: 9 };
     committed().say(3, installed).lead(3, 2).holds();
@@ -144,7 +145,7 @@ fn a_leader_holds_what_earlier_terms_committed() {
 #[test]
 fn a_leader_holds_what_is_told_after_its_election_too() {
     let missing = "leader-completeness/missing-committed";
-    // n1 counted n2's answer in term 1 and says so when n3 leads term 2 already.
+    // n1 reports a commit from term 1 only after n3 has become leader of term 3.
     let elected = |held: &[(u64, u64)]| {
         let mut run = Run::new();
         run.lead(1, 1).append(1, 1, 1).append(2, 1, 1).append(1, 2, 1).append(2, 2, 1);
@@ -158,17 +159,18 @@ fn a_leader_holds_what_is_told_after_its_election_too() {
     elected(&[(1, 1)]).commit(1, 1).holds();
     elected(&[(1, 1)]).commit(1, 2).breaks(missing);
     elected(&[(1, 1), (2, 2)]).commit(1, 2).breaks(missing);
-    // Looked for in front of the last entry, also when the leader appended more.
+    // The check looks back from the last entry at election time, even if the leader has appended
+    // more since.
     elected(&[(1, 1), (2, 2), (3, 2)]).append(3, 4, 3).commit(1, 2).breaks(missing);
     elected(&[(1, 1), (2, 1), (3, 2)]).append(3, 4, 3).commit(1, 2).holds();
-    // What the new leader appended there itself is not what it was elected with.
+    // Entries that the new leader appended after its election don't count.
     elected(&[(1, 1)]).append(3, 2, 3).commit(1, 2).breaks(missing);
-    // The snapshot holds it.
+    // The leader's snapshot covers the entry.
     let mut run = Run::new();
     run.lead(1, 1).append(1, 1, 1).append(2, 1, 1);
     run.say(3, Note::SnapshotInstalled { index: 1, term: 1, digest: 9 });
     run.lead(3, 3).commit(1, 1).holds();
-    // Reported in a later term, it may have been committed after the election.
+    // A commit reported in a later term may have happened after the election.
     elected(&[(1, 1)]).follow(1, 4).commit(1, 2).holds();
 }
 
@@ -190,7 +192,8 @@ fn what_is_committed_is_in_the_log() {
     };
     recovered(2).holds();
     recovered(3).breaks(beyond);
-    // A snapshot holds it; and a system that does not tell of its log is not judged by it.
+    // A snapshot may cover the commit index, and a system that doesn't report its log is not
+    // checked.
     let installed = Note::SnapshotInstalled { index: 3, term: 1, digest: 9 };
     entries().say(1, installed).commit(1, 3).holds();
     Run::new().commit(1, 3).holds();
@@ -222,7 +225,7 @@ fn the_commit_index_rises_within_a_life() {
     entries().append(1, 3, 1).say(1, Note::Truncate { from: 3 }).holds();
     let cut = Note::Truncate { from: 2 };
     entries().say(1, cut).breaks("commit-monotonic/truncated-committed");
-    // What a snapshot holds is committed.
+    // Installing a snapshot advances the commit index.
     let installed = || {
         let mut run = entries();
         run.say(1, Note::SnapshotInstalled { index: 5, term: 1, digest: 9 }).append(1, 6, 1);
@@ -238,7 +241,7 @@ fn the_commit_index_rises_within_a_life() {
 fn a_vote_binds_when_others_may_know_of_it() {
     Run::new().vote(1, 2, 3).vote(1, 3, 2).holds();
     Run::new().vote(1, 2, 3).vote(1, 2, 2).breaks("vote-kept/changed");
-    // Decided, but neither durable nor sent.
+    // The first vote was neither persisted nor sent.
     let mut run = Run::new();
     run.vote(1, 2, 3).crash(1).start(1).recover(1, 1, 0).vote(1, 2, 2).holds();
     let mut run = Run::new();
@@ -271,7 +274,7 @@ fn panics_and_unexpected_halts_are_findings() {
     Run::new().event(halt(HaltReason::Corrupt)).breaks("sut/halt#corrupt");
     Run::new().event(halt(HaltReason::Inconsistent)).breaks("sut/halt#inconsistent");
     Run::new().event(halt(HaltReason::Library)).breaks("sut/halt#library");
-    // The damage that was done to a disk is a reason for the first two.
+    // After a fault has corrupted the disk, halting because of corruption is legitimate.
     let rot = Kind::DiskFault {
         node: 1,
         fault: 1,

@@ -1,4 +1,4 @@
-//! Notes in the wrong order are a mistake of the adapter, and show nothing about its Raft.
+//! Tests that misordered Raft events are blamed on the adapter, not on the Raft implementation.
 
 use squall_system::{EntryKind, Note, Role};
 use squall_trace::{Event, Kind};
@@ -26,7 +26,8 @@ fn taken(index: u64) -> Note {
     Note::SnapshotTaken { index, term: 1, digest: index }
 }
 
-/// What is found if node 1 notes all of `turns`, each at an instant of its own.
+/// Returns the signatures that result if n1 reports each group of events in `turns` at its own
+/// virtual time.
 fn found(turns: &[&[Note]]) -> Vec<String> {
     let mut run = Run::new();
     let mut seq = 3;
@@ -36,7 +37,7 @@ fn found(turns: &[&[Note]]) -> Vec<String> {
             run.judge.observe(&Event { seq, at, cause: Event::NO_CAUSE, kind });
             seq += 1;
         }
-        // Something else happens between two turns.
+        // Leave a gap, as if an unrelated event occurred between the two steps.
         seq += 1;
     }
     run.judge.violations().iter().map(squall_history::Violation::signature).collect()
@@ -76,7 +77,7 @@ fn a_wrong_order_within_a_turn_is_the_adapters() {
     }
 }
 
-/// What time lies between is no matter of order.
+/// Events at different virtual times can't be an ordering error, so the original violation stands.
 #[test]
 fn what_comes_later_explains_nothing() {
     let log: &[Note] = &[FOLLOWS, append(1, 1), append(2, 1)];
@@ -91,7 +92,7 @@ fn what_was_recovered_comes_first() {
     let mut run = Run::new();
     run.recover(1, 1, 0).append(1, 1, 1).crash(1).start(1).recover(1, 1, 0).append(1, 1, 1).holds();
     run.crash(1).start(1).append(1, 2, 1).breaks(DEFECT);
-    // The rest of what this node says does not count.
+    // Later violations by the same node are discarded.
     run.commit(1, 9).breaks(DEFECT);
     let mut run = Run::new();
     run.append(1, 1, 1).recover(1, 1, 0).breaks(DEFECT);

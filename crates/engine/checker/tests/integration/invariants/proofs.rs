@@ -1,4 +1,4 @@
-//! Each violation names the events that together prove it, and the nodes that it concerns.
+//! Tests that each violation cites the right nodes and events as evidence.
 
 use squall_system::{EntryKind, Note, ReadPath};
 use squall_trace::{Kind, PanicInfo, Phase};
@@ -10,10 +10,11 @@ fn leaders_and_votes() {
     assert_eq!(Run::new().lead(1, 2).lead(3, 2).proof(), (vec![1, 3], vec![3, 4]));
     assert_eq!(Run::new().vote(1, 2, 3).vote(1, 2, 2).proof(), (vec![1], vec![3, 4]));
     assert_eq!(Run::new().follow(1, 3).follow(1, 2).proof(), (vec![1], vec![3, 4]));
-    // The configuration, the only vote, and the leader.
+    // The evidence is the configuration, the only vote, and the role change.
     let proof = Run::new().conf(1, 0, &[1, 2, 3], &[]).vote(1, 2, 1).lead(1, 2).proof();
     assert_eq!(proof, (vec![1], vec![3, 4, 5]));
-    // n2 leads without the entry that n1 called committed: its log is as empty as at its start.
+    // n2 becomes leader without the entry that n1 committed. Its start event is the evidence that
+    // its log is empty.
     let proof = Run::new().lead(1, 1).append(1, 1, 1).commit(1, 1).lead(2, 2).proof();
     assert_eq!(proof, (vec![1, 2], vec![1, 5, 6]));
 }
@@ -22,7 +23,7 @@ fn leaders_and_votes() {
 fn configurations() {
     let proof = Run::new().conf(1, 0, &[1, 2, 3], &[]).conf(2, 5, &[1], &[]).proof();
     assert_eq!(proof, (vec![1, 2], vec![3, 4]));
-    // Nobody reported the founding configuration.
+    // The initial configuration was never reported, so there is no event to cite for it.
     assert_eq!(Run::new().conf(2, 5, &[1], &[]).proof(), (vec![2], vec![3]));
     let change = |index| Note::Append { index, term: 1, kind: EntryKind::Conf, digest: index };
     let proof = Run::new().lead(1, 1).say(1, change(1)).say(1, change(2)).proof();
@@ -36,13 +37,13 @@ fn logs() {
     assert_eq!(proof, (vec![1], vec![3, 4, 5]));
     let proof = Run::new().append(1, 1, 1).append_as(2, 1, 1, 7).proof();
     assert_eq!(proof, (vec![1, 2], vec![3, 4]));
-    // The same entry after different ones: all four.
+    // Matching entries with different predecessors: all four appends are cited.
     let mut run = Run::new();
     run.append(1, 1, 1).append(1, 2, 3).append(2, 1, 2).append(2, 2, 3);
     assert_eq!(run.proof(), (vec![1, 2], vec![3, 4, 5, 6]));
     assert_eq!(Run::new().append(1, 1, 2).append(1, 2, 1).proof(), (vec![1], vec![3, 4]));
     assert_eq!(Run::new().append(1, 1, 2).append(1, 3, 2).proof(), (vec![1], vec![3, 4]));
-    // What was durable, what it recovered, and the first event after that.
+    // The evidence is the sync, the recovery, and the first event after recovery.
     let mut run = Run::new();
     run.append(1, 1, 1).sync(1, 1).crash(1).start(1).recover(1, 1, 0).follow(1, 1);
     assert_eq!(run.proof(), (vec![1], vec![4, 7, 8]));
@@ -50,8 +51,8 @@ fn logs() {
 
 #[test]
 fn commits() {
-    // The configuration, the commit, and the others, which have had nothing durable since their
-    // start.
+    // The evidence is the configuration, the commit, and the start events of the nodes that have
+    // persisted nothing.
     let mut run = Run::new();
     run.conf(1, 0, &[1, 2, 3], &[]).lead(1, 1).append(1, 1, 1).sync(1, 1).commit(1, 1);
     assert_eq!(run.proof(), (vec![1, 2, 3], vec![1, 2, 3, 7]));
@@ -77,7 +78,7 @@ fn states() {
 
 #[test]
 fn reads() {
-    // What was known when the request came, the request, and its answer.
+    // The evidence is the earlier commit, the request, and the response.
     let mut run = Run::new();
     run.commit(1, 1).ask(2, 7).answer(2, 7, ReadPath::ReadIndex, 0);
     assert_eq!(run.proof(), (vec![1, 2], vec![3, 4, 5]));

@@ -1,10 +1,10 @@
-//! Reads: how fresh they are, and who may answer them alone.
+//! Tests for the read freshness, lease and read quorum checks.
 
 use squall_system::{Note, ReadPath};
 
 use super::run::Run;
 
-/// Two entries; n2 has applied one when n1, the leader, calls both committed.
+/// Returns a run in which n1 and n2 have two entries, and the leader n1 has committed both.
 fn committed() -> Run {
     let mut run = Run::new();
     for node in [1, 2] {
@@ -30,18 +30,18 @@ fn a_read_may_miss_what_is_committed_while_it_waits() {
     let path = ReadPath::ReadIndex;
     let mut run = committed();
     run.ask(2, 1).append(1, 3, 1).commit(1, 3).answer(2, 1, path, 2).holds();
-    // Asked again at the same node: the answer may be one to the first request.
+    // After a retry to the same node, the response may still be to the first request.
     let mut run = committed();
     run.ask(2, 1).append(1, 3, 1).commit(1, 3).ask(2, 1).answer(2, 1, path, 2).holds();
-    // Asked at another node: that one took it later.
+    // A retry to a different node is measured from when that node received it.
     let mut run = committed();
     run.ask(1, 1).append(1, 3, 1).commit(1, 3).ask(2, 1).answer(2, 1, path, 2);
     run.breaks("read-freshness/stale");
-    // The next operation was asked later, too.
+    // The client's next operation is measured from its own request.
     let mut run = committed();
     run.ask(2, 1).append(1, 3, 1).commit(1, 3).ask(2, 2).answer(2, 2, path, 2);
     run.breaks("read-freshness/stale");
-    // A late answer to an operation that is over goes to nobody.
+    // A late response to an abandoned operation is not checked.
     let mut run = committed();
     run.ask(2, 1).append(1, 3, 1).commit(1, 3).ask(2, 2).answer(2, 1, path, 1).holds();
 }
@@ -57,11 +57,11 @@ fn nobody_leads_a_later_term_while_a_leader_reads_by_its_lease() {
     let mut run = committed();
     read(run.lead(2, 2));
     run.breaks("lease/deposed");
-    // The lease was counted when the request came, the answer waited for the disk.
+    // The lease only has to be valid when the request arrives, even if the response is delayed.
     committed().ask(1, 1).lead(2, 2).answer(1, 1, ReadPath::Lease, 2).holds();
-    // Asking a majority is safe at any time.
+    // The lease check doesn't apply to ReadIndex reads.
     committed().lead(2, 2).ask(1, 1).answer(1, 1, ReadPath::ReadIndex, 2).holds();
-    // It leads again, later still.
+    // n1 has been reelected in an even later term.
     let mut run = committed();
     read(run.lead(2, 2).lead(1, 3));
     run.holds();
@@ -82,10 +82,10 @@ fn a_majority_confirms_a_leader_after_it_was_asked() {
     };
     leader().ask(1, 1).beat(1, 2).answer(1, 1, path, 2).holds();
     leader().ask(1, 1).answer(1, 1, path, 2).breaks(unconfirmed);
-    // What arrived before the request proves nothing, nor does a node that is no voter.
+    // Messages from before the request, and messages from non-voters, don't count as confirmation.
     leader().beat(1, 2).ask(1, 1).answer(1, 1, path, 2).breaks(unconfirmed);
     leader().ask(1, 1).beat(1, 4).answer(1, 1, path, 2).breaks(unconfirmed);
-    // Only a leader that asks promises this.
+    // Other read paths are not checked.
     leader().ask(1, 1).answer(1, 1, ReadPath::Local, 2).holds();
     leader().ask(1, 1).answer(1, 1, ReadPath::FollowerReadIndex, 2).holds();
 }
@@ -100,6 +100,6 @@ fn both_halves_of_a_joint_configuration_confirm_a_read() {
     };
     joint().beat(1, 2).answer(1, 1, path, 2).holds();
     joint().answer(1, 1, path, 2).breaks("read-quorum/unconfirmed");
-    // It was confirmed before the change, or after it: nobody knows.
+    // The configuration changed during the read, so it is unclear which quorum applies.
     joint().conf(1, 3, &[1, 4, 5], &[]).answer(1, 1, path, 2).holds();
 }

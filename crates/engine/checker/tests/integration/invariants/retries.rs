@@ -1,4 +1,4 @@
-//! Requests that are tried again, as the clients see them.
+//! Tests for the exactly-once check.
 
 use squall_history::linearizability::Limits;
 use squall_history::{History, OpId, Operation, Outcome, Violation};
@@ -6,7 +6,7 @@ use squall_system::{Op, Output, ReadPath, Value};
 
 use super::run::Run;
 
-/// Operations one behind the other.
+/// A builder for a sequential history on one key.
 #[derive(Default)]
 struct HistoryScript(Vec<Operation>);
 
@@ -48,7 +48,7 @@ impl HistoryScript {
         self.ok(Op::Get { key: "x".into() }, Output::Value(Some(value)), index)
     }
 
-    /// The kinds of `exactly-once` that are broken.
+    /// Returns the kinds of the `exactly-once` violations in the history.
     fn found(&self) -> Vec<String> {
         self.violations().into_iter().map(|found| found.kind).collect()
     }
@@ -71,13 +71,13 @@ fn a_write_is_not_seen_before_the_index_at_which_it_took_effect() {
     );
     let proof = HistoryScript::default().read("a", 2).put("a", 3).violations().remove(0);
     assert_eq!((proof.ops.len(), proof.core), (2, vec![2, 3, 4, 5]), "both operations");
-    // A read that tells no index, and a write that does not.
+    // Reads and writes without a log index can't be compared.
     assert_eq!(HistoryScript::default().read("a", 0).put("a", 3).found(), [""; 0]);
     assert_eq!(
         HistoryScript::default().read("a2;", 2).put("a", 1).append("2;", 0).found(),
         [""; 0]
     );
-    // Two may have written it.
+    // The value has two possible writers.
     assert_eq!(HistoryScript::default().put("a", 1).read("a", 2).put("a", 3).found(), [""; 0]);
 }
 
@@ -87,16 +87,16 @@ fn what_was_appended_once_stands_in_a_value_once() {
     twice.put("a", 1).append("1;", 0).append("2;", 3);
     assert_eq!(twice.read("a1;2;", 4).found(), [""; 0]);
     assert_eq!(twice.read("a1;2;1;", 5).found(), ["appended-twice"]);
-    // Nothing was there before.
+    // The key was absent before the first append.
     assert_eq!(
         HistoryScript::default().append("1;", 2).read("1;1;", 4).found(),
         ["appended-twice"]
     );
-    // Two appended the same.
+    // Two different operations appended the same bytes.
     let mut both = HistoryScript::default();
     both.append("1;", 2).append("1;", 3);
     assert_eq!(both.read("1;1;", 4).found(), [""; 0]);
-    // It may end in one piece or in another.
+    // The value can be decomposed in more than one way.
     let mut either = HistoryScript::default();
     either.append("1;", 2).append("1;1;", 3);
     assert_eq!(either.read("1;1;", 4).found(), [""; 0]);

@@ -1,4 +1,4 @@
-//! A made-up run, event by event.
+//! A builder that feeds scripted events to a checker.
 
 use squall_checker::{Founding, Judge};
 use squall_history::OpId;
@@ -9,7 +9,7 @@ fn set(ids: &[NodeId]) -> NodeSet {
     ids.iter().copied().collect()
 }
 
-/// A run of three nodes, event by event.
+/// A scripted run of a three-node cluster.
 pub(crate) struct Run {
     pub(crate) judge: Judge,
     seq: u64,
@@ -111,7 +111,7 @@ impl Run {
         self.say(node, Note::Persisted { term, vote, commit: 0, last_index: 0 })
     }
 
-    /// The log is durable up to `last_index`.
+    /// Reports the node's log as durable up to `last_index`.
     pub(crate) fn sync(&mut self, node: NodeId, last_index: u64) -> &mut Self {
         self.say(node, Note::Persisted { term: 1, vote: 0, commit: 0, last_index })
     }
@@ -144,7 +144,7 @@ impl Run {
         self.event(Kind::Send { message: MessageId { from, to, number: 1 }, summary })
     }
 
-    /// `to` answers a heartbeat of `from`, whom that answer reaches at once.
+    /// Sends a heartbeat response from `to` back to `from`, and delivers it immediately.
     pub(crate) fn beat(&mut self, from: NodeId, to: NodeId) -> &mut Self {
         let kind = MessageKind::HeartbeatResponse;
         self.send(to, from, kind, 1);
@@ -156,12 +156,12 @@ impl Run {
         self.say(node, Note::Commit { index })
     }
 
-    /// A node takes a request for the `number`-th operation of client 1.
+    /// Delivers a request for operation `number` of client 1 to `node`.
     pub(crate) fn ask(&mut self, node: NodeId, number: u64) -> &mut Self {
         self.event(Kind::Request { node, id: OpId { client: 1, number } })
     }
 
-    /// A node answers that from the state at `index`.
+    /// Makes `node` serve operation `number` of client 1 from its state at `index`.
     pub(crate) fn answer(
         &mut self,
         node: NodeId,
@@ -192,8 +192,8 @@ impl Run {
         assert_eq!(found, signatures);
     }
 
-    /// The nodes that the newest violation concerns, and the events that prove it. Events 0 to 2
-    /// are the starts of the three nodes.
+    /// Returns the nodes and sequence numbers that the latest violation cites. Events 0 to 2 are
+    /// the starts of the three nodes.
     pub(crate) fn proof(&self) -> (Vec<NodeId>, Vec<u64>) {
         let newest = self.judge.violations().last().expect("a violation");
         (newest.nodes.clone(), newest.core.clone())

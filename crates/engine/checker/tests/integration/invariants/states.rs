@@ -1,4 +1,4 @@
-//! What is applied, and what snapshots hold.
+//! Tests for the checks on applied entries and snapshots.
 
 use squall_system::Note;
 
@@ -32,10 +32,10 @@ fn what_is_applied_is_committed() {
     };
     committed(2).holds();
     committed(1).breaks("apply-order/uncommitted");
-    // The commit index starts again with the node.
+    // A restart resets the commit index.
     let mut run = committed(2);
     run.crash(1).start(1).apply(1, 1, 1, 1).breaks("apply-order/uncommitted");
-    // A system that tells of no commits.
+    // A system that doesn't report commits is not checked.
     Run::new().append(1, 1, 1).apply(1, 1, 1, 1).holds();
 }
 
@@ -52,12 +52,12 @@ fn a_snapshot_is_what_was_applied() {
     applied().say(1, taken(1, 10)).say(2, installed(10)).holds();
     applied().say(1, taken(1, 11)).breaks(differs);
     applied().say(2, installed(11)).breaks(differs);
-    // Of another term.
+    // The snapshot has the right digest but the wrong term.
     let other = Note::SnapshotInstalled { index: 1, term: 2, digest: 10 };
     applied().say(2, other).breaks(differs);
-    // The snapshot comes first.
+    // The snapshot is reported before the entry is applied.
     Run::new().say(2, installed(11)).apply(1, 1, 1, 10).breaks(differs);
-    // Found at a start.
+    // The snapshot is recovered from disk.
     let recovered = |snapshot_digest| Note::Recovered {
         term: 1,
         vote: 0,

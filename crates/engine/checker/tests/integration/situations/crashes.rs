@@ -1,4 +1,4 @@
-//! Crashes, and what a disk loses by them.
+//! Test cases for coverage points that involve crashes.
 
 use squall_trace::Situation as S;
 

@@ -1,4 +1,4 @@
-//! Elections.
+//! Test cases for coverage points that involve elections.
 
 use squall_system::Role;
 use squall_trace::Situation as S;
@@ -30,7 +30,7 @@ pub(crate) const ROWS: &[Row] = &[
     (
         S::LeaderLosesQuorum,
         |run| run.lead(1, 1).follow(1, 1),
-        // Its vote was taken: this is why it steps down.
+        // This leader steps down because it was demoted, not because it lost its quorum.
         |run| run.lead(1, 1).conf(1, 5, [&[2, 3], &[], &[1]]).role(1, Role::Learner, 1),
     ),
     (

@@ -1,4 +1,4 @@
-//! The log.
+//! Test cases for coverage points that involve the log.
 
 use squall_system::EntryKind;
 use squall_trace::Situation as S;

@@ -1,4 +1,4 @@
-//! Configurations and transfers.
+//! Test cases for coverage points that involve membership changes and leadership transfers.
 
 use squall_system::{EntryKind, Note};
 use squall_trace::Situation as S;
@@ -8,7 +8,7 @@ use crate::situations::Row;
 pub(crate) const ROWS: &[Row] = &[
     (
         S::JointEntered,
-        // Each node tells of it, once.
+        // Two nodes report the configuration, but it counts only once.
         |run| run.conf(1, 5, [&[1, 2], &[1, 3], &[]]).conf(2, 5, [&[1, 2], &[1, 3], &[]]),
         |run| run.conf(1, 5, [&[1, 2], &[], &[]]),
     ),
@@ -56,7 +56,7 @@ pub(crate) const ROWS: &[Row] = &[
     (
         S::ChangeInPartition,
         |run| run.begin("partition").conf(1, 5, [&[1, 2], &[], &[]]),
-        // The second node to tell of it is no change any more.
+        // Only the first node's report counts as the change taking effect.
         |run| {
             let changed = run.conf(1, 5, [&[1, 2], &[], &[]]).begin("partition");
             changed.conf(2, 5, [&[1, 2], &[], &[]])

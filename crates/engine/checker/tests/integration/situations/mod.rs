@@ -1,4 +1,4 @@
-//! Every situation: a run that comes into it, and one that nearly does.
+//! Tests for coverage tracking. Each coverage point has a run that reaches it and a near miss.
 
 mod crashes;
 mod elections;
@@ -12,7 +12,8 @@ mod world;
 use script::Script;
 use squall_trace::{Kind, Phase, Situation};
 
-/// A situation, a run that comes into it, and one that nearly does.
+/// A coverage point, a script that reaches it exactly once, and a similar script that doesn't reach
+/// it.
 pub(crate) type Row = (Situation, fn(Script) -> Script, fn(Script) -> Script);
 
 #[test]

@@ -1,4 +1,4 @@
-//! Reads and clients.
+//! Test cases for coverage points that involve reads and clients.
 
 use squall_system::MessageKind::{Append, Propose};
 use squall_system::{Note, Op, ReadPath};

@@ -1,4 +1,5 @@
-//! A run in a few words: three nodes, already up, and what they say.
+//! A builder that feeds scripted events to a coverage tracker, starting with three running
+//! followers.
 
 use squall_checker::{Founding, Reached, Situations};
 use squall_history::{OpId, Outcome};
@@ -13,7 +14,6 @@ pub(crate) struct Script {
     seq: u64,
 }
 
-/// A set of nodes.
 pub(crate) fn set(ids: &[NodeId]) -> NodeSet {
     ids.iter().copied().collect()
 }
@@ -51,7 +51,7 @@ impl Script {
         self.role(node, Role::Follower, term)
     }
 
-    /// The node follows a leader that it knows.
+    /// Makes the node a follower of `leader`.
     pub(crate) fn obey(self, node: NodeId, term: u64, leader: NodeId) -> Script {
         self.say(node, Note::Role { role: Role::Follower, term, leader })
     }
@@ -117,7 +117,7 @@ impl Script {
         self.event(Kind::Halt { node, reason, detail: Box::default() })
     }
 
-    /// The node starts and reads a snapshot up to `snapshot`, and a log up to `last`.
+    /// Restarts the node with a snapshot at the index `snapshot` and a log that ends at `last`.
     pub(crate) fn restart(self, node: NodeId, term: u64, snapshot: u64, last: u64) -> Script {
         let recovered = Note::Recovered {
             term,
@@ -138,7 +138,7 @@ impl Script {
         self.event(Kind::Disk { node, act, path: path.into(), bytes: 1, error: None })
     }
 
-    /// The node writes the file of a snapshot and gives it its name.
+    /// Writes, syncs and renames a snapshot file, without syncing its directory.
     pub(crate) fn snapshot_file(self, node: NodeId) -> Script {
         self.disk(node, "append", "snap/1.tmp").disk(node, "sync", "snap/1.tmp").disk(
             node,
@@ -176,7 +176,7 @@ impl Script {
         self.event(Kind::Duplicate { message: MessageId { from: 1, to: 2, number: 1 }, kind })
     }
 
-    /// Client 1 begins its operation of this number.
+    /// Invokes operation `number` of client 1.
     pub(crate) fn invoke(self, number: u64, op: Op) -> Script {
         self.event(Kind::Invoke { id: OpId { client: 1, number }, op: Box::new(op) })
     }
@@ -185,7 +185,7 @@ impl Script {
         self.invoke(number, Op::Get { key: "k".into() })
     }
 
-    /// The node takes the request of client 1.
+    /// Delivers a request for operation `number` of client 1 to `node`.
     pub(crate) fn take(self, node: NodeId, number: u64) -> Script {
         self.event(Kind::Request { node, id: OpId { client: 1, number } })
     }

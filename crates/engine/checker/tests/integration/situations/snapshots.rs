@@ -1,4 +1,4 @@
-//! Snapshots on their way.
+//! Test cases for coverage points that involve snapshots.
 
 use squall_system::MessageKind::{Append, Snapshot};
 use squall_trace::DropReason;

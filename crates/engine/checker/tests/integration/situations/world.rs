@@ -1,4 +1,4 @@
-//! Disks, networks, processes and clocks that fail.
+//! Test cases for coverage points that involve disk, network, process and clock faults.
 
 use squall_system::{DiskError, EffectKind, HaltReason, MessageKind, Note};
 use squall_trace::Situation as S;
