@@ -7,7 +7,7 @@ use squall_system::{NodeId, Note};
 
 use crate::by_index::ByIndex;
 use crate::findings::NodeNote;
-use crate::log_view::LogEntry;
+use crate::replica::LogEntry;
 use crate::replica::Replica;
 
 /// A committed entry, and the event that first reported it as committed.

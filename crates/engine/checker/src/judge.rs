@@ -13,31 +13,48 @@
 //! If it finds a violation or needs a discarded record, its verdict is unknown, and the caller
 //! reruns the same seed without pruning.
 
-mod fold;
-mod notes;
+use std::ops::RangeInclusive;
 
-use squall_history::linearizability::{Explained, Limits, explain};
-use squall_history::{History, Outcome, Violation};
-use squall_system::{DiskFault, EntryMark, NodeId, View};
+use squall_history::linearizability::{Decision, Explained, Limits, decide, explain};
+use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
+use squall_system::{DiskFault, EntryMark, NodeId, Note, View};
 use squall_trace::{Event, Kind, Phase, Verdict};
 
+use crate::by_index::{Needed, Table};
 use crate::committed::Committed;
+use crate::configuration::Proposed;
 use crate::configuration::{Configuration, Founding};
 use crate::findings::{Findings, NodeNote};
+use crate::invariants::admin_answers::AdminAnswers;
+use crate::invariants::commit_monotonic::CommitMonotonic;
+use crate::invariants::commit_quorum::CommitQuorum;
+use crate::invariants::config_safety::ConfigSafety;
+use crate::invariants::durability::Durability;
+use crate::invariants::election_safety::ElectionSafety;
+use crate::invariants::leader_completeness::LeaderCompleteness;
+use crate::invariants::log_kept::LogKept;
+use crate::invariants::log_matching::LogMatching;
+use crate::invariants::note_order::NoteOrder;
+use crate::invariants::read_quorum::ReadQuorum;
+use crate::invariants::sut::Sut;
+use crate::invariants::term_monotonic::TermMonotonic;
+use crate::invariants::vote_kept::VoteKept;
 use crate::invariants::{
-    admin_answers::AdminAnswers, commit_monotonic::CommitMonotonic, commit_quorum::CommitQuorum,
-    config_safety::ConfigSafety, convergence, durability::Durability,
-    election_safety::ElectionSafety, exactly_once, leader_completeness::LeaderCompleteness,
-    log_kept::LogKept, log_matching::LogMatching, lost_writes, note_order::NoteOrder,
-    read_quorum::ReadQuorum, sut, sut::Sut, takes_durable_data, term_monotonic::TermMonotonic,
-    vote_kept::VoteKept,
+    apply_order, convergence, exactly_once, leader_append_only, lease, lost_writes, read_freshness,
+    snapshot_prefix, state_machine_safety, sut, takes_durable_data,
 };
-use crate::log_view::LogEntry;
 use crate::per_node::PerNode;
-use crate::proposed::Proposed;
+use crate::replica::LogEntry;
 use crate::replica::Replica;
 use crate::requests::Requests;
 use crate::states::States;
+
+/// The number of most recent operations that are never pruned. They are used to validate the point
+/// at which the history is split.
+const OPERATIONS_RECENT: usize = 1024;
+
+/// The minimum number of indexes to retain on either side of each node's log.
+const INDEXES_MARGIN: u64 = 256;
 
 /// Checks one run against all invariants.
 ///
@@ -69,7 +86,7 @@ pub struct Judge {
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
     /// `None` until the first call to `prune`.
-    folded: Option<fold::Folded>,
+    folded: Option<Folded>,
 }
 
 impl Judge {
@@ -233,8 +250,209 @@ impl Judge {
         self.admin_answers.start(node);
         self.proposed.start(node);
     }
+
+    fn note(&mut self, event: NodeNote<'_>) {
+        let known = self.findings.found().len();
+        self.note_order.before(event, &self.replicas[event.node], &mut self.findings);
+        self.before(event);
+        self.replicas[event.node].observe(event);
+        self.after(event);
+        self.note_order.after(event, known, &mut self.findings);
+    }
+
+    /// Runs the checks that need the node's state before `event`.
+    fn before(&mut self, event: NodeNote<'_>) {
+        let findings = &mut self.findings;
+        let replica = &self.replicas[event.node];
+        if replica.has_recovered(event.note) {
+            self.log_kept.recovered(event, replica, findings);
+            self.commit_monotonic.recovered(event, replica, findings);
+        }
+        self.log_kept.observe(event, replica, findings);
+        match event.note {
+            Note::Append { .. } => self.log_matching.observe(event, replica, findings),
+            Note::Recovered { term, .. } => {
+                self.log_matching.recovered(event, *term, self.log_kept.until(event.node));
+            }
+            Note::Truncate { .. } => {
+                leader_append_only::observe(event, replica, findings);
+                self.commit_monotonic.observe(event, replica, findings);
+            }
+            Note::Apply { .. } => apply_order::observe(event, replica, findings),
+            Note::SnapshotTaken { .. } | Note::Compact { .. } => {
+                snapshot_prefix::observe(event, replica, findings);
+            }
+            Note::Read { request, .. } => {
+                if let Some(request) = self.requests.find(event.node, OpId::of(*request)) {
+                    lease::observe(event, request, replica, findings);
+                    read_freshness::observe(event, request, findings);
+                    self.read_quorum.observe(event, request, replica, findings);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Runs the checks that need the node's state after `event`.
+    fn after(&mut self, event: NodeNote<'_>) {
+        let findings = &mut self.findings;
+        let replica = &self.replicas[event.node];
+        match event.note {
+            Note::Role { .. } => {
+                self.term_monotonic.observe(event, findings);
+                self.election_safety.observe(event, findings);
+                self.leader_completeness.observe(event, replica, &self.committed, findings);
+                self.admin_answers.observe(event, replica, findings);
+            }
+            Note::Vote { .. } | Note::Persisted { .. } => {
+                self.vote_kept.observe(event, findings);
+                self.term_monotonic.observe(event, findings);
+            }
+            Note::Commit { .. } => {
+                self.requests.observe(event);
+                self.commit_monotonic.observe(event, replica, findings);
+                self.commit_quorum.observe(event, &self.replicas, findings);
+                if let Some(entry) = self.committed.observe(event, replica) {
+                    let logs = &self.log_matching;
+                    self.leader_completeness.committed(replica.term, entry, logs, findings);
+                }
+            }
+            Note::Append { .. } if replica.recovers => {
+                self.commit_quorum.observe(event, &self.replicas, findings);
+            }
+            Note::Apply { .. } | Note::SnapshotTaken { .. } => self.state(event),
+            Note::Recovered { .. } | Note::SnapshotInstalled { .. } => {
+                self.vote_kept.observe(event, findings);
+                self.term_monotonic.observe(event, findings);
+                self.commit_monotonic.observe(event, replica, findings);
+                self.commit_quorum.observe(event, &self.replicas, findings);
+                self.state(event);
+            }
+            Note::Transfer { .. } | Note::TransferEnded { .. } => {
+                self.admin_answers.observe(event, replica, findings);
+            }
+            _ => {}
+        }
+        let replica = &self.replicas[event.node];
+        if !matches!(event.note, Note::Conf { .. }) {
+            self.config_safety.observe(event, replica, &mut self.findings);
+        }
+        for (seq, note) in self.proposed.observe(event, replica) {
+            let event = NodeNote { seq, note: &note, ..event };
+            self.configuration.observe(event);
+            self.admin_answers.observe(event, replica, &mut self.findings);
+            self.config_safety.observe(event, replica, &mut self.findings);
+        }
+    }
+
+    /// Compares a reported state digest with the first one reported for the same index.
+    fn state(&mut self, event: NodeNote<'_>) {
+        let Some(mismatch) = self.states.observe(event) else { return };
+        if mismatch.old.is_snapshot || mismatch.new.is_snapshot {
+            snapshot_prefix::report(&mismatch, &mut self.findings);
+        } else {
+            state_machine_safety::report(&mismatch, &mut self.findings);
+        }
+    }
+
+    /// Discards state that is no longer needed, both in the checker and in `history`. Call this
+    /// only during the fault phase.
+    ///
+    /// Afterwards, [`finish`](Self::finish) returns `Pass` or `Unknown`, but never `Fail`.
+    ///
+    /// `compacted_max` is the number of already compacted entries that a node may still find on its
+    /// disk when it restarts. If it finds more, the verdict may be `Unknown`.
+    pub fn fold(&mut self, history: &mut HistoryBuilder, limits: Limits, compacted_max: u64) {
+        let mut folded = self.folded.take().unwrap_or_default();
+        // Wait until the history has doubled, so that the cost stays amortized even if nothing can
+        // be pruned.
+        if history.retained() >= 2 * folded.operations + OPERATIONS_RECENT {
+            history.fold(OPERATIONS_RECENT, limits, &mut |decided| {
+                exactly_once::find(decided, &mut self.findings);
+                self.durability.fold_writes(decided);
+            });
+            folded.operations = history.retained();
+        }
+        let logs = self.logs(compacted_max);
+        let needed = needed([&logs[..], &folded.logs].concat(), self.committed.last_index());
+        self.committed.entries.fold(&needed);
+        self.states.reports.fold(&needed);
+        self.log_matching.entries.fold(&needed);
+        self.durability.fold_log(needed.base);
+        self.folded = Some(Folded { logs, ..folded });
+    }
+
+    /// Returns `true` if [`prune`](Self::prune) has been called.
+    #[must_use]
+    pub fn has_folded(&self) -> bool {
+        self.folded.is_some()
+    }
+
+    /// Returns `true` if the run can still pass: no violation has been found, and no check has
+    /// needed a pruned record.
+    #[must_use]
+    pub fn may_pass(&self) -> bool {
+        self.violations().is_empty() && !self.tables().iter().any(|table| table.has_missed())
+    }
+
+    /// Returns the number of log indexes for which the checker holds records.
+    #[must_use]
+    pub fn retained(&self) -> usize {
+        self.tables().iter().map(|table| table.retained()).max().unwrap_or(0)
+    }
+
+    /// Returns the verdict of a pruned checker, which is `Pass` or `Unknown`.
+    fn confirm(&self, history: &History, limits: Limits) -> Verdict {
+        let Judge { durability, configuration, committed, states, .. } = self;
+        let is_durable = self.stopped || durability.holds_folded(configuration, committed, states);
+        let doubt = match self.violations().first() {
+            Some(violation) => violation.signature(),
+            None if !self.may_pass() => "a node came back to an index that was dropped".to_owned(),
+            None if !is_durable => "the disks may lack what was dropped".to_owned(),
+            None if has_success(history) && decide(history, limits) == Decision::Yes => {
+                return Verdict::Pass;
+            }
+            None => "the rest of the history is not explained".to_owned(),
+        };
+        Verdict::Unknown(format!("the run was not confirmed ({doubt})"))
+    }
+
+    fn tables(&self) -> [&dyn Table; 3] {
+        [&self.committed.entries, &self.states.reports, &self.log_matching.entries]
+    }
+
+    /// Returns the ranges of log indexes that the nodes may still report, including nodes that are
+    /// down.
+    fn logs(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
+        let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.last_life]);
+        let ranges = logs.map(|log| {
+            log.base_index().saturating_sub(compacted_max.max(INDEXES_MARGIN))
+                ..=log.last_index() + INDEXES_MARGIN
+        });
+        let mut ranges: Vec<_> = ranges.collect();
+        ranges.dedup();
+        ranges
+    }
 }
 
 fn has_success(history: &History) -> bool {
     history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
+}
+
+/// The state after the most recent pruning.
+#[derive(Debug, Default)]
+struct Folded {
+    /// The number of operations that remained in the history.
+    operations: usize,
+    /// The index ranges of the nodes' logs. They are retained for one more round, because a crash
+    /// can undo a snapshot that was installed since.
+    logs: Vec<RangeInclusive<u64>>,
+}
+
+/// Computes the indexes to retain, given the cluster's commit index and the `ranges` that nodes may
+/// still report.
+fn needed(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> Needed {
+    let current = ranges.iter().filter(|range| *range.end() >= commit);
+    let first = current.map(|range| *range.start()).fold(commit, u64::min);
+    Needed { base: first.saturating_sub(1), ranges }
 }

@@ -4,15 +4,17 @@
 //! of the cluster state, which lets a reader start in the middle of a trace. Checkpoints are
 //! derived from the events and don't contribute to the run hash, so a reader may skip them.
 
+use std::collections::BTreeMap;
+
 use squall_history::Word;
 use squall_history::json::{Fields, Object, Sink as _};
-use squall_system::{Nanos, NodeId};
+use squall_system::{MessageKind, Nanos, NodeId};
 
-use crate::event::Event;
+use crate::event::{Event, FaultId, Kind};
 use crate::fault::FaultDetail;
-use crate::footer::Footer;
-use crate::form::{FaultName, Flatten, Hex, Node, Number, ParseError, Text};
-use crate::id::FaultId;
+use crate::form::{
+    Counts, FaultName, Flatten, Hex, MaybeText, Node, Number, ParseError, SomeText, Text, fields,
+};
 use crate::line::{KindTable as _, events};
 use crate::state::{NodeState, StateTable};
 
@@ -123,6 +125,47 @@ impl StateTable {
                 self.faults().any(|known| known == (*fault, name, &**detail))
             }
             Checkpoint::Mark { .. } | Checkpoint::End { .. } => true,
+        }
+    }
+}
+
+fields! {
+    /// The last line of a trace, which records how the run ended.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    Footer {
+        /// The total number of events.
+        events: u64 = Number,
+        /// The hash of all events in the run.
+        hash: u64 = Hex,
+        /// The verdict: `pass`, `fail` or `unknown`.
+        verdict: String = Text,
+        /// A one-sentence explanation of the verdict. May be empty.
+        reason: String = SomeText,
+        /// The signature (`check/kind`) of the first violation, if the run failed.
+        signature: Option<String> = MaybeText("sig"),
+        /// The number of events of each kind, and of sent messages of each type (for example
+        /// `msg.send:Append`).
+        counts: BTreeMap<String, u64> = Counts,
+    }
+}
+
+/// Increments the counter for the kind of `event`. A sent message also increments the counter for
+/// its type, such as `msg.send:Append`.
+pub fn count(counts: &mut BTreeMap<String, u64>, event: &Event) {
+    let name = event.kind.name();
+    add(counts, name);
+    if let Kind::Send { summary, .. } = &event.kind
+        && summary.kind != MessageKind::Other
+    {
+        add(counts, &format!("{name}:{}", summary.kind.name()));
+    }
+}
+
+fn add(counts: &mut BTreeMap<String, u64>, name: &str) {
+    match counts.get_mut(name) {
+        Some(number) => *number += 1,
+        None => {
+            counts.insert(name.into(), 1);
         }
     }
 }

@@ -8,23 +8,22 @@
 //! A sweep creates millions of events only to hash and check them, so events are kept small: large
 //! or rare payloads are boxed.
 
-mod parts;
+use std::fmt;
 
+use squall_history::line::{parse_tagged, plain_number};
 use squall_history::{OpId, Outcome, Violation, Word};
 use squall_system::{
     Admin, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind, Nanos, NodeId,
     Note, Op, Summary,
 };
 
-use crate::about::About;
 use crate::fault::FaultDetail;
 use crate::form::{
-    AdminChange, BrokenPromise, ClientOp, Fault, Flatten, MaybeName, MaybePeer, MessageSummary,
-    MessageType, Name, Nested, Node, Number, OpName, Peer, Received, Sent, SentTo, StoreOp, Text,
+    AdminChange, BrokenPromise, ClientOp, Fault, Flatten, Hex, LogEntries, MaybeName, MaybePeer,
+    MaybeText, MessageSummary, MessageType, Name, Nested, Node, Number, OpName, Peer, Received,
+    Sent, SentTo, StoreOp, Term, Text, fields,
 };
-use crate::id::{FaultId, MessageId};
 use crate::line::{KindTable, events};
-pub use parts::{Autopsy, CrashKind, DropReason, PanicInfo, Phase};
 
 /// Something that happened during a run, with its time and cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -279,4 +278,154 @@ events! {
             found: Box<Violation> = BrokenPromise("check"),
         },
     }
+}
+
+fields! {
+    /// The location and message of a panic in the system under test.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    PanicInfo {
+        /// The source file and line, without the build machine's directory prefix.
+        place: String = Text,
+        /// The panic message.
+        message: String = Text("msg"),
+    }
+}
+
+impl PanicInfo {
+    /// Returns `" at "` followed by the source location, or an empty string if the location is
+    /// unknown, as it is for a subprocess.
+    #[must_use]
+    pub fn at_place(&self) -> String {
+        if self.place.is_empty() { String::new() } else { format!(" at {}", self.place) }
+    }
+}
+
+fields! {
+    /// The state that a node recovers from its disk after the simulated power failure that ends a
+    /// run.
+    #[derive(Clone, Debug, Default, PartialEq, Eq)]
+    Autopsy {
+        /// The error message, if recovery failed.
+        refused: Option<String> = MaybeText,
+        /// The persisted term.
+        term: u64 = Term,
+        /// The persisted commit index.
+        commit: u64 = Number,
+        /// The last index included in the snapshot, or 0 if there is no snapshot.
+        snapshot_index: u64 = Number("snap"),
+        /// The digest of the state in the snapshot, or 0 if there is no snapshot.
+        snapshot_digest: u64 = Hex("digest"),
+        /// The index of the first log entry.
+        first_index: u64 = Number("first"),
+        /// The term and digest of each log entry, in index order.
+        entries: Vec<(u64, u64)> = LogEntries,
+    }
+}
+
+squall_system::named! {
+    /// A phase of a run. The variants are listed in chronological order.
+    pub enum Phase {
+        /// The fault phase: clients run the workload while the nemesis injects faults.
+        Storm = "storm",
+        /// All remaining faults are healed.
+        Heal = "heal",
+        /// All processes are restarted because the cluster did not recover by itself.
+        StartAllOver = "start-all-over",
+        /// The cluster must elect a leader, commit an entry and converge.
+        Settle = "settle",
+        /// Clients read every key.
+        FinalReads = "final-reads",
+        /// Every client must complete one write.
+        FinalWrites = "final-writes",
+        /// The final durability check: power is cut, and each node's state is recovered from its
+        /// disk.
+        Autopsy = "autopsy",
+        /// The run has finished. This phase never appears in an event.
+        Over = "over",
+    }
+}
+
+squall_system::named! {
+    /// The way in which the simulator crashes a node.
+    pub enum CrashKind {
+        /// A power failure, which may lose unsynced writes.
+        Power = "power",
+        /// A process kill. Completed writes survive in the page cache, even if they were not
+        /// synced.
+        Kill = "kill",
+    }
+}
+
+squall_system::named! {
+    /// The reason why a message was dropped.
+    pub enum DropReason {
+        /// Random packet loss on the link.
+        Loss = "loss",
+        /// A partition blocked the link.
+        Partition = "partition",
+        /// The receiver was down.
+        Down = "down",
+        /// The receiver's mailbox was full.
+        Queue = "queue",
+        /// The receiving transport detected a checksum mismatch.
+        Corrupt = "corrupt",
+        /// The message exceeded the transport's size limit.
+        Size = "size",
+    }
+}
+
+/// The one-based position of a fault in the plan, displayed as `f1`, `f2` and so on. Zero means no
+/// fault.
+pub type FaultId = u32;
+
+/// Identifies a message by its sender, its receiver and its sequence number on that link.
+///
+/// It is displayed as `n1>n3#88`, the 88th message from n1 to n3. Numbering each link separately
+/// keeps IDs stable when the shrinker removes a fault that affects other links.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MessageId {
+    /// The node that sent the message.
+    pub from: NodeId,
+    /// The node that the message is addressed to.
+    pub to: NodeId,
+    /// The sequence number of the message on this link, starting at 1.
+    pub number: u64,
+}
+
+impl fmt::Display for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "n{}>n{}#{}", self.from, self.to, self.number)
+    }
+}
+
+impl MessageId {
+    /// Parses an ID such as `n1>n3#88`, or returns `None` if `text` is malformed.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<MessageId> {
+        let (link, number) = text.split_once('#')?;
+        let (from, to) = link.split_once('>')?;
+        let [from, to] = [parse_tagged(from, 'n')?, parse_tagged(to, 'n')?];
+        Some(MessageId { from, to, number: plain_number(number)? })
+    }
+}
+
+/// The node, message, operation and other entities that an event refers to.
+///
+/// Filters and reports use this to treat all event kinds uniformly.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct About {
+    /// The node on which the event occurs. For a message event, this is the sender or the receiver.
+    pub node: Option<NodeId>,
+    /// The message that is sent, delivered, dropped, duplicated or corrupted.
+    pub message: Option<MessageId>,
+    /// The type of that message.
+    pub message_kind: Option<MessageKind>,
+    /// The client or admin operation that the event belongs to.
+    pub op: Option<OpId>,
+    /// The fault that starts or ends, or that caused the event.
+    pub fault: Option<FaultId>,
+    /// The Raft term that the event carries.
+    pub term: Option<u64>,
+    /// The log index that the event carries.
+    pub index: Option<u64>,
 }

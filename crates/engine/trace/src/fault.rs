@@ -6,7 +6,7 @@ use squall_history::Word;
 use squall_system::{Admin, NodeId, NodeSet};
 
 use crate::form::{Groups, Links, Settings, SomeNodes, SomeText, fields, verb};
-use crate::time::exact_time;
+use crate::text::exact_time;
 
 /// The name of the fault kind that crashes nodes.
 pub const CRASH: &str = "crash";

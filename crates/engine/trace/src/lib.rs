@@ -34,16 +34,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-pub mod about;
 pub mod checkpoint;
 pub mod event;
 pub mod fault;
-pub mod footer;
 mod form;
 pub mod hash;
 pub mod header;
 pub mod histogram;
-pub mod id;
 pub mod line;
 mod nearest;
 pub mod query;
@@ -52,20 +49,18 @@ pub mod recorded;
 pub mod situation;
 pub mod state;
 pub mod text;
-pub mod time;
 pub mod trace_schema;
 pub mod verdict;
 pub mod write;
 
-pub use about::About;
-pub use checkpoint::Checkpoint;
-pub use event::*;
+pub use checkpoint::{Checkpoint, Footer, count};
+pub use event::{
+    About, Autopsy, CrashKind, DropReason, Event, FaultId, Kind, MessageId, PanicInfo, Phase,
+};
 pub use fault::{FaultDetail, Setting};
-pub use footer::{Footer, count};
 pub use hash::{RunHash, hash_text};
 pub use header::{Build, Header, TRACE_VERSION};
 pub use histogram::Histogram;
-pub use id::{FaultId, MessageId};
 pub use line::{parse_line, write_line};
 pub use nearest::nearest;
 pub use query::{Query, QueryProblem};
@@ -73,5 +68,5 @@ pub use read::{LINE_BYTES_MAX, Line, Reader, Recording, TraceProblem, open_reade
 pub use situation::{Need, Situation};
 pub use state::{NodeState, StateTable};
 pub use trace_schema::trace_schema;
-pub use verdict::*;
+pub use verdict::Verdict;
 pub use write::{MARK_EVERY, Writer, compressed};

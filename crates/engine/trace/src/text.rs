@@ -6,13 +6,12 @@
 use std::fmt::Write as _;
 
 use squall_history::{OpId, Outcome};
-use squall_system::{Admin, EffectKind, NodeId, Note, Op, Output, Role, Summary};
+use squall_system::{Admin, EffectKind, Nanos, NodeId, Note, Op, Output, Role, Summary};
 
-use crate::about::About;
-use crate::event::{Autopsy, CrashKind, Event, Kind};
+use crate::event::{About, Autopsy, CrashKind, Event, FaultId, Kind};
 use crate::form::verb;
-use crate::id::FaultId;
-pub use crate::time::{exact_time, time};
+
+const SECOND: Nanos = 1_000_000_000;
 
 /// Formats a key or value: as text if it is printable UTF-8, and otherwise as `0x` followed by hex
 /// digits.
@@ -260,4 +259,21 @@ fn autopsy(found: &Autopsy) -> String {
         "disk holds term {term} commit {commit} snapshot {snapshot_index} and {count} entries \
          from {first_index}"
     )
+}
+
+/// Formats a time in seconds at full precision, without trailing zeros: `1.303029958s`, `0.5s`.
+#[must_use]
+pub fn exact_time(nanos: Nanos) -> String {
+    let (whole, rest) = (nanos / SECOND, nanos % SECOND);
+    if rest == 0 {
+        return format!("{whole}s");
+    }
+    let digits = format!("{rest:09}");
+    format!("{whole}.{}s", digits.trim_end_matches('0'))
+}
+
+/// Formats a time in seconds, truncated to milliseconds: `1.303s`.
+#[must_use]
+pub fn time(nanos: Nanos) -> String {
+    format!("{}.{:03}s", nanos / SECOND, nanos % SECOND / 1_000_000)
 }

@@ -7,8 +7,8 @@
 use std::io::{self, Write};
 
 use crate::checkpoint::Checkpoint;
+use crate::checkpoint::Footer;
 use crate::event::Event;
-use crate::footer::Footer;
 use crate::hash::RunHash;
 use crate::header::Header;
 use crate::line::write_line;

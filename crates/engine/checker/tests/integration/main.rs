@@ -1,5 +1,4 @@
 //! Integration tests for `squall-checker`, linked into one binary to keep build times short.
 
-mod config_safety;
 mod invariants;
 mod situations;

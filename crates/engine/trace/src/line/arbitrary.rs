@@ -14,10 +14,10 @@ use squall_system::{
     NodeSet, Note, Op, OpKind, Output, ReadPath, Role, Summary, Transition,
 };
 
+use crate::event::MessageId;
 use crate::event::{CrashKind, DropReason, Event, Kind, Phase};
 use crate::fault::Setting;
 use crate::form::DISK;
-use crate::id::MessageId;
 
 /// A type with a default proptest strategy.
 pub(crate) trait Any: Sized {

@@ -4,6 +4,7 @@ mod run;
 
 mod admin;
 mod commits;
+mod config_safety;
 mod disks;
 mod folds;
 mod notes;

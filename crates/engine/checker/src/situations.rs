@@ -1,0 +1,744 @@
+//! Detects and counts the [coverage points](squall_trace::CoveragePoint) that a run reaches.
+//!
+//! Each hit also records which kinds of fault were active at the time. Coverage doesn't affect the
+//! verdict of a run.
+//!
+//! The tracker sees every event of every seed, so it keeps only a few integers per node. It tells
+//! log files from snapshot files by the name prefixes that the system declares.
+
+use squall_history::{OpId, Outcome, Word};
+use squall_system::EffectKind::{Append, Remove, Rename, Sync, SyncDir, Write};
+use squall_system::{
+    DiskError, EffectKind, EntryKind, FileNames, HaltReason, MessageKind, NodeId, NodeSet, Note,
+    ReadPath, RequestId, Role,
+};
+use squall_trace::{DropReason, Event, Kind, Phase, Situation, fault};
+
+use crate::configuration::Founding;
+use crate::per_node::PerNode;
+
+/// A promoted learner counts as lagging if its log ends at least this many entries before the
+/// promotion.
+const LAG_MIN: u64 = 10;
+
+/// The mask bit that means that no fault is active.
+const NONE: u32 = 1 << 31;
+
+/// The number of bits available for fault kinds, which exceeds the number of kinds that exist.
+const KINDS_MAX: usize = 31;
+
+/// The hit count of one coverage point in one run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reached {
+    /// The coverage point that was reached.
+    pub situation: Situation,
+    /// The number of times that it was reached. Always at least 1.
+    pub hits: u32,
+    /// The kinds of fault that were active during at least one hit, sorted by name. Includes
+    /// [`NO_FAULT`] if some hit occurred while no fault was active. A crash counts as active until
+    /// the node has recovered.
+    pub faults: Vec<Word>,
+}
+
+/// The entry in [`CoverageHits::faults`] that stands for a hit while no fault was active.
+pub const NO_FAULT: &str = "none";
+
+/// Counts the coverage points that one run reaches.
+///
+/// Call [`observe`](Self::observe) for every event in order, and then [`reached`](Self::reached).
+#[derive(Debug)]
+pub struct Situations {
+    nodes: PerNode<Node>,
+    cluster: Cluster,
+    tally: Tally,
+    /// The latest operation of each client, indexed by client ID. Client 0 is the nemesis.
+    asked: Vec<LastOperation>,
+    files: FileNames,
+}
+
+/// The per-node state that is needed to detect coverage points.
+#[derive(Clone, Copy, Debug, Default)]
+struct Node {
+    role: Role,
+    term: u64,
+    /// The node has started but has not reported a role yet.
+    is_recovering: bool,
+    /// The node has restarted and has not discovered a leader since.
+    is_rejoining: bool,
+    /// The index of the last log entry.
+    last: u64,
+    commit: u64,
+    /// The last index that was recovered from disk and is still in the log.
+    recovered: u64,
+    /// The index of the leader's first entry in its term, or [`NodeProgress::NOT_YET`] until it
+    /// appends one.
+    first_of_term: u64,
+    /// The index of the last entry that the node appended as leader, or 0.
+    own: u64,
+    /// The index of the last configuration entry in the log, or 0.
+    change: u64,
+    /// The node has cast a vote that it has not persisted yet.
+    votes: bool,
+    /// The write-ahead log has unsynced writes.
+    is_unsynced: bool,
+    file: SnapshotFile,
+    /// The number of snapshots installed in this incarnation.
+    installs: u32,
+    /// The nodes to which a snapshot from this node is in flight.
+    sent: NodeSet,
+}
+
+impl Node {
+    const NOT_YET: u64 = u64::MAX;
+}
+
+/// A node's progress in saving a snapshot file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum SnapshotFile {
+    /// No snapshot is being saved.
+    #[default]
+    None,
+    /// The file is being written.
+    Written,
+    /// The file has been renamed, but the directory has not been synced.
+    Renamed,
+    /// The file is durable, but the write-ahead log doesn't refer to it yet.
+    Unmarked,
+}
+
+/// The cluster-wide state that is needed to detect coverage points.
+#[derive(Debug, Default)]
+struct Cluster {
+    live: NodeSet,
+    leaders: NodeSet,
+    candidates: NodeSet,
+    /// The highest term that has had a leader.
+    leader_term: u64,
+    /// The highest term that has had a candidate.
+    candidate_term: u64,
+    /// The most recent leader if it has crashed, and otherwise 0.
+    crashed_leader: NodeId,
+    /// The index of the latest configuration. The next three fields are its members.
+    conf_index: u64,
+    voters: NodeSet,
+    outgoing: NodeSet,
+    learners: NodeSet,
+    /// A leader has crashed or stepped down during the current joint configuration.
+    is_orphaned: bool,
+}
+
+/// A client's latest operation, and the node that most recently received a request for it.
+#[derive(Clone, Copy, Debug, Default)]
+struct LastOperation {
+    number: u64,
+    is_read: bool,
+    node: NodeId,
+    /// The term of that node when it received the request.
+    term: u64,
+}
+
+/// The hit count of each coverage point, and a mask of the fault kinds that were active during its
+/// hits.
+#[derive(Debug)]
+struct Tally {
+    total: u64,
+    hits: [u32; Situation::COUNT],
+    under: [u32; Situation::COUNT],
+    faults: Faults,
+}
+
+impl Tally {
+    fn hit(&mut self, situation: Situation) {
+        self.hits[situation as usize] += 1;
+        self.total += 1;
+        self.under[situation as usize] |= self.faults.mask();
+    }
+
+    fn hit_if(&mut self, is_so: bool, situation: Situation) {
+        if is_so {
+            self.hit(situation);
+        }
+    }
+}
+
+impl Situations {
+    /// Creates a tracker for a cluster with the given initial members.
+    #[must_use]
+    pub fn new(founding: Founding) -> Situations {
+        let tally = Tally {
+            total: 0,
+            hits: [0; Situation::COUNT],
+            under: [0; Situation::COUNT],
+            faults: Faults::new(),
+        };
+        let Founding { voters, learners } = founding;
+        let cluster = Cluster { voters, learners, ..Cluster::default() };
+        Situations {
+            nodes: PerNode::default(),
+            cluster,
+            tally,
+            asked: Vec::new(),
+            files: FileNames::USUAL,
+        }
+    }
+
+    /// Sets the file name prefixes that identify the system's log and snapshot files.
+    #[must_use]
+    pub fn with_files(self, files: FileNames) -> Situations {
+        Situations { files, ..self }
+    }
+
+    /// Processes the next event of the run, in amortized constant time.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the event has a node ID greater than 63.
+    #[inline(always)]
+    pub fn observe(&mut self, event: &Event) {
+        match &event.kind {
+            Kind::Note { node, note } => self.note(*node, note),
+            Kind::Disk { node, act, path, error, .. } => {
+                self.tally.hit_if(*error == Some(DiskError::Full), Situation::DiskFull);
+                on_disk_op(&mut self.nodes[*node], *act, path, self.files, &mut self.tally);
+            }
+            Kind::Send { .. } | Kind::Timer { .. } | Kind::Attempt { .. } => {}
+            Kind::Receive { message, kind } => {
+                if *kind == MessageKind::Snapshot {
+                    self.nodes[message.from].sent.remove(message.to);
+                }
+            }
+            other => self.seldom(other),
+        }
+    }
+
+    /// Returns the number of times that the run has reached `point`.
+    #[must_use]
+    pub fn hits(&self, situation: Situation) -> u32 {
+        self.tally.hits[situation as usize]
+    }
+
+    /// Returns the total number of hits across all coverage points.
+    #[inline]
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.tally.total
+    }
+
+    /// Returns the coverage points that the run has reached, in declaration order.
+    #[must_use]
+    pub fn reached(&self) -> Vec<Reached> {
+        let tally = &self.tally;
+        let reached = Situation::ALL.iter().filter(|which| tally.hits[**which as usize] > 0);
+        reached
+            .map(|&situation| Reached {
+                situation,
+                hits: tally.hits[situation as usize],
+                faults: tally.faults.names(tally.under[situation as usize]),
+            })
+            .collect()
+    }
+
+    fn note(&mut self, id: NodeId, note: &Note) {
+        let Situations { nodes, cluster, tally, asked, .. } = self;
+        let node = &mut nodes[id];
+        match *note {
+            Note::Apply { .. } | Note::Compact { .. } | Note::SnapshotTaken { .. } => {}
+            Note::Append { index, kind, .. } => on_append(node, index, kind),
+            Note::Persisted { .. } => node.votes = false,
+            Note::Commit { index } => on_commit(node, index, tally),
+            Note::Truncate { from } => on_truncate(node, from, tally),
+            Note::Proposed { forwarded, .. } => {
+                if !forwarded && cluster.leaders.len() > 1 {
+                    on_proposal(node, cluster, tally);
+                }
+            }
+            Note::Read { request, path, .. } => on_read(id, node, request, path, asked, tally),
+            Note::Role { role, term, leader } => {
+                if std::mem::take(&mut node.is_recovering) {
+                    on_recovered(id, node, term, cluster, tally);
+                }
+                node.is_rejoining &= leader == 0;
+                on_role(id, node, role, term, cluster, tally);
+            }
+            Note::Vote { .. } => node.votes = true,
+            Note::Recovered { commit, first_index, snapshot_index, .. } => {
+                (node.commit, node.last) = (commit, first_index.saturating_sub(1));
+                tally.hit_if(snapshot_index > 0, Situation::RestartFromSnapshot);
+            }
+            Note::TailCut { .. } => tally.hit(Situation::TornTailCut),
+            Note::Conf { index, voters, outgoing, learners } => {
+                let conf = Conf { index, voters, outgoing, learners };
+                on_configuration(id, conf, nodes, cluster, tally);
+            }
+            Note::SnapshotSent { to, .. } => {
+                node.sent.insert(to);
+                tally.hit(Situation::SnapshotSent);
+            }
+            Note::SnapshotInstalled { index, .. } => on_snapshot_installed(node, index, tally),
+            Note::Transfer { .. } => {}
+            Note::TransferEnded { moved: true, .. } => tally.hit(Situation::TransferCompleted),
+            Note::TransferEnded { moved: false, .. } => tally.hit(Situation::TransferFailed),
+            Note::LeaseRefused { .. } => tally.hit(Situation::LeaseRefused),
+        }
+    }
+
+    /// Handles the less frequent event kinds, which are kept out of the inlined fast path.
+    fn seldom(&mut self, kind: &Kind) {
+        let Situations { nodes, cluster, tally, asked, .. } = self;
+        match kind {
+            Kind::Invoke { id, op } => on_invoke(*id, op.is_read(), asked),
+            Kind::Request { node, id } => on_request(*node, &nodes[*node], *id, asked, tally),
+            Kind::Return { outcome, .. } => {
+                let remembered = matches!(**outcome, Outcome::Ok { path: ReadPath::Session, .. });
+                tally.hit_if(remembered, Situation::RetryRemembered);
+            }
+            Kind::Drop { message, kind, why, .. } => {
+                tally.hit_if(*why == DropReason::Corrupt, Situation::CorruptMessageRefused);
+                tally.hit_if(*why == DropReason::Queue, Situation::MailboxFull);
+                if *kind == MessageKind::Snapshot {
+                    nodes[message.from].sent.remove(message.to);
+                    tally.hit(Situation::SnapshotLost);
+                }
+            }
+            Kind::Duplicate { kind, .. } => {
+                tally.hit_if(*kind == MessageKind::Snapshot, Situation::SnapshotDoubled);
+                tally.hit_if(*kind == MessageKind::Propose, Situation::ForwardDoubled);
+            }
+            Kind::Start { node, incarnation } => {
+                on_start(*node, *incarnation, &mut nodes[*node], cluster);
+            }
+            Kind::Crash { node, during, lost_bytes, torn_writes, .. } => {
+                let loss = Loss { during: *during, bytes: *lost_bytes, torn: *torn_writes };
+                on_crash(*node, loss, nodes, cluster, tally);
+            }
+            Kind::Halt { node, reason, .. } => {
+                on_halt(*reason, tally);
+                on_stop(*node, &mut nodes[*node], cluster);
+            }
+            Kind::Panic { node, .. } => on_stop(*node, &mut nodes[*node], cluster),
+            Kind::FaultStart { name, .. } => tally.faults.begin(name),
+            Kind::FaultEnd { name, .. } => tally.faults.end(name),
+            Kind::Phase { name: Phase::Settle } => tally.faults.heal(),
+            _ => {}
+        }
+    }
+}
+
+/// Handles a change of a node's role, term or known leader.
+fn on_role(
+    id: NodeId,
+    node: &mut Node,
+    role: Role,
+    term: u64,
+    cluster: &mut Cluster,
+    tally: &mut Tally,
+) {
+    let (old, old_term) = (node.role, node.term);
+    (node.role, node.term) = (role, term);
+    if old == Role::Leader && role != Role::Leader {
+        on_step_down(id, term > old_term, cluster, tally);
+    }
+    let gave_up = old == Role::PreCandidate && matches!(role, Role::Follower | Role::Learner);
+    tally.hit_if(gave_up && term == old_term, Situation::PreVoteRefused);
+    let is_new = role != old || term != old_term;
+    cluster.candidates.remove(id);
+    match role {
+        Role::Candidate => {
+            if is_new {
+                on_campaign(term, cluster, tally);
+            }
+            cluster.candidates.insert(id);
+        }
+        Role::Leader if is_new => {
+            (node.first_of_term, node.own) = (Node::NOT_YET, 0);
+            on_elected(id, term, cluster, tally);
+        }
+        _ => {}
+    }
+}
+
+fn on_step_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, tally: &mut Tally) {
+    cluster.leaders.remove(id);
+    cluster.is_orphaned |= !cluster.outgoing.is_empty();
+    let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
+    if is_deposed {
+        tally.hit(Situation::LeaderDeposed);
+    } else {
+        // A leader that was removed from the voters also steps down within its term, so exclude
+        // that case.
+        tally.hit_if(is_voter, Situation::LeaderLosesQuorum);
+    }
+}
+
+fn on_campaign(term: u64, cluster: &mut Cluster, tally: &mut Tally) {
+    let last = cluster.candidate_term;
+    let is_second = term == last && !cluster.candidates.is_empty();
+    tally.hit_if(is_second, Situation::TwoCandidatesOneTerm);
+    tally.hit_if(term > last && last > cluster.leader_term, Situation::TermWithoutLeader);
+    cluster.candidate_term = last.max(term);
+}
+
+fn on_elected(id: NodeId, term: u64, cluster: &mut Cluster, tally: &mut Tally) {
+    cluster.leaders.remove(id);
+    tally.hit_if(!cluster.leaders.is_empty(), Situation::TwoLeadersAtOnce);
+    cluster.leaders.insert(id);
+    cluster.leader_term = cluster.leader_term.max(term);
+    let again = std::mem::take(&mut cluster.crashed_leader) == id;
+    tally.hit_if(again, Situation::CrashedLeaderLeadsAgain);
+    tally.hit_if(tally.faults.is_on(fault::PAUSE), Situation::ElectedInPause);
+    tally.hit_if(
+        ["drift", "jump", "tick-stall"].iter().any(|kind| tally.faults.is_on(kind)),
+        Situation::ElectedUnderClockFault,
+    );
+}
+
+/// Handles a proposal that a node accepts while several nodes believe that they are leader.
+fn on_proposal(node: &Node, cluster: &Cluster, tally: &mut Tally) {
+    let is_deposed = node.role == Role::Leader && node.term < cluster.leader_term;
+    tally.hit_if(is_deposed, Situation::ProposalAtDeposedLeader);
+}
+
+#[inline]
+fn on_append(node: &mut Node, index: u64, kind: EntryKind) {
+    node.last = index;
+    if node.role == Role::Leader {
+        node.own = index;
+        if node.first_of_term == Node::NOT_YET {
+            node.first_of_term = index;
+        }
+    }
+    if kind == EntryKind::Conf {
+        node.change = index;
+    }
+}
+
+#[inline]
+fn on_commit(node: &mut Node, index: u64, tally: &mut Tally) {
+    if node.role == Role::Leader {
+        let first = node.first_of_term;
+        let is_first = node.commit < first && index >= first;
+        tally.hit_if(is_first && node.commit + 1 < first, Situation::EarlierTermCommitted);
+    }
+    node.commit = index;
+}
+
+fn on_truncate(node: &mut Node, from: u64, tally: &mut Tally) {
+    let left = from.saturating_sub(1);
+    tally.hit(Situation::TailTruncated);
+    tally.hit_if(from <= node.recovered, Situation::RestartedTailTruncated);
+    tally.hit_if(from <= node.own, Situation::OwnEntriesTruncated);
+    tally.hit_if(from <= node.change, Situation::ChangeTruncated);
+    (node.last, node.own) = (left, 0);
+    node.recovered = node.recovered.min(left);
+    if from <= node.change {
+        node.change = 0;
+    }
+}
+
+/// Handles a node installing a snapshot from the leader.
+fn on_snapshot_installed(node: &mut Node, index: u64, tally: &mut Tally) {
+    node.installs += 1;
+    tally.hit(Situation::SnapshotInstalled);
+    tally.hit_if(tally.faults.is_partition(), Situation::SnapshotInstalledInPartition);
+    tally.hit_if(node.installs > 1, Situation::SnapshotInstalledTwice);
+    tally.hit_if(node.last > node.commit, Situation::SnapshotReplacesTail);
+    tally.hit_if(node.last > index, Situation::SnapshotShortensLog);
+    tally.hit_if(node.last == 0, Situation::NewcomerInstallsSnapshot);
+    (node.last, node.commit) = (index, index);
+    (node.own, node.recovered, node.change) = (0, 0, 0);
+}
+
+/// The effect that a crash interrupted, and the data that it lost.
+struct Loss {
+    during: Option<EffectKind>,
+    bytes: u64,
+    torn: u32,
+}
+
+fn on_start(id: NodeId, incarnation: u64, node: &mut Node, cluster: &mut Cluster) {
+    let again = incarnation > 0;
+    *node = Node { is_recovering: true, is_rejoining: again, ..Node::default() };
+    cluster.live.insert(id);
+}
+
+/// Handles the first role that a node reports after starting, which marks the end of recovery.
+fn on_recovered(id: NodeId, node: &mut Node, term: u64, cluster: &Cluster, tally: &mut Tally) {
+    node.recovered = node.last;
+    let leaderless = node.is_rejoining && term > cluster.leader_term;
+    tally.hit_if(leaderless, Situation::RestartInElection);
+    tally.faults.recovered(id);
+}
+
+fn on_crash(
+    id: NodeId,
+    loss: Loss,
+    nodes: &mut PerNode<Node>,
+    cluster: &mut Cluster,
+    tally: &mut Tally,
+) {
+    tally.faults.crash(id);
+    let node = nodes[id];
+    tally.hit_if(loss.torn > 0, Situation::WriteTorn);
+    tally.hit_if(loss.bytes > 0, Situation::UnsyncedLost);
+    tally.hit_if(loss.during == Some(EffectKind::Sync), Situation::CrashInSync);
+    let renames = loss.during == Some(EffectKind::Rename) || node.file == SnapshotFile::Renamed;
+    tally.hit_if(renames, Situation::CrashInRename);
+    tally.hit_if(node.file == SnapshotFile::Written, Situation::CrashInSnapshotFile);
+    tally.hit_if(node.file == SnapshotFile::Unmarked, Situation::CrashBeforeSnapshotMark);
+    tally.hit_if(node.is_rejoining, Situation::CrashBeforeRejoining);
+    tally.hit_if(node.role == Role::Candidate, Situation::CandidateCrashes);
+    tally.hit_if(node.votes, Situation::CrashBetweenVoteAndSync);
+    if node.role == Role::Leader {
+        on_leader_crash(id, nodes, cluster, tally);
+    }
+    on_stop(id, &mut nodes[id], cluster);
+    let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
+    let [up, voters, outgoing] = [cluster.live, cluster.voters, cluster.outgoing];
+    let has_quorum = voters.has_majority_in(up) && outgoing.has_majority_in(up);
+    tally.hit_if(is_voter && !has_quorum, Situation::QuorumDown);
+    let somebody = !voters.union(outgoing).intersection(up).is_empty();
+    tally.hit_if(is_voter && !somebody, Situation::AllDown);
+}
+
+fn on_leader_crash(id: NodeId, nodes: &PerNode<Node>, cluster: &mut Cluster, tally: &mut Tally) {
+    let node = &nodes[id];
+    tally.hit_if(node.is_unsynced, Situation::LeaderCrashesBeforeSync);
+    tally.hit_if(node.change > node.commit, Situation::LeaderCrashesInChange);
+    tally.hit_if(!node.sent.is_empty(), Situation::SnapshotSenderCrashes);
+    let others = nodes.iter().filter(|(other, _)| *other != id);
+    let known = others.map(|(_, other)| other.commit).max().unwrap_or(0);
+    tally.hit_if(node.commit > known, Situation::LeaderCrashesWithCommit);
+    if node.term == cluster.leader_term {
+        cluster.crashed_leader = id;
+    }
+}
+
+/// Resets the state of a node that has crashed, halted or panicked.
+fn on_stop(id: NodeId, node: &mut Node, cluster: &mut Cluster) {
+    if node.role == Role::Leader {
+        cluster.is_orphaned |= !cluster.outgoing.is_empty();
+    }
+    for set in [&mut cluster.live, &mut cluster.leaders, &mut cluster.candidates] {
+        set.remove(id);
+    }
+    *node = Node { commit: node.commit, last: node.last, sent: NodeSet::EMPTY, ..Node::default() };
+}
+
+/// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
+fn on_disk_op(node: &mut Node, act: EffectKind, path: &str, files: FileNames, tally: &mut Tally) {
+    if path.starts_with(files.log) {
+        match act {
+            Append | Write => node.is_unsynced = true,
+            Sync => {
+                node.is_unsynced = false;
+                if node.file == SnapshotFile::Unmarked {
+                    node.file = SnapshotFile::None;
+                }
+            }
+            // Files that recovery removes are leftovers, not compacted segments.
+            Remove => tally.hit_if(!node.is_recovering, Situation::SegmentReleased),
+            _ => {}
+        }
+    } else if path.starts_with(files.snapshot) {
+        node.file = match act {
+            Append | Write => SnapshotFile::Written,
+            Rename => SnapshotFile::Renamed,
+            SyncDir if node.file == SnapshotFile::Renamed => SnapshotFile::Unmarked,
+            _ => node.file,
+        };
+    }
+}
+
+fn on_halt(reason: HaltReason, tally: &mut Tally) {
+    tally.hit_if(reason == HaltReason::DiskFailed, Situation::HaltedByDisk);
+    tally.hit_if(reason == HaltReason::Corrupt, Situation::DamageFound);
+}
+
+/// Records a client's new operation.
+fn on_invoke(id: OpId, is_read: bool, asked: &mut Vec<LastOperation>) {
+    let place = usize::try_from(id.client).expect("clients are few");
+    if place >= asked.len() {
+        asked.resize(place + 1, LastOperation::default());
+    }
+    asked[place] = LastOperation { number: id.number, is_read, node: 0, term: 0 };
+}
+
+/// Handles a node receiving a request.
+fn on_request(id: NodeId, node: &Node, op: OpId, asked: &mut [LastOperation], tally: &mut Tally) {
+    let Some(last) = current_op(op, asked) else { return };
+    (last.node, last.term) = (id, node.term);
+    let waits = node.role == Role::Leader && node.commit < node.first_of_term;
+    tally.hit_if(last.is_read && waits, Situation::ReadBeforeFirstCommit);
+}
+
+/// Handles a node serving a read.
+fn on_read(
+    id: NodeId,
+    node: &Node,
+    request: RequestId,
+    path: ReadPath,
+    asked: &mut [LastOperation],
+    tally: &mut Tally,
+) {
+    tally.hit_if(path == ReadPath::Lease, Situation::LeaseRead);
+    tally.hit_if(path == ReadPath::FollowerReadIndex, Situation::FollowerRead);
+    if !matches!(path, ReadPath::ReadIndex | ReadPath::FollowerReadIndex) {
+        return;
+    }
+    if let Some(last) = current_op(OpId::of(request), asked) {
+        let is_later = last.node == id && last.term > 0 && last.term != node.term;
+        tally.hit_if(is_later, Situation::ReadAcrossLeaders);
+    }
+}
+
+/// Returns the record for `op` if it is still its client's latest operation.
+fn current_op(op: OpId, asked: &mut [LastOperation]) -> Option<&mut LastOperation> {
+    let last = asked.get_mut(usize::try_from(op.client).ok()?)?;
+    (last.number == op.number).then_some(last)
+}
+
+/// A configuration that a node has reported.
+#[derive(Clone, Copy)]
+struct Conf {
+    index: u64,
+    voters: NodeSet,
+    outgoing: NodeSet,
+    learners: NodeSet,
+}
+
+/// Handles a node adopting a configuration.
+fn on_configuration(
+    id: NodeId,
+    conf: Conf,
+    nodes: &PerNode<Node>,
+    cluster: &mut Cluster,
+    tally: &mut Tally,
+) {
+    if conf.index == 0 {
+        return;
+    }
+    let leads = nodes[id].role == Role::Leader;
+    let is_voter = conf.voters.union(conf.outgoing).contains(id);
+    tally.hit_if(leads && !is_voter, Situation::LeaderRemoved);
+    if conf.index > cluster.conf_index {
+        on_new_configuration(conf, nodes, cluster, tally);
+    }
+}
+
+/// Handles the first report of a configuration by any node.
+fn on_new_configuration(
+    conf: Conf,
+    nodes: &PerNode<Node>,
+    cluster: &mut Cluster,
+    tally: &mut Tally,
+) {
+    tally.hit_if(tally.faults.is_partition(), Situation::ChangeInPartition);
+    let was_joint = !cluster.outgoing.is_empty();
+    if conf.outgoing.is_empty() {
+        tally.hit_if(was_joint, Situation::JointLeft);
+        tally.hit_if(was_joint && cluster.is_orphaned, Situation::JointSurvivesLeader);
+        cluster.is_orphaned = false;
+    } else {
+        tally.hit_if(!was_joint, Situation::JointEntered);
+    }
+    for promoted in cluster.learners.intersection(conf.voters).iter() {
+        tally.hit(Situation::LearnerPromoted);
+        let lags = nodes[promoted].last + LAG_MIN <= conf.index;
+        tally.hit_if(lags, Situation::LaggingLearnerPromoted);
+    }
+    cluster.conf_index = conf.index;
+    (cluster.voters, cluster.outgoing) = (conf.voters, conf.outgoing);
+    cluster.learners = conf.learners;
+}
+
+/// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.
+#[derive(Debug)]
+struct Faults {
+    /// The name of the kind for each bit. Bit 0 is always [`fault::CRASH`].
+    kinds: Vec<Word>,
+    /// The number of active faults of each kind.
+    open: [u32; KINDS_MAX],
+    /// A bit mask of the kinds that have at least one active fault.
+    on: u32,
+    /// The nodes that have crashed and not yet recovered. A crash has no end event, so it counts as
+    /// active until recovery.
+    crashed: NodeSet,
+}
+
+impl Faults {
+    fn new() -> Faults {
+        Faults {
+            kinds: vec![fault::CRASH.into()],
+            open: [0; KINDS_MAX],
+            on: 0,
+            crashed: NodeSet::EMPTY,
+        }
+    }
+
+    /// Returns the mask of active kinds, or [`NO_FAULT_BIT`] if there are none.
+    fn mask(&self) -> u32 {
+        let mask = self.on | u32::from(!self.crashed.is_empty());
+        if mask == 0 { NONE } else { mask }
+    }
+
+    /// Returns `true` if a fault of the kind `name` is active.
+    fn is_on(&self, name: &str) -> bool {
+        let bit = self.kinds.iter().position(|kind| kind == name);
+        bit.is_some_and(|bit| self.on & 1 << bit != 0)
+    }
+
+    /// Returns `true` if a partition, steady or flapping, is active.
+    fn is_partition(&self) -> bool {
+        self.is_on(fault::PARTITION) || self.is_on(fault::FLAP)
+    }
+
+    /// Returns the sorted names of the kinds in `mask`.
+    fn names(&self, mask: u32) -> Vec<Word> {
+        let kinds = self.kinds.iter().enumerate();
+        let mut names: Vec<Word> =
+            kinds.filter(|(bit, _)| mask & 1 << bit != 0).map(|(_, kind)| kind.clone()).collect();
+        if mask & NONE != 0 {
+            names.push(NO_FAULT.into());
+        }
+        names.sort_unstable();
+        names
+    }
+
+    /// Marks a fault as active until its end event, or until all faults are healed.
+    fn begin(&mut self, name: &Word) {
+        // Crashes and restarts are tracked per node instead, through `crashed`.
+        if name == fault::CRASH || name == fault::RESTART {
+            return;
+        }
+        let known = self.kinds.iter().position(|kind| kind == name);
+        let bit = known.unwrap_or_else(|| {
+            assert!(self.kinds.len() < KINDS_MAX, "more kinds of fault than there are words");
+            self.kinds.push(name.clone());
+            self.kinds.len() - 1
+        });
+        self.open[bit] += 1;
+        self.on |= 1 << bit;
+    }
+
+    /// Marks one fault of the kind `name` as ended.
+    fn end(&mut self, name: &str) {
+        let Some(bit) = self.kinds.iter().position(|kind| kind == name) else { return };
+        self.open[bit] = self.open[bit].saturating_sub(1);
+        if self.open[bit] == 0 {
+            self.on &= !(1 << bit);
+        }
+    }
+
+    fn crash(&mut self, node: NodeId) {
+        self.crashed.insert(node);
+    }
+
+    fn recovered(&mut self, node: NodeId) {
+        self.crashed.remove(node);
+    }
+
+    /// Marks all faults as ended.
+    fn heal(&mut self) {
+        (self.open, self.on, self.crashed) = ([0; KINDS_MAX], 0, NodeSet::EMPTY);
+    }
+}
