@@ -58,7 +58,7 @@ impl<T: Default> ByIndex<T> {
             self.note_use(index);
             return self.old.get_mut(&index);
         }
-        let place = usize::try_from(index - self.base - 1).expect("an index fits into memory");
+        let place = usize::try_from(index - self.base - 1).expect("log indexes fit in usize");
         if self.recent.len() <= place {
             self.recent.resize_with(place + 1, T::default);
         }

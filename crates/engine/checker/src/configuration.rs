@@ -126,6 +126,8 @@ impl Proposed {
 }
 
 fn index(note: &Note) -> u64 {
-    let Note::Conf { index, .. } = *note else { unreachable!("only configurations wait") };
+    let Note::Conf { index, .. } = *note else {
+        unreachable!("only configuration events are queued")
+    };
     index
 }

@@ -68,26 +68,26 @@ impl Seen {
     /// Returns a noun phrase for this prerequisite, for use in `squall explain`.
     const fn about(self) -> &'static str {
         match self {
-            Start => "a node that starts",
-            Restart => "a node that starts again",
-            Leader => "a node that becomes leader",
-            Term => "a node that reports its term",
-            Vote => "a vote that a node grants",
-            Append => "an entry that a node appends",
-            Commit => "an entry that a node reports as committed",
-            Apply => "an entry that a node applies",
-            Snapshot => "a snapshot that a node takes or installs",
-            Change => "a change of members that takes effect",
-            Read => "a read that a node answers",
-            IndexRead => "a read that a leader answers by a read index",
-            LeaseRead => "a read that a leader answers by its lease",
-            Retry => "a request that a client sends again",
-            Durable => "a node that reports what is durable",
-            Seen::Note => "a node that reports anything of itself",
-            Members => "a node that reports the members that it knows",
-            Write => "a write that succeeds",
-            AdminDone => "a change of members or a transfer of leadership that succeeds",
-            End => "the final reads, after all faults are healed",
+            Start => "a node start",
+            Restart => "a node restart",
+            Leader => "an elected leader",
+            Term => "a reported term",
+            Vote => "a granted vote",
+            Append => "an appended entry",
+            Commit => "a committed entry",
+            Apply => "an applied entry",
+            Snapshot => "a snapshot",
+            Change => "a completed membership change",
+            Read => "a served read",
+            IndexRead => "a ReadIndex read",
+            LeaseRead => "a lease read",
+            Retry => "a client retry",
+            Durable => "a report of persisted state",
+            Seen::Note => "a Raft event of any kind",
+            Members => "a reported configuration",
+            Write => "a successful write",
+            AdminDone => "a successful membership change or leadership transfer",
+            End => "the final reads at the end of the run",
         }
     }
 }
@@ -239,7 +239,7 @@ impl Exercised {
     /// Panics if `check` is not the name of one of [`crate::checks`].
     #[must_use]
     pub fn has_fed(&self, check: &str) -> bool {
-        let (_, is_fed) = self.each().find(|(name, _)| *name == check).expect("a check");
+        let (_, is_fed) = self.each().find(|(name, _)| *name == check).expect("the check exists");
         is_fed
     }
 
@@ -284,7 +284,8 @@ mod tests {
         let kinds: Vec<_> = Kind::all().map(|(name, _)| name).collect();
         let notes = kinds.iter().filter(|name| name.starts_with("raft."));
         assert!(notes.eq(fed.iter().map(|(name, _)| name)), "{fed:?}");
-        let of = |name| &fed.iter().find(|(known, _)| *known == name).expect("a note").1;
+        let of =
+            |name| &fed.iter().find(|(known, _)| *known == name).expect("the event kind exists").1;
         assert_eq!(of("raft.vote"), &["term-monotonic", "vote-kept"]);
         assert!(of("raft.persisted").contains(&"commit-quorum"));
         assert!(of("raft.tail-cut").is_empty());
@@ -292,8 +293,7 @@ mod tests {
 
     #[test]
     fn a_check_says_what_it_needs() {
-        let of_log_kept = "an entry that a node appends and a node that reports what is durable and a \
-                       node that starts again";
+        let of_log_kept = "an appended entry and a report of persisted state and a node restart";
         assert_eq!(needs("log-kept").as_deref(), Some(of_log_kept));
         assert_eq!(needs("taste"), None);
         let nothing = Exercised::default();
@@ -316,12 +316,12 @@ mod tests {
         assert_eq!(fed(seen), ["sut"]);
         assert!(seen.is_vacuous());
         seen.observe(&start());
-        assert!(!seen.has_fed("log-kept"), "nothing was in the log");
+        assert!(!seen.has_fed("log-kept"), "no entry was appended");
         let note = |note| event(Kind::Note { node: 3, note });
         seen.observe(&note(Note::Role { role: Role::Leader, term: 1, leader: 3 }));
         assert!(seen.has_fed("election-safety") && seen.has_fed("term-monotonic"));
-        assert!(!seen.has_fed("leader-completeness"), "nothing was committed");
-        assert!(seen.is_vacuous(), "a leader alone promises nothing");
+        assert!(!seen.has_fed("leader-completeness"), "no entry was committed");
+        assert!(seen.is_vacuous(), "electing a leader is not enough");
         seen.observe(&note(Note::Commit { index: 1 }));
         assert!(seen.has_fed("commit-monotonic") && !seen.has_fed("commit-quorum"));
         assert!(!seen.is_vacuous());
@@ -352,7 +352,7 @@ mod tests {
         let mut seen = Exercised::default();
         seen.saw(Write);
         seen.observe(&event(Kind::Attempt { id, to: 1, attempt: 1 }));
-        assert!(!seen.has_fed("exactly-once"), "nothing was tried again");
+        assert!(!seen.has_fed("exactly-once"), "no request was retried");
         seen.observe(&event(Kind::Attempt { id, to: 1, attempt: 2 }));
         assert!(seen.has_fed("exactly-once"));
         seen.observe(&event(Kind::AdminFailed { id, error: "gave up".into() }));

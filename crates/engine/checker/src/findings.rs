@@ -37,7 +37,7 @@ impl Findings {
     ///
     /// Panics if the violation cites no events as evidence.
     pub(crate) fn add(&mut self, violation: Violation) {
-        assert!(!violation.core.is_empty(), "no event proves this: {}", violation.message);
+        assert!(!violation.core.is_empty(), "violation has no evidence: {}", violation.message);
         if self.seen.insert(violation.signature()) {
             self.found.push(violation);
         }

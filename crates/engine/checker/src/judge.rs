@@ -235,7 +235,9 @@ impl Judge {
             return Verdict::Unknown(reason);
         }
         if !has_success(history) {
-            return Verdict::Unknown("no client operation succeeded: nothing was checked".into());
+            return Verdict::Unknown(
+                "no client operation succeeded, so there was nothing to check".into(),
+            );
         }
         Verdict::Pass
     }
@@ -407,14 +409,14 @@ impl Judge {
         let is_durable = self.stopped || durability.holds_folded(configuration, committed, states);
         let doubt = match self.violations().first() {
             Some(violation) => violation.signature(),
-            None if !self.may_pass() => "a node came back to an index that was dropped".to_owned(),
-            None if !is_durable => "the disks may lack what was dropped".to_owned(),
+            None if !self.may_pass() => "a node reported a pruned log index".to_owned(),
+            None if !is_durable => "pruned writes may be missing from the disks".to_owned(),
             None if has_success(history) && decide(history, limits) == Decision::Yes => {
                 return Verdict::Pass;
             }
-            None => "the rest of the history is not explained".to_owned(),
+            None => "the remaining history was not shown to be linearizable".to_owned(),
         };
-        Verdict::Unknown(format!("the run was not confirmed ({doubt})"))
+        Verdict::Unknown(format!("the run could not be verified after pruning ({doubt})"))
     }
 
     fn tables(&self) -> [&dyn Table; 3] {

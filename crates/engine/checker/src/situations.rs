@@ -556,7 +556,7 @@ fn on_halt(reason: HaltReason, tally: &mut Tally) {
 
 /// Records a client's new operation.
 fn on_invoke(id: OpId, is_read: bool, asked: &mut Vec<LastOperation>) {
-    let place = usize::try_from(id.client).expect("clients are few");
+    let place = usize::try_from(id.client).expect("client IDs fit in usize");
     if place >= asked.len() {
         asked.resize(place + 1, LastOperation::default());
     }
@@ -712,7 +712,7 @@ impl Faults {
         }
         let known = self.kinds.iter().position(|kind| kind == name);
         let bit = known.unwrap_or_else(|| {
-            assert!(self.kinds.len() < KINDS_MAX, "more kinds of fault than there are words");
+            assert!(self.kinds.len() < KINDS_MAX, "too many fault kinds for the bit mask");
             self.kinds.push(name.clone());
             self.kinds.len() - 1
         });

@@ -10,11 +10,11 @@ use squall_history::Word;
 use squall_history::json::{Fields, Object, Sink as _};
 use squall_system::{MessageKind, Nanos, NodeId};
 
+use crate::codec::{
+    Counts, FaultRef, Flatten, Hex, MaybeText, Node, NonEmptyText, Number, ParseError, Text, fields,
+};
 use crate::event::{Event, FaultId, Kind};
 use crate::fault::FaultDetail;
-use crate::form::{
-    Counts, FaultName, Flatten, Hex, MaybeText, Node, Number, ParseError, SomeText, Text, fields,
-};
 use crate::line::{KindTable as _, events};
 use crate::state::{NodeState, StateTable};
 
@@ -47,7 +47,7 @@ events! {
             /// The virtual time of the preceding event, in nanoseconds.
             at: Nanos = Number("t"),
             /// The ID of the active fault.
-            fault: FaultId = FaultName,
+            fault: FaultId = FaultRef,
             /// The fault kind, as written in scenarios.
             name: Word = Text("kind"),
             /// The targets and parameters of the fault.
@@ -140,7 +140,7 @@ fields! {
         /// The verdict: `pass`, `fail` or `unknown`.
         verdict: String = Text,
         /// A one-sentence explanation of the verdict. May be empty.
-        reason: String = SomeText,
+        reason: String = NonEmptyText,
         /// The signature (`check/kind`) of the first violation, if the run failed.
         signature: Option<String> = MaybeText("sig"),
         /// The number of events of each kind, and of sent messages of each type (for example

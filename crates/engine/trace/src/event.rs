@@ -17,12 +17,12 @@ use squall_system::{
     Note, Op, Summary,
 };
 
-use crate::fault::FaultDetail;
-use crate::form::{
-    AdminChange, BrokenPromise, ClientOp, Fault, Flatten, Hex, LogEntries, MaybeName, MaybePeer,
-    MaybeText, MessageSummary, MessageType, Name, Nested, Node, Number, OpName, Peer, Received,
-    Sent, SentTo, StoreOp, Term, Text, fields,
+use crate::codec::{
+    AdminFields, ClientOp, Fault, Flatten, Hex, LogEntries, MaybeName, MaybePeer, MaybeText,
+    MessageType, Name, Nested, Node, Number, OpFields, OpRef, Peer, Received, Sent, SentTo,
+    SummaryFields, Term, Text, ViolationFields, fields,
 };
+use crate::fault::FaultDetail;
 use crate::line::{KindTable, events};
 
 /// Something that happened during a run, with its time and cause.
@@ -63,7 +63,7 @@ impl Kind {
     #[must_use]
     pub fn about(&self) -> About {
         let mut about = About::default();
-        self.add_about(&mut about);
+        self.add_subject(&mut about);
         about
     }
 }
@@ -129,7 +129,7 @@ events! {
             /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = SentTo("msg"),
             /// The main Raft fields of the message.
-            summary: Summary = MessageSummary("d"),
+            summary: Summary = SummaryFields("d"),
         },
         /// A message is delivered to the receiver's mailbox.
         Receive "msg.recv" {
@@ -213,7 +213,7 @@ events! {
             /// The operation ID. `c2.5` is operation 5 of client 2.
             id: OpId = ClientOp("op"),
             /// The function that the client calls, such as `get` or `put`.
-            op: Box<Op> = StoreOp("f"),
+            op: Box<Op> = OpFields("f"),
         },
         /// A client or the nemesis sends a request to a node. Each retry of an operation is a new
         /// attempt.
@@ -230,7 +230,7 @@ events! {
             /// The node that handles the request.
             node: NodeId = Node,
             /// The operation that the request belongs to.
-            id: OpId = OpName("op"),
+            id: OpId = OpRef("op"),
         },
         /// A client learns the outcome of its operation, or stops waiting for it.
         Return (outcome: Box<Outcome>) {
@@ -244,19 +244,19 @@ events! {
         /// The nemesis requests a membership change or a leadership transfer.
         AdminInvoke "admin.invoke" {
             /// The ID of the admin operation.
-            id: OpId = OpName("op"),
+            id: OpId = OpRef("op"),
             /// The requested operation: `reconfigure` or `transfer`.
-            admin: Box<Admin> = AdminChange("f"),
+            admin: Box<Admin> = AdminFields("f"),
         },
         /// A membership change or leadership transfer succeeds.
         AdminDone "admin.ok" {
             /// The ID of the admin operation.
-            id: OpId = OpName("op"),
+            id: OpId = OpRef("op"),
         },
         /// A membership change or leadership transfer fails, or its outcome is unknown.
         AdminFailed "admin.fail" {
             /// The ID of the admin operation.
-            id: OpId = OpName("op"),
+            id: OpId = OpRef("op"),
             /// The reason for the failure.
             error: Word = Text("err"),
         },
@@ -275,7 +275,7 @@ events! {
         /// A check detects a violation.
         Violation "check.violation" {
             /// The check that failed.
-            found: Box<Violation> = BrokenPromise("check"),
+            found: Box<Violation> = ViolationFields("check"),
         },
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use squall_history::Word;
 use squall_system::{Admin, NodeId, NodeSet};
 
-use crate::form::{Groups, Links, Settings, SomeNodes, SomeText, fields, verb};
+use crate::codec::{Groups, Links, NonEmptyNodes, NonEmptyText, Settings, action_name, fields};
 use crate::text::exact_time;
 
 /// The name of the fault kind that crashes nodes.
@@ -28,9 +28,9 @@ fields! {
     FaultDetail {
         /// The variant of the fault, such as the type of crash, the disk failure mode or the shape
         /// of a partition.
-        how: Word = SomeText,
+        how: Word = NonEmptyText,
         /// The nodes that the fault targets.
-        nodes: NodeSet = SomeNodes,
+        nodes: NodeSet = NonEmptyNodes,
         /// The groups of nodes that the fault separates from each other.
         groups: Vec<NodeSet> = Groups,
         /// The directed links that the fault affects. `n1>n3` carries messages from n1 to n3.
@@ -70,7 +70,7 @@ impl FaultDetail {
         steps.iter().fold(FaultDetail::new(how), |detail, step| match step {
             Admin::Transfer { to } => detail.with_word("transfer", format!("n{to}")),
             Admin::Reconfigure { changes, .. } => changes.iter().fold(detail, |detail, change| {
-                detail.with_word(verb(*change), format!("n{}", change.node()))
+                detail.with_word(action_name(*change), format!("n{}", change.node()))
             }),
         })
     }

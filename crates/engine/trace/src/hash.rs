@@ -29,7 +29,7 @@ impl RunHash {
     /// Feeds the next event into the hash.
     #[inline(always)]
     pub fn event(&mut self, event: &Event) {
-        let mut words = Words { digest: self.0.pair(event.seq, event.at), odd: None };
+        let mut words = WordHasher { digest: self.0.pair(event.seq, event.at), odd: None };
         // The kind and the cause share one word. They can't cancel out, because causes are small
         // and kind hashes differ in their upper 32 bits.
         words.add(KindTable::name(&event.kind).hash ^ event.cause);
@@ -54,7 +54,7 @@ pub fn hash_text(value: u64) -> String {
 
 /// A [`Sink`] that hashes the fields of one event. It buffers words in pairs, because mixing two
 /// words costs the same as mixing one.
-struct Words {
+struct WordHasher {
     digest: Digest,
     /// The first word of an incomplete pair.
     odd: Option<u64>,
@@ -63,7 +63,7 @@ struct Words {
 /// The word that is hashed in place of an omitted field (`absent` in ASCII).
 const ABSENT: u64 = 0x6162_7365_6e74;
 
-impl Words {
+impl WordHasher {
     #[inline]
     fn add(&mut self, word: u64) {
         match self.odd.take() {
@@ -81,7 +81,7 @@ impl Words {
     }
 }
 
-impl Sink for Words {
+impl Sink for WordHasher {
     #[inline]
     fn value<const N: usize>(&mut self, _key: &str, _text: impl fmt::Display, words: [u64; N]) {
         words.into_iter().for_each(|word| self.add(word));

@@ -144,7 +144,9 @@ impl Header {
         };
         intact(line)?;
         let overrides = line.list("overrides")?.iter().map(|value| {
-            pair(value).ok_or_else(|| "field `overrides` should hold pairs".to_string())
+            pair(value).ok_or_else(|| {
+                "field `overrides` should be a list of [key, value] pairs".to_string()
+            })
         });
         Ok(Header {
             name: line.text("name")?.into(),
@@ -200,5 +202,7 @@ fn intact(line: Fields<'_>) -> Result<(), String> {
     if expected == found {
         return Ok(());
     }
-    Err(format!("the header is damaged: it names run {expected}, its content gives {found}"))
+    Err(format!(
+        "the header is corrupt: its run ID is {expected}, but its contents hash to {found}"
+    ))
 }

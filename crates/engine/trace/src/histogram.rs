@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use squall_system::Nanos;
 
 /// Each power of two is divided into `2^SUB_BUCKET_BITS` buckets.
-const EIGHTHS: u32 = 3;
+const SUB_BUCKET_BITS: u32 = 3;
 
 /// A histogram of durations, with a relative error of at most 12.5%.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Histogram {
     }
 
     fn bucket_at(&self, part: u64) -> Option<u32> {
-        assert!(part <= 1_000, "{part} of 1000 is more than all");
+        assert!(part <= 1_000, "the quantile must be at most 1000 per mille, got {part}");
         let wanted = (u128::from(self.count()) * u128::from(part)).div_ceil(1_000).max(1);
         let mut seen = 0;
         self.buckets.iter().find_map(|(bucket, count)| {
@@ -88,21 +88,21 @@ impl Histogram {
 /// Returns the bucket for a duration. Durations below 16 ns have one bucket each. Longer ones are
 /// grouped by the position of their highest set bit and the three bits that follow it.
 fn bucket(duration: Nanos) -> u32 {
-    let low = 1 << (EIGHTHS + 1);
+    let low = 1 << (SUB_BUCKET_BITS + 1);
     if duration < low {
         return duration as u32;
     }
-    let shift = 63 - duration.leading_zeros() - EIGHTHS;
-    (shift << EIGHTHS) + (duration >> shift) as u32
+    let shift = 63 - duration.leading_zeros() - SUB_BUCKET_BITS;
+    (shift << SUB_BUCKET_BITS) + (duration >> shift) as u32
 }
 
 /// Returns the longest duration that falls into `bucket`.
 fn longest(bucket: u32) -> Nanos {
-    if bucket < 1 << (EIGHTHS + 1) {
+    if bucket < 1 << (SUB_BUCKET_BITS + 1) {
         return u64::from(bucket);
     }
-    let shift = (bucket >> EIGHTHS) - 1;
-    let start = u128::from(bucket - (shift << EIGHTHS)) << shift;
+    let shift = (bucket >> SUB_BUCKET_BITS) - 1;
+    let start = u128::from(bucket - (shift << SUB_BUCKET_BITS)) << shift;
     Nanos::try_from(start + (1 << shift) - 1).unwrap_or(Nanos::MAX)
 }
 
@@ -132,7 +132,7 @@ mod tests {
             all.join(&some);
         }
         let within = |part: u64, exact: u64| {
-            let found = all.at_most(part).expect("there are durations");
+            let found = all.at_most(part).expect("the histogram is not empty");
             (exact..=exact + exact / 8).contains(&found)
         };
         for part in [0, 10, 500, 990, 1_000] {

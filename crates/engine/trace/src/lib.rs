@@ -35,9 +35,9 @@
 //! ```
 
 pub mod checkpoint;
+mod codec;
 pub mod event;
 pub mod fault;
-mod form;
 pub mod hash;
 pub mod header;
 pub mod histogram;

@@ -13,10 +13,10 @@ use serde_json::Value;
 use squall_history::json::{Fields, Object, Sink};
 use squall_system::{EntryKind, NodeId, NodeSet, Note, ReadPath, RequestId, Role};
 
-use crate::event::{About, Event, Kind};
-use crate::form::{
+use crate::codec::{
     FieldSchema, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, ParseError, Peer, Request, Term,
 };
+use crate::event::{About, Event, Kind};
 
 /// An enum whose variants correspond to kinds of trace line. Usually implemented by `lines!`.
 pub(crate) trait KindTable: Sized {
@@ -33,7 +33,7 @@ pub(crate) trait KindTable: Sized {
     fn parse(kind: &str, line: Fields<'_>) -> Result<Self, ParseError>;
 
     /// Records the entities that the fields refer to.
-    fn add_about(&self, _about: &mut About) {}
+    fn add_subject(&self, _about: &mut About) {}
 
     /// Returns the schema of every kind in this table.
     fn kinds() -> Vec<KindSchema>;
@@ -82,7 +82,7 @@ impl KindSchema {
 macro_rules! lines {
     ($(#[$about:meta])* $Type:ident { $(
         $(#[doc = $doc:literal])* $Kind:ident $name:tt {
-            $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Form:ident $(($key:literal))?,)*
+            $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Codec:ident $(($key:literal))?,)*
         },
     )* }) => {
         impl $crate::line::KindTable for $Type {
@@ -97,7 +97,7 @@ macro_rules! lines {
             #[inline(always)]
             fn write(&self, line: &mut impl squall_history::json::Sink) {
                 match self { $($Type::$Kind { $($field),* } => {
-                    $(<$Form as $crate::form::Form<$Value>>::write($field, $crate::form::key!($field $($key)?), line);)*
+                    $(<$Codec as $crate::codec::Codec<$Value>>::write($field, $crate::codec::key!($field $($key)?), line);)*
                 })* }
             }
 
@@ -105,18 +105,18 @@ macro_rules! lines {
                 $($crate::line::name!(is $name, kind))||*
             }
 
-            fn parse(kind: &str, line: squall_history::json::Fields<'_>) -> Result<Self, $crate::form::ParseError> {
+            fn parse(kind: &str, line: squall_history::json::Fields<'_>) -> Result<Self, $crate::codec::ParseError> {
                 $(if $crate::line::name!(is $name, kind) {
                     return Ok($Type::$Kind {
-                        $($field: <$Form as $crate::form::Form<$Value>>::parse($crate::form::key!($field $($key)?), line)?,)*
+                        $($field: <$Codec as $crate::codec::Codec<$Value>>::parse($crate::codec::key!($field $($key)?), line)?,)*
                     });
                 })*
-                Err($crate::form::ParseError::UnknownKind)
+                Err($crate::codec::ParseError::UnknownKind)
             }
 
-            fn add_about(&self, about: &mut $crate::event::About) {
+            fn add_subject(&self, about: &mut $crate::event::About) {
                 match self { $($Type::$Kind { $($field),* } => {
-                    $(<$Form as $crate::form::Form<$Value>>::add_about($field, about);)*
+                    $(<$Codec as $crate::codec::Codec<$Value>>::add_subject($field, about);)*
                 })* }
             }
 
@@ -124,8 +124,8 @@ macro_rules! lines {
                 let mut kinds = Vec::new();
                 $(for (name, about) in $crate::line::name!(all $name, concat!($($doc),*)) {
                     let mut fields = Vec::new();
-                    $(<$Form as $crate::form::Form<$Value>>::add_schema(
-                        name, $crate::form::key!($field $($key)?), concat!($($part),*), &mut fields,
+                    $(<$Codec as $crate::codec::Codec<$Value>>::add_schema(
+                        name, $crate::codec::key!($field $($key)?), concat!($($part),*), &mut fields,
                     );)*
                     kinds.push($crate::line::KindSchema::new(name, about, fields));
                 })*
@@ -134,11 +134,11 @@ macro_rules! lines {
         }
 
         #[cfg(test)]
-        impl $crate::line::arbitrary::Any for $Type {
+        impl $crate::line::arbitrary::AnyValue for $Type {
             fn any() -> proptest::strategy::BoxedStrategy<Self> {
                 use proptest::strategy::{Strategy, Union};
                 Union::new([$({
-                    let fields = ($(<$Value as $crate::line::arbitrary::Any>::any(),)*);
+                    let fields = ($(<$Value as $crate::line::arbitrary::AnyValue>::any(),)*);
                     fields.prop_map(|($($field,)*)| $Type::$Kind { $($field),* }).boxed()
                 }),*]).boxed()
             }
@@ -202,8 +202,9 @@ pub fn write_line(event: &Event, out: &mut String) {
 /// Returns a description of the problem if the line is not a JSON object, or if a field is missing
 /// or invalid.
 pub fn parse_line(text: &str) -> Result<Option<Event>, String> {
-    let value: Value = serde_json::from_str(text).map_err(|error| format!("bad JSON: {error}"))?;
-    let Value::Object(fields) = value else { return Err("a line must be an object".into()) };
+    let value: Value =
+        serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
+    let Value::Object(fields) = value else { return Err("expected a JSON object".into()) };
     parse_fields(Fields(&fields))
 }
 
@@ -343,11 +344,11 @@ mod tests {
     #[test]
     fn a_problem_names_the_field_and_what_belongs_there() {
         let line = r#"{"seq":1,"t":2,"k":"timer.fire","node":"node1","timer":"tick"}"#;
-        let problem = parse_line(line).expect_err("the node is not one");
+        let problem = parse_line(line).expect_err("`node1` is not a valid node name");
         assert_eq!(
             problem,
             r#"timer.fire: field `node` should be a node like "n1", found "node1""#
         );
-        assert!(parse_line(r#"{"seq":1"#).expect_err("cut").starts_with("bad JSON"));
+        assert!(parse_line(r#"{"seq":1"#).expect_err("cut").starts_with("invalid JSON"));
     }
 }

@@ -41,7 +41,7 @@ pub struct QueryProblem {
 
 impl fmt::Display for QueryProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "filter, column {}: {}", self.at + 1, self.message)
+        write!(f, "invalid filter at column {}: {}", self.at + 1, self.message)
     }
 }
 
@@ -140,7 +140,7 @@ fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
         }
     }
     if quoted {
-        return Err(QueryProblem { at: start, message: "a quote is not closed".into() });
+        return Err(QueryProblem { at: start, message: "unterminated quote".into() });
     }
     Ok((&text[start..], text.len()))
 }
@@ -149,32 +149,44 @@ fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
 fn kind(value: &str) -> Result<Test, String> {
     match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Test::Kind(value.into())),
-        false => Err(unknown("kind of event", value, &KIND_NAMES)),
+        false => Err(unknown("event kind", value, &KIND_NAMES)),
     }
 }
 
 /// Formats the error for an unknown name, with a suggestion if there is a similar one.
 fn unknown(what: &str, word: &str, known: &[&str]) -> String {
     let near = crate::nearest(word, known);
-    let near = near.map_or(String::new(), |near| format!(", perhaps `{near}`"));
-    format!("there is no {what} `{word}`{near}; known are {}", known.join(", "))
+    let near = near.map_or(String::new(), |near| format!(" (did you mean `{near}`?)"));
+    format!("unknown {what} `{word}`{near}; expected one of: {}", known.join(", "))
 }
 
 fn test(word: &str) -> Result<Test, String> {
-    let expected = |what: &str| format!("`{word}` should be {what}");
+    let expected = |what: &str| format!("invalid term `{word}`: expected {what}");
     let Some((key, value)) = word.split_once(':').filter(|_| !word.starts_with('"')) else {
         let text = word.replace('"', "");
         return Ok(Test::Text(text.to_lowercase()));
     };
     let range = |scale: fn(&str) -> Option<u64>| Range::parse(value, scale);
     match key {
-        "node" => parse_tagged(value, 'n').map(Test::Node).ok_or(expected("like node:n1")),
-        "from" => parse_tagged(value, 'n').map(Test::From).ok_or(expected("like from:n1")),
-        "to" => parse_tagged(value, 'n').map(Test::To).ok_or(expected("like to:n3")),
-        "client" => parse_tagged(value, 'c').map(Test::Client).ok_or(expected("like client:c2")),
-        "op" => parse_op_id(value).map(Test::Op).ok_or(expected("like op:c2.4")),
-        "msg" => MessageId::parse(value).map(Test::Message).ok_or(expected("like msg:n1>n3#88")),
-        "fault" => parse_tagged(value, 'f').map(Test::Fault).ok_or(expected("like fault:f1")),
+        "node" => {
+            parse_tagged(value, 'n').map(Test::Node).ok_or(expected("a node, as in `node:n1`"))
+        }
+        "from" => {
+            parse_tagged(value, 'n').map(Test::From).ok_or(expected("a node, as in `from:n1`"))
+        }
+        "to" => parse_tagged(value, 'n').map(Test::To).ok_or(expected("a node, as in `to:n3`")),
+        "client" => parse_tagged(value, 'c')
+            .map(Test::Client)
+            .ok_or(expected("a client, as in `client:c2`")),
+        "op" => {
+            parse_op_id(value).map(Test::Op).ok_or(expected("an operation ID, as in `op:c2.4`"))
+        }
+        "msg" => MessageId::parse(value)
+            .map(Test::Message)
+            .ok_or(expected("a message ID, as in `msg:n1>n3#88`")),
+        "fault" => parse_tagged(value, 'f')
+            .map(Test::Fault)
+            .ok_or(expected("a fault ID, as in `fault:f1`")),
         "k" => kind(value),
         "type" => message_type(value),
         "term" | "index" | "seq" => {
@@ -184,15 +196,19 @@ fn test(word: &str) -> Result<Test, String> {
                 _ => Number::Seq,
             };
             let range = range(|text| text.parse().ok());
-            let range = range.ok_or(expected("a number, a range a..b, or >, >=, <, <= and one"))?;
+            let range = range.ok_or(expected(
+                "a number, a range such as `1..5`, or a comparison such as `>=2`",
+            ))?;
             Ok(Test::Number(number, range))
         }
         "t" => {
             let range = range(duration);
-            let range = range.ok_or(expected("like t:1.2s..1.5s, t:>=20ms or t:1.5s"))?;
+            let range =
+                range.ok_or(expected("a time with a unit, as in `t:1.2s..1.5s` or `t:>=20ms`"))?;
             Ok(Test::Number(Number::Time, range))
         }
-        _ => Err(unknown("key", key, &KEYS) + "; a text in quotes is searched for"),
+        _ => Err(unknown("key", key, &KEYS)
+            + ". To search for text that contains a colon, put it in quotes"),
     }
 }
 
@@ -203,7 +219,7 @@ const KEYS: [&str; 13] = [
 fn message_type(value: &str) -> Result<Test, String> {
     let found = MessageKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(value));
     let names = MessageKind::ALL.map(MessageKind::name);
-    found.map(Test::Type).ok_or_else(|| unknown("type of message", value, &names))
+    found.map(Test::Type).ok_or_else(|| unknown("message type", value, &names))
 }
 
 impl Range {
@@ -403,17 +419,20 @@ mod tests {
         assert!(matches("k:raft.role leader", Kind::Note { node: 3, note: leader }));
         let end = || Kind::FaultEnd { fault: 1, name: "partition".into() };
         assert!(matches("fault:f1 partition", end()));
-        assert!(!matches("term:>=0", end()), "what has no term is in no range");
+        assert!(
+            !matches("term:>=0", end()),
+            "an event without a term must not match any term range"
+        );
     }
 
     #[test]
     fn a_problem_names_its_term() {
         for (query, at, part) in [
-            ("node:n1 nod:n1", 8, "there is no key `nod`"),
-            ("  node:1", 2, "like node:n1"),
-            ("type:Apend", 0, "perhaps `Append`; known are PreVote"),
-            ("t:soon", 0, "like t:1.2s..1.5s"),
-            ("k:phase \"open", 8, "a quote is not closed"),
+            ("node:n1 nod:n1", 8, "unknown key `nod`"),
+            ("  node:1", 2, "as in `node:n1`"),
+            ("type:Apend", 0, "(did you mean `Append`?); expected one of: PreVote"),
+            ("t:soon", 0, "as in `t:1.2s..1.5s`"),
+            ("k:phase \"open", 8, "unterminated quote"),
             ("term:>x", 0, "a number, a range"),
         ] {
             let problem = Query::parse(query).expect_err(query);
@@ -460,7 +479,7 @@ mod tests {
             assert!(Query::parse(right).is_ok(), "{right}");
         }
         let wrong = Query::parse("k:raft.rolle").unwrap_err();
-        assert!(wrong.message.contains("perhaps `raft.role`"), "{wrong}");
+        assert!(wrong.message.contains("did you mean `raft.role`"), "{wrong}");
         for wrong in ["k:", "k:raf", "k:raft.", "k:nothing"] {
             assert!(Query::parse(wrong).unwrap_err().message.contains("msg.send"), "{wrong}");
         }
@@ -474,7 +493,7 @@ mod tests {
 
     #[test]
     fn a_sieve_holds_back_other_kinds() {
-        let query = Query::parse("k:raft.role leader").expect("a filter");
+        let query = Query::parse("k:raft.role leader").expect("the filter is valid");
         assert!(!sieve_of(&query).passes(&append()));
     }
 
@@ -482,7 +501,7 @@ mod tests {
         #[test]
         fn a_sieve_passes_all_that_its_query_matches(event in event()) {
             for text in ["", "k:raft", "-k:raft", "k:raft -k:raft.role", &format!("k:{}", event.kind.name())] {
-                let query = Query::parse(text).expect("a filter");
+                let query = Query::parse(text).expect("the filter is valid");
                 prop_assert!(sieve_of(&query).passes(&event.kind) || !query.matches(&event), "{text}");
             }
         }

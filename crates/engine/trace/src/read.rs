@@ -27,7 +27,7 @@ use crate::state::StateTable;
 /// The maximum length of a line in a trace, in bytes.
 pub const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-const CUT_HEADER: &str = "the file ends within the first line, which should describe the run";
+const CUT_HEADER: &str = "the file ends in the middle of the trace header";
 
 /// A line of a trace other than the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ impl<R: BufRead> Reader<R> {
 
     fn understand(&mut self, text: String) -> Result<Line, TraceProblem> {
         let fields: Map<String, Value> = serde_json::from_str(&text).map_err(|error| {
-            let message = format!("this is not a JSON object: {}", plain(&error));
+            let message = format!("expected a JSON object: {}", plain(&error));
             self.problem(Some(error.column() as u64), message)
         })?;
         let line = Fields(&fields);
@@ -170,7 +170,7 @@ impl<R: BufRead> Reader<R> {
                 return Ok(None);
             }
             let name = line.text("k").unwrap_or_default();
-            return Err(format!("squall.trace {TRACE_VERSION} has no lines of kind `{name}`"));
+            return Err(format!("unknown event kind `{name}` in a version {TRACE_VERSION} trace"));
         };
         if !self.newer {
             let mut expected = String::with_capacity(text.len());
@@ -199,7 +199,7 @@ impl<R: BufRead> Reader<R> {
             }
             _ if self.hash.is_none() || self.state.agrees_with(&checkpoint) => Ok(()),
             _ => Err(format!(
-                "{}: the events before this line give another state",
+                "{}: the checkpoint does not match the preceding events",
                 checkpoint.kind()
             )),
         }
@@ -210,15 +210,15 @@ impl<R: BufRead> Reader<R> {
         let from = std::mem::replace(&mut self.verified, self.number);
         if events != self.events {
             return Err(format!(
-                "{events} events should be before this line, found {}",
+                "expected {events} events before this line, found {}",
                 self.events
             ));
         }
         if hash != found.value() {
             let (number, hash, found) = (self.number, hash_text(hash), hash_text(found.value()));
             return Err(format!(
-                "hash mismatch between line {from} and line {number}: the trace has {hash}, its \
-                 events give {found}"
+                "hash mismatch between line {from} and line {number}: the trace records \
+                     {hash}, but its events hash to {found}"
             ));
         }
         Ok(())
@@ -249,13 +249,15 @@ impl<R: BufRead> Iterator for Reader<R> {
         match take_line(&mut self.input, &mut bytes) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return self.cut(),
-            Err(error) => return Some(Err(self.stop(None, format!("cannot be read: {error}")))),
+            Err(error) => {
+                return Some(Err(self.stop(None, format!("cannot read the trace: {error}"))));
+            }
         }
         if bytes.is_empty() {
             return self.cut();
         }
         if self.footer.is_some() {
-            return Some(Err(self.stop(None, "nothing should be after the line of the end")));
+            return Some(Err(self.stop(None, "unexpected data after the footer")));
         }
         let whole = bytes.pop_if(|last| *last == b'\n').is_some();
         if !whole && serde_json::from_slice::<Value>(&bytes).is_err() {
@@ -265,7 +267,7 @@ impl<R: BufRead> Iterator for Reader<R> {
             Ok(text) => Some(self.understand(text)),
             Err(error) => {
                 let column = error.utf8_error().valid_up_to() as u64 + 1;
-                Some(Err(self.problem(Some(column), "a byte here is not UTF-8 text")))
+                Some(Err(self.problem(Some(column), "invalid UTF-8")))
             }
         }
     }
@@ -310,7 +312,8 @@ fn differs(text: &str, expected: &str, name: &str) -> Result<(), String> {
     }
     let same = text.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
     Err(format!(
-        "{name}: the line is damaged at byte {}: it is not what squall.trace {TRACE_VERSION} writes",
+        "{name}: the line is corrupt at byte {}: it differs from the canonical encoding of \
+             trace version {TRACE_VERSION}",
         same + 1
     ))
 }
@@ -320,7 +323,7 @@ fn at(line: u64, message: impl Into<String>) -> TraceProblem {
 }
 
 fn unreadable(line: u64, error: &io::Error) -> TraceProblem {
-    at(line, format!("cannot be read: {error}"))
+    at(line, format!("cannot read the trace: {error}"))
 }
 
 /// Returns the message of a JSON error without its position, which [`TraceError`] reports
@@ -334,10 +337,13 @@ fn plain(error: &serde_json::Error) -> String {
 /// build.
 fn header(bytes: &[u8]) -> Result<(Header, bool), TraceProblem> {
     if bytes.is_empty() {
-        return Err(at(1, "the file is empty; a trace was expected"));
+        return Err(at(1, "expected a trace, but the file is empty"));
     }
     if bytes.starts_with(&[0x1f, 0x8b]) {
-        return Err(at(1, "the file is compressed by gzip; traces are plain or zstd"));
+        return Err(at(
+            1,
+            "the file is compressed with gzip, but only zstd is supported; decompress it first",
+        ));
     }
     let Ok(text) = std::str::from_utf8(bytes) else {
         return Err(at(1, "this is a binary file, not a trace"));
@@ -348,15 +354,18 @@ fn header(bytes: &[u8]) -> Result<(Header, bool), TraceProblem> {
     let whole = text.ends_with('\n');
     let fields: Map<String, Value> = serde_json::from_str(text.trim_end()).map_err(|error| {
         if text.starts_with("{\"squall\":\"trace\"") {
-            let problem = format!("this is not a JSON object: {}", plain(&error));
+            let problem = format!("expected a JSON object: {}", plain(&error));
             let message = if whole { &problem } else { CUT_HEADER };
             return TraceProblem { column: Some(error.column() as u64), ..at(1, message) };
         }
-        at(1, "this is not a trace: a trace begins with {\"squall\":\"trace\"")
+        at(1, "this file is not a trace: expected it to start with {\"squall\":\"trace\"")
     })?;
     let line = Fields(&fields);
     if fields.get("squall").and_then(Value::as_str) != Some("trace") {
-        return Err(at(1, "this is not a trace: a trace begins with {\"squall\":\"trace\""));
+        return Err(at(
+            1,
+            "this file is not a trace: expected it to start with {\"squall\":\"trace\"",
+        ));
     }
     let newer = version(line).map_err(|message| at(1, message))?;
     let header = Header::parse(line).map_err(|message| at(1, message))?;
@@ -371,10 +380,12 @@ fn version(line: Fields<'_>) -> Result<bool, String> {
         let (major, minor) = text.split_once('.')?;
         Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?))
     };
-    let ours = parts(TRACE_VERSION).expect("our own version is well-formed");
+    let ours = parts(TRACE_VERSION).expect("`TRACE_VERSION` has the form `major.minor`");
     match parts(found) {
         Some((major, minor)) if major == ours.0 => Ok(minor > ours.1),
-        Some(_) => Err(format!("this build reads squall.trace {}.x; this file is {found}", ours.0)),
+        Some(_) => {
+            Err(format!("unsupported trace version {found}; this build reads version {}.x", ours.0))
+        }
         None => Err(format!("field `v` should be a version like \"{TRACE_VERSION}\"")),
     }
 }
@@ -432,7 +443,7 @@ mod tests {
             json!({ "partition": { "at": "1s", "for": "800ms", "groups": [["n1"], ["n2"]] } });
         Header {
             name: "test".into(),
-            scenario: json!({ "about": "what the tests read", "flaw": "skip-sync" }),
+            scenario: json!({ "about": "a scenario for the reader tests", "flaw": "skip-sync" }),
             flaw: Some("skip-sync".into()),
             nodes: 3,
             clients: 2,
@@ -463,7 +474,7 @@ mod tests {
             events: events.len() as u64,
             hash: 0,
             verdict: "fail".into(),
-            reason: "a promise was broken".into(),
+            reason: "a check failed".into(),
             signature: Some("linearizable/stale-read".into()),
             counts: [].into(),
         };
@@ -476,11 +487,11 @@ mod tests {
     }
 
     fn written(events: &[Event]) -> Vec<u8> {
-        let mut writer = Writer::new(Vec::new(), &header()).expect("memory takes everything");
+        let mut writer = Writer::new(Vec::new(), &header()).expect("writing to a Vec cannot fail");
         for event in events {
-            writer.event(event).expect("memory takes everything");
+            writer.event(event).expect("writing to a Vec cannot fail");
         }
-        writer.finish(&footer(events)).expect("memory takes everything")
+        writer.finish(&footer(events)).expect("writing to a Vec cannot fail")
     }
 
     /// Reads a whole file and returns all errors and the number of events that were parsed.
@@ -506,7 +517,7 @@ mod tests {
     }
 
     fn change(bytes: &[u8], from: &str, to: &str) -> Vec<u8> {
-        let text = std::str::from_utf8(bytes).expect("a trace is text");
+        let text = std::str::from_utf8(bytes).expect("traces are UTF-8");
         assert!(text.contains(from), "{from} is not in the trace");
         text.replacen(from, to, 1).into_bytes()
     }
@@ -515,11 +526,14 @@ mod tests {
     fn what_is_written_is_read() {
         let events = ticks(2500);
         let bytes = written(&events);
-        let recording = reader(&bytes[..]).expect("a trace").read_all().expect("nothing is wrong");
+        let recording = reader(&bytes[..])
+            .expect("the header is valid")
+            .read_all()
+            .expect("the trace is valid");
         assert_eq!(recording.header, header());
         assert_eq!(recording.events, events);
         assert_eq!(recording.footer, Some(footer(&events)));
-        let text = String::from_utf8(bytes).expect("a trace is text");
+        let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
         assert!(text.starts_with(r#"{"squall":"trace","v":"2.0","run":""#));
     }
@@ -530,14 +544,17 @@ mod tests {
         let mut writer =
             Writer::new(compressed(Vec::new()).expect("zstd"), &header()).expect("memory");
         for event in &events {
-            writer.event(event).expect("memory takes everything");
+            writer.event(event).expect("writing to a Vec cannot fail");
         }
         let bytes = writer.finish(&footer(&events)).expect("memory").finish().expect("memory");
         assert!(bytes.len() * 5 < written(&events).len());
-        let recording = reader(&bytes[..]).expect("a trace").read_all().expect("nothing is wrong");
+        let recording = reader(&bytes[..])
+            .expect("the header is valid")
+            .read_all()
+            .expect("the trace is valid");
         assert_eq!(recording.events, events);
         // A truncated compressed trace is readable up to its last complete block.
-        let mut cut = reader(&bytes[..bytes.len() - 9]).expect("the header is there");
+        let mut cut = reader(&bytes[..bytes.len() - 9]).expect("the header is intact");
         assert!(cut.by_ref().all(|line| line.is_ok()));
         assert!(cut.truncated());
     }
@@ -548,15 +565,17 @@ mod tests {
         let header_len = bytes.iter().position(|byte| *byte == b'\n').expect("lines") + 1;
         let mut last = 0;
         for len in header_len..bytes.len() - 1 {
-            let mut cut = reader(&bytes[..len]).expect("the header is there");
-            let events =
-                cut.by_ref().inspect(|line| assert!(line.is_ok(), "a cut is no damage")).count();
-            assert!(events >= last && cut.truncated(), "cut at byte {len}");
+            let mut cut = reader(&bytes[..len]).expect("the header is intact");
+            let events = cut
+                .by_ref()
+                .inspect(|line| assert!(line.is_ok(), "truncation is not an error"))
+                .count();
+            assert!(events >= last && cut.truncated(), "truncated at byte {len}");
             last = events;
         }
         assert_eq!(last, 20);
         let message = only_problem(&bytes[..header_len / 2]);
-        assert!(message.contains("ends within the first line"), "{message}");
+        assert!(message.contains("ends in the middle of the trace header"), "{message}");
     }
 
     #[test]
@@ -574,9 +593,9 @@ mod tests {
     fn a_flipped_letter_is_found_where_it_is() {
         let bytes = written(&ticks(30));
         for (to, part) in [
-            (r#""seq":5,"t":35,"k":"timer.firf""#, "no lines of kind `timer.firf`"),
-            (r#""seq":5,"t":35 "k":"timer.fire""#, "column 17: this is not a JSON object"),
-            (r#""seq":5, "t":35,"k":"timer.fire""#, "damaged at byte 10"),
+            (r#""seq":5,"t":35,"k":"timer.firf""#, "unknown event kind `timer.firf`"),
+            (r#""seq":5,"t":35 "k":"timer.fire""#, "column 17: expected a JSON object"),
+            (r#""seq":5, "t":35,"k":"timer.fire""#, "corrupt at byte 10"),
         ] {
             let message = only_problem(&change(&bytes, r#""seq":5,"t":35,"k":"timer.fire""#, to));
             assert!(message.starts_with("line 7"), "{message}");
@@ -585,13 +604,13 @@ mod tests {
         let mut bytes = bytes;
         let end = bytes.len() - 5;
         bytes[end] = 0xff;
-        assert!(only_problem(&bytes).contains("not UTF-8"));
+        assert!(only_problem(&bytes).contains("invalid UTF-8"));
     }
 
     #[test]
     fn a_changed_header_is_found() {
         let bytes = change(&written(&ticks(1)), "\"seed\":18446744073709551615", "\"seed\":7");
-        assert!(only_problem(&bytes).contains("the header is damaged"));
+        assert!(only_problem(&bytes).contains("the header is corrupt"));
     }
 
     #[test]
@@ -600,7 +619,7 @@ mod tests {
         let other = change(&bytes, r#""v":"2.0""#, r#""v":"1.0""#);
         assert_eq!(
             only_problem(&other),
-            "line 1: this build reads squall.trace 2.x; this file is 1.0"
+            "line 1: unsupported trace version 1.0; this build reads version 2.x"
         );
         let cases: [(&[u8], &str); 7] = [
             (b"", "the file is empty"),
@@ -609,14 +628,14 @@ mod tests {
             (b"\x1f\x8b\x08", "gzip"),
             (b"about = \"a scenario\"\n", "not a trace"),
             (b"{\"squall\":\"case\"}\n", "not a trace"),
-            (b"\x28\xb5\x2f\xfd but nothing that zstd wrote", "cannot be read"),
+            (b"\x28\xb5\x2f\xfd but nothing that zstd wrote", "cannot read the trace"),
         ];
         for (bytes, part) in cases {
             let message = only_problem(bytes);
             assert!(message.contains(part), "{message}");
         }
         let more = [&bytes[..], b"{}\n"].concat();
-        assert!(only_problem(&more).contains("nothing should be after"));
+        assert!(only_problem(&more).contains("unexpected data after the footer"));
     }
 
     #[test]
@@ -637,8 +656,11 @@ mod tests {
                 Ok(buffer.len())
             }
         }
-        let problem = reader(Endless).err().expect("no end, no trace");
-        assert_eq!(problem.to_string(), "line 1: cannot be read: the line is longer than 16 MiB");
+        let problem = reader(Endless).err().expect("an endless line must be rejected");
+        assert_eq!(
+            problem.to_string(),
+            "line 1: cannot read the trace: the line is longer than 16 MiB"
+        );
     }
 
     fn drain<R: std::io::BufRead>(reader: Reader<R>) {
@@ -653,8 +675,8 @@ mod tests {
         #[test]
         fn any_events_survive_the_file(events in proptest::collection::vec(arbitrary::event(), 0..8)) {
             let bytes = written(&events);
-            let recording = reader(&bytes[..]).expect("a trace").read_all();
-            prop_assert_eq!(recording.expect("nothing is wrong").events, events);
+            let recording = reader(&bytes[..]).expect("the header is valid").read_all();
+            prop_assert_eq!(recording.expect("the trace is valid").events, events);
         }
 
         /// Changing any byte after the header causes an error or a visibly different footer, and never
@@ -669,7 +691,7 @@ mod tests {
             let first = bytes.iter().position(|byte| *byte == b'\n').expect("lines") + 1;
             let body = first + place % (bytes.len() - 1 - first);
             bytes[body] ^= flip;
-            let mut damaged = reader(&bytes[..]).expect("the header is good");
+            let mut damaged = reader(&bytes[..]).expect("the header is intact");
             let found = damaged.by_ref().any(|line| line.is_err());
             let footer_kept = damaged.footer() == Some(&footer(&events));
             prop_assert!(found || damaged.truncated() || !footer_kept, "byte {}", body);

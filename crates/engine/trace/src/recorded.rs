@@ -46,7 +46,7 @@ fn of_trace(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem
         }
     }
     if reader.truncated() {
-        let missing = "the trace is cut after this line: its last line, the end, is missing";
+        let missing = "the trace is truncated after this line: the footer is missing";
         return Err(HistoryProblem::new(lines, missing.to_owned()));
     }
     let mut history = builder.finish();

@@ -19,7 +19,7 @@ use Need::{
     Voters,
 };
 
-macro_rules! situations {
+macro_rules! coverage_points {
     ($($variant:ident = $name:literal, [$($need:expr),*], $about:literal;)*) => {
         /// A rare situation that a run may reach, such as a leader crashing between a write and its
         /// fsync.
@@ -56,149 +56,149 @@ macro_rules! situations {
     };
 }
 
-situations! {
+coverage_points! {
     // Elections.
     TwoCandidatesOneTerm = "two-candidates-one-term", [Voters(2), Disturbance],
-        "Two nodes ask for votes in the same term.";
+        "Two nodes request votes in the same term.";
     TermWithoutLeader = "term-without-leader", [Voters(2), Disturbance],
-        "A term in which a node requested votes ends without a leader.";
+        "An election ends without a winner, so its term has no leader.";
     PreVoteRefused = "pre-vote-refused", [Voters(2), PreVote, Disturbance],
-        "A pre-vote fails, and its node becomes a follower again without a higher term.";
+        "A node loses a pre-vote and returns to follower without increasing its term.";
     TwoLeadersAtOnce = "two-leaders-at-once", [Voters(2), Disturbance],
-        "A leader is elected while one of an earlier term still believes that it leads.";
+        "A leader is elected while the leader of an earlier term has not yet stepped down.";
     LeaderDeposed = "leader-deposed", [Voters(2), Disturbance],
         "A leader learns of a higher term and steps down.";
     LeaderLosesQuorum = "leader-loses-quorum", [Voters(2), CheckQuorum, Disturbance],
-        "A leader steps down in its own term, because no quorum answers it.";
+        "A leader steps down without a term change because it cannot reach a quorum.";
     CandidateCrashes = "candidate-crashes", [Voters(2), Crash],
-        "A candidate crashes after it voted for itself.";
+        "A candidate crashes after voting for itself.";
     CrashBetweenVoteAndSync = "crash-between-vote-and-sync", [Voters(2), Crash],
-        "A node crashes after it decided to vote and before the vote is durable.";
+        "A node crashes after granting a vote but before persisting it.";
     RestartInElection = "restart-in-election", [Voters(2), Crash],
         "A node restarts in a term that has no leader yet.";
     CrashedLeaderLeadsAgain = "crashed-leader-leads-again", [Crash],
-        "A leader crashes, restarts, and is the next one to be elected.";
+        "A leader crashes, restarts and wins the next election.";
 
     // Log replication.
     TailTruncated = "tail-truncated", [Voters(2), Disturbance],
-        "A node drops entries that contradict the leader's.";
+        "A node truncates entries that conflict with the leader's log.";
     RestartedTailTruncated = "restarted-tail-truncated", [Voters(2), Crash],
-        "A node drops entries that it had read from its disk at its start.";
+        "A node truncates entries that it recovered from disk after a restart.";
     OwnEntriesTruncated = "own-entries-truncated", [Voters(2), Disturbance],
-        "A deposed leader drops entries that it had appended as leader.";
+        "A former leader truncates entries that it appended while it was leader.";
     EarlierTermCommitted = "earlier-term-committed", [Voters(2), Disturbance],
-        "Entries of an earlier term become committed by the first entry of a new leader.";
+        "A new leader commits entries from an earlier term by committing one from its own.";
     LeaderCrashesBeforeSync = "leader-crashes-before-sync", [Crash],
         "The leader crashes between writing entries and syncing them.";
     LeaderCrashesWithCommit = "leader-crashes-with-commit", [Voters(2), Crash],
-        "The leader crashes when it alone knows that an entry is committed.";
+        "The leader crashes before any other node learns its latest commit index.";
     QuorumDown = "quorum-down", [Crash],
-        "So many voters are down that nothing can be committed.";
+        "Too many voters are down to form a quorum.";
     AllDown = "all-down", [Crash],
-        "All voters are down at once.";
+        "All voters are down at the same time.";
     CrashBeforeRejoining = "crash-before-rejoining", [Crash],
-        "A node that has restarted crashes again before it knows of a leader.";
+        "A restarted node crashes again before it discovers a leader.";
 
     // Snapshots.
     SnapshotSent = "snapshot-sent", [Voters(2), Snapshots, Disturbance],
-        "A leader sends a snapshot, because its log no longer has the entries that a follower lacks.";
+        "A leader sends a snapshot because it has compacted entries that a follower needs.";
     SnapshotLost = "snapshot-lost", [Voters(2), Snapshots, Disturbance],
-        "A snapshot is lost on its way.";
+        "The network drops a snapshot message.";
     SnapshotDoubled = "snapshot-doubled", [Voters(2), Snapshots, Net],
-        "A snapshot arrives twice.";
+        "The network duplicates a snapshot message.";
     SnapshotInstalled = "snapshot-installed", [Voters(2), Snapshots, Disturbance],
-        "A leader's snapshot replaces a node's log and state.";
+        "A node replaces its log and state with a snapshot from the leader.";
     SnapshotInstalledInPartition = "snapshot-installed-in-partition",
         [Voters(2), Snapshots, Partition],
         "A node installs a snapshot while the network is partitioned.";
     SnapshotInstalledTwice = "snapshot-installed-twice", [Voters(2), Snapshots, Disturbance],
-        "A node installs a second snapshot without having restarted.";
+        "A node installs two snapshots without restarting in between.";
     SnapshotReplacesTail = "snapshot-replaces-tail", [Voters(2), Snapshots, Disturbance],
-        "A snapshot replaces a log with entries after the node's commit index.";
+        "An installed snapshot replaces a log that has uncommitted entries.";
     SnapshotShortensLog = "snapshot-shortens-log", [Voters(2), Snapshots, Disturbance],
-        "A snapshot replaces a log that is longer.";
+        "An installed snapshot replaces a log that extends past the snapshot's index.";
     SnapshotSenderCrashes = "snapshot-sender-crashes", [Voters(2), Snapshots, Crash],
-        "A leader crashes while a snapshot from it is on its way.";
+        "A leader crashes while a snapshot that it sent is in flight.";
     CrashInSnapshotFile = "crash-in-snapshot-file", [Snapshots, Crash],
-        "A node crashes while it writes the file of a snapshot.";
+        "A node crashes while writing a snapshot file.";
     CrashBeforeSnapshotMark = "crash-before-snapshot-mark", [Snapshots, Crash],
-        "A node crashes when a snapshot's file is durable and the log does not mention it yet.";
+        "A node crashes after syncing a snapshot file but before recording it in its log.";
     RestartFromSnapshot = "restart-from-snapshot", [Snapshots, Crash],
-        "A node restarts from a snapshot and the log after it.";
+        "A node recovers from a snapshot and the log entries that follow it.";
     SegmentReleased = "segment-released", [Snapshots],
-        "A segment of the write-ahead log is removed, because a snapshot holds its entries.";
+        "A write-ahead log segment is deleted because a snapshot covers its entries.";
 
     // Disks.
     WriteTorn = "write-torn", [Power],
-        "A loss of power tears a write: some of its sectors survive.";
+        "A power failure tears a write, so that only some of its sectors survive.";
     UnsyncedLost = "unsynced-lost", [Power],
-        "A loss of power destroys bytes that were written and not synced.";
+        "A power failure loses data that was written but not synced.";
     TornTailCut = "torn-tail-cut", [Power],
-        "Recovery cuts a torn record off the end of the write-ahead log.";
+        "Recovery discards a torn record at the end of the write-ahead log.";
     CrashInSync = "crash-in-sync", [Crash],
-        "A node crashes while a sync is under way.";
+        "A node crashes during an fsync.";
     CrashInRename = "crash-in-rename", [Snapshots, Crash],
-        "A node crashes between a rename and the moment in which it is durable.";
+        "A node crashes after a rename but before the rename is durable.";
     HaltedByDisk = "halted-by-disk", [Disk],
-        "A node ends itself, because its disk answered with an error.";
+        "A node halts because of a disk error.";
     DamageFound = "damage-found", [Disk],
-        "A node refuses to start on files that hold damage.";
+        "A node refuses to start because its files are corrupt.";
     DiskFull = "disk-full", [Disk],
-        "A disk has no room for a write.";
+        "A write fails because the disk is full.";
 
     // Reads and clients.
     ReadAcrossLeaders = "read-across-leaders", [Voters(2), IndexReads, Disturbance],
-        "A node answers a read in a later term than that of the request.";
+        "A node receives a read in one term and serves it in a later term.";
     FollowerRead = "follower-read", [Voters(2), IndexReads],
-        "A follower answers a read at an index that the leader confirmed.";
+        "A follower serves a read at an index confirmed by the leader.";
     ReadBeforeFirstCommit = "read-before-first-commit", [Reads],
-        "A new leader gets a read before it has committed an entry of its term.";
+        "A new leader receives a read before committing an entry from its own term.";
     LeaseRead = "lease-read", [LeaseReads],
-        "A leader answers a read by its lease.";
+        "A leader serves a read under its lease.";
     LeaseRefused = "lease-refused", [LeaseReads],
-        "A leader without a lease gets a read that needs one.";
+        "A leader receives a lease read while it has no valid lease.";
     RetryRemembered = "retry-remembered", [Sessions],
-        "A retry is answered from the session table: the first attempt had happened.";
+        "A retry is answered from the session table because an earlier attempt took effect.";
     ForwardDoubled = "forward-doubled", [Voters(2), Net],
-        "A request that a follower forwards to the leader arrives twice.";
+        "The network duplicates a request that a follower forwarded to the leader.";
     ProposalAtDeposedLeader = "proposal-at-deposed-leader", [Voters(2), Disturbance],
-        "A leader takes a proposal while another one leads in a later term.";
+        "A stale leader accepts a proposal after a leader was elected in a later term.";
 
     // Membership.
     JointEntered = "joint-entered", [Joint],
         "A joint configuration takes effect.";
     JointLeft = "joint-left", [Joint],
-        "A joint configuration is left.";
+        "The cluster leaves a joint configuration.";
     JointSurvivesLeader = "joint-survives-leader", [Joint],
-        "The leader of a joint configuration changes before the configuration is left.";
+        "The leader changes while the cluster is in a joint configuration.";
     LeaderRemoved = "leader-removed", [Membership],
-        "A leader applies a change that removes it from the voters.";
+        "A leader applies a membership change that removes it from the voters.";
     LearnerPromoted = "learner-promoted", [Learners],
-        "A learner becomes a voter.";
+        "A learner is promoted to voter.";
     LaggingLearnerPromoted = "lagging-learner-promoted", [Learners],
-        "A learner becomes a voter while its log ends ten entries or more before the change.";
+        "A learner is promoted while its log is at least ten entries behind.";
     ChangeTruncated = "change-truncated", [Membership, Voters(2), Disturbance],
-        "A node drops a change of the configuration with the end of its log.";
+        "A node truncates a membership change from its log.";
     LeaderCrashesInChange = "leader-crashes-in-change", [Membership, Crash],
-        "The leader crashes while a change of the configuration is not committed.";
+        "The leader crashes while a membership change is uncommitted.";
     ChangeInPartition = "change-in-partition", [Membership, Partition],
-        "A configuration takes effect while the network is partitioned.";
+        "A membership change takes effect while the network is partitioned.";
     NewcomerInstallsSnapshot = "newcomer-installs-snapshot", [Membership, Snapshots],
         "A node with an empty log installs a snapshot.";
     TransferCompleted = "transfer-completed", [Transfer],
-        "A transfer of leadership ends with the named node as leader.";
+        "A leadership transfer ends with the target as leader.";
     TransferFailed = "transfer-failed", [Transfer],
-        "A transfer of leadership ends without the named node leading.";
+        "A leadership transfer ends without the target becoming leader.";
 
     // Network, processes and clocks.
     CorruptMessageRefused = "corrupt-message-refused", [Damage],
-        "A damaged message is refused by its receiver's checksum.";
+        "A corrupted message fails its checksum and is discarded.";
     MailboxFull = "mailbox-full", [Disturbance],
-        "A message is dropped, because its receiver's mailbox is full.";
+        "A message is dropped because the receiver's mailbox is full.";
     ElectedInPause = "elected-in-pause", [Voters(2), Pause],
         "A leader is elected while a node is paused.";
     ElectedUnderClockFault = "elected-under-clock-fault", [Voters(2), Clock],
-        "A leader is elected while a clock runs wrong.";
+        "A leader is elected while a clock fault is active.";
 }
 
 impl Situation {
@@ -263,25 +263,25 @@ impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = match self {
             Need::Voters(least) => return write!(f, "at least {least} voters"),
-            Need::Disturbance => "a fault, or links that lose messages",
+            Need::Disturbance => "at least one fault, or lossy links",
             Need::Crash => "crashes",
-            Need::Power => "loss of power",
+            Need::Power => "power failures",
             Need::Partition => "partitions",
-            Need::Net => "links that double, delay or damage messages",
-            Need::Disk => "faults of disks",
+            Need::Net => "links that duplicate, delay or corrupt messages",
+            Need::Disk => "disk faults",
             Need::Pause => "pauses",
-            Need::Clock => "faults of clocks",
-            Need::Damage => "links that damage messages, and net.checksum",
+            Need::Clock => "clock faults",
+            Need::Damage => "message corruption with net.checksum enabled",
             Need::PreVote => "node.pre-vote",
             Need::CheckQuorum => "node.check-quorum",
             Need::Snapshots => "node.snapshot-every above 0",
-            Need::Membership => "changes of the membership",
-            Need::Joint => "joint changes of the membership",
-            Need::Learners => "learners that are promoted",
-            Need::Transfer => "transfers of leadership",
+            Need::Membership => "membership changes",
+            Need::Joint => "membership changes that use joint consensus",
+            Need::Learners => "learner promotions",
+            Need::Transfer => "leadership transfers",
             Need::Reads => "reads",
-            Need::IndexReads => "workload.read = \"read-index\" or \"lease\", and reads",
-            Need::LeaseReads => "workload.read = \"lease\", and reads",
+            Need::IndexReads => "reads with workload.read = \"read-index\" or \"lease\"",
+            Need::LeaseReads => "reads with workload.read = \"lease\"",
             Need::Sessions => "workload.sessions",
         };
         f.write_str(words)
@@ -297,7 +297,7 @@ mod tests {
         for (place, situation) in Situation::ALL.iter().enumerate() {
             let name = situation.name();
             assert_eq!(*situation as usize, place, "{name}");
-            assert_eq!(Situation::named(name), Some(*situation), "{name} is there twice");
+            assert_eq!(Situation::named(name), Some(*situation), "duplicate name {name}");
             assert!(name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'), "{name}");
             let about = situation.about();
             assert!(about.ends_with('.') && about.matches(". ").count() == 0, "{about}");

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use squall_history::Word;
 use squall_system::{DiskError, Nanos, NodeId, NodeSet, Note, Role};
 
+use crate::codec::{
+    Flag, IfTrue, LogTerms, MaybeName, MaybePeer, Name, NonEmptyNodes, NonEmptyText, NonZero,
+    Number, Term, fields,
+};
 use crate::event::{Event, FaultId, Kind};
 use crate::fault::{self, FaultDetail};
-use crate::form::{
-    Flag, IfTrue, LogTerms, MaybeName, MaybePeer, Name, NonZero, Number, SomeNodes, SomeText, Term,
-    fields,
-};
 use crate::text;
 
 fields! {
@@ -27,7 +27,7 @@ fields! {
         incarnation: u64 = Number("inc"),
         /// The reason why the node is down, such as `crashed (f2)`, `halted: corrupt` or
         /// `panicked`.
-        down: String = SomeText,
+        down: String = NonEmptyText,
         /// The node's Raft role.
         role: Role = Name,
         /// The node's current term.
@@ -55,11 +55,11 @@ fields! {
         /// The last index included in the node's snapshot, or 0 if it has none.
         snapshot_index: u64 = NonZero("snap"),
         /// The voters in the node's current configuration.
-        voters: NodeSet = SomeNodes,
+        voters: NodeSet = NonEmptyNodes,
         /// The outgoing voters. Empty unless the configuration is joint.
-        outgoing: NodeSet = SomeNodes,
+        outgoing: NodeSet = NonEmptyNodes,
         /// The learners in the node's current configuration.
-        learners: NodeSet = SomeNodes,
+        learners: NodeSet = NonEmptyNodes,
         /// The error from the most recent disk operation, if that operation failed.
         disk_error: Option<DiskError> = MaybeName("err"),
         /// Whether the node is replaying its log from disk.
@@ -372,18 +372,18 @@ f1 partition {n1 n2}|{n3}
             append(2, 7, 3),
         ];
         let state = table(events.clone());
-        let state = state.node(2).expect("it started");
+        let state = state.node(2).expect("the node has started");
         assert_eq!(
             (state.last(), state.synced, state.snapshot_index, state.applied),
             ((7, 3), 7, 5, 5)
         );
         events.extend([note(2, Note::Truncate { from: 6 })]);
         let state = table(events.clone());
-        let state = state.node(2).expect("it started");
+        let state = state.node(2).expect("the node has started");
         assert_eq!((state.last(), state.synced), ((5, 2), 5));
         events.extend([append(2, 6, 4), note(2, Note::Compact { first_index: 7 })]);
         let state = table(events);
-        let state = state.node(2).expect("it started");
+        let state = state.node(2).expect("the node has started");
         assert_eq!((state.last(), state.synced), ((6, 4), 5));
     }
 
@@ -394,7 +394,7 @@ f1 partition {n1 n2}|{n3}
         events.push(note(1, Note::Persisted { term: 1, vote: 0, commit: 0, last_index: 5 }));
         events.push(note(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 1 }));
         let state = table(events);
-        let state = state.node(1).expect("it started");
+        let state = state.node(1).expect("the node has started");
         assert_eq!((state.last(), state.synced, state.snapshot_index), ((3, 2), 3, 3));
         // An installed snapshot doesn't count as durable until the node reports it as persisted.
         let state = table(vec![
@@ -402,7 +402,7 @@ f1 partition {n1 n2}|{n3}
             append(1, 1, 1),
             note(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 1 }),
         ]);
-        let state = state.node(1).expect("it started");
+        let state = state.node(1).expect("the node has started");
         assert_eq!((state.last(), state.synced), ((3, 2), 0));
     }
 
@@ -414,7 +414,7 @@ f1 partition {n1 n2}|{n3}
             append(1, 2, 1),
             note(1, Note::Truncate { from: 1 }),
         ]);
-        assert_eq!(state.node(1).expect("it started").last(), (0, 0));
+        assert_eq!(state.node(1).expect("the node has started").last(), (0, 0));
     }
 
     /// Applies `events` to `table` and returns the result.
@@ -440,8 +440,8 @@ f1 partition {n1 n2}|{n3}
             for checkpoint in fold(StateTable::new(), before).checkpoints(&before[before.len() - 1]) {
                 let mut line = String::new();
                 checkpoint.write_line(&mut line);
-                let fields = serde_json::from_str(&line).expect("a line is JSON");
-                let read = Checkpoint::parse_fields(Fields(&fields)).expect("it is sound");
+                let fields = serde_json::from_str(&line).expect("the line is valid JSON");
+                let read = Checkpoint::parse_fields(Fields(&fields)).expect("the checkpoint is valid");
                 prop_assert_eq!(read.as_ref(), Some(&checkpoint), "{}", line);
                 restored.restore(checkpoint);
             }

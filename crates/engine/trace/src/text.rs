@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 use squall_history::{OpId, Outcome};
 use squall_system::{Admin, EffectKind, Nanos, NodeId, Note, Op, Output, Role, Summary};
 
+use crate::codec::action_name;
 use crate::event::{About, Autopsy, CrashKind, Event, FaultId, Kind};
-use crate::form::verb;
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -23,7 +23,7 @@ pub fn bytes(bytes: &[u8]) -> String {
     }
     let mut text = String::from("0x");
     for byte in bytes {
-        write!(text, "{byte:02x}").expect("a String takes everything");
+        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
     }
     text
 }
@@ -239,7 +239,7 @@ fn admin(admin: &Admin) -> String {
         Admin::Reconfigure { changes, transition } => {
             let mut text = String::from("reconfigure");
             for change in changes {
-                text += &format!(" {} n{}", verb(*change), change.node());
+                text += &format!(" {} n{}", action_name(*change), change.node());
             }
             if *transition == squall_system::Transition::Joint {
                 text += " jointly";

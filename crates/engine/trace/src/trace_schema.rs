@@ -7,8 +7,8 @@ use serde_json::{Map, Value, json};
 use squall_system::{MessageKind, ReadPath};
 
 use crate::checkpoint::Checkpoint;
+use crate::codec::{FieldSchema, field};
 use crate::event::Kind;
-use crate::form::{FieldSchema, field};
 use crate::header::TRACE_VERSION;
 use crate::line::{KindSchema, KindTable as _};
 
@@ -21,7 +21,7 @@ pub fn trace_schema() -> Value {
     lines.extend(Kind::kinds().into_iter().map(event));
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": format!("One line of a squall.trace {TRACE_VERSION} file"),
+        "title": format!("A line of a Squall trace, format version {TRACE_VERSION}"),
         "oneOf": lines,
         "$defs": definitions(),
     })
@@ -30,16 +30,21 @@ pub fn trace_schema() -> Value {
 /// Returns the schema for an event kind, including the fields that all events share.
 fn event(kind: KindSchema) -> Value {
     let common = vec![
-        field("seq", "number", "The event's place in the total order of the run, from 0."),
-        field("t", "number", "When it happened, in virtual nanoseconds."),
-        field("cause", "number?", "The `seq` of the event that caused it."),
+        field("seq", "number", "The zero-based position of the event in the run."),
+        field("t", "number", "The virtual time since the start of the run, in nanoseconds."),
+        field("cause", "number?", "The `seq` of the event that caused this one."),
     ];
     line(kind, common)
 }
 
 fn line(kind: KindSchema, mut fields: Vec<FieldSchema>) -> Value {
     let schema = json!({"const": kind.name});
-    let name = FieldSchema { key: "k", about: "The kind of the line.", schema, is_required: true };
+    let name = FieldSchema {
+        key: "k",
+        about: "The kind of event or checkpoint on this line.",
+        schema,
+        is_required: true,
+    };
     fields.insert(0, name);
     fields.extend(kind.fields);
     let mut line = object(fields);
@@ -72,7 +77,7 @@ fn definitions() -> Value {
     let hex = json!({
         "type": "object",
         "properties": {
-            "hex": {"type": "string", "pattern": "^([0-9a-f]{2})*$", "description": "Hex digits."},
+            "hex": {"type": "string", "pattern": "^([0-9a-f]{2})*$", "description": "The bytes, hex-encoded."},
         },
         "required": ["hex"],
     });
@@ -106,52 +111,60 @@ fn definitions() -> Value {
         "bytes": {"anyOf": [{"type": "string"}, hex]},
         "answer": {"anyOf": [{"type": "null"}, {"type": "boolean"}, {"$ref": "#/$defs/bytes"}]},
         "summary": object(vec![
-            field("entries", "number?", "How many entries it carries."),
-            field("index", "number?", "The index that it is about."),
-            field("log_term", "number?", "The term of the entry at that index."),
-            field("commit", "number?", "The commit index that it spreads."),
-            field("reject", "flag?", "Whether it refuses what was asked."),
+            field("entries", "number?", "The number of log entries in the message."),
+            field("index", "number?", "The log index that the message refers to."),
+            field("log_term", "number?", "The term of the log entry at `index`."),
+            field("commit", "number?", "The commit index that the sender advertises."),
+            field("reject", "flag?", "Whether the message rejects a request."),
         ]),
         "header": header(),
         "plan": object(vec![
-            field("faults", "plans", "Every fault, scripted and drawn; `f1` is the first."),
-            field("knobs", "counts?", "What the seed drew before the faults."),
+            field("faults", "plans", "All planned faults, both scripted and random. The first one has the ID `f1`."),
+            field("knobs", "counts?", "The knob values that were sampled from the seed."),
         ]),
         "plans": {"type": "array", "items": {"type": "object"}},
         "system": object(vec![
             field("name", "text", "The name of the system under test."),
-            field("version", "text", "Its version."),
+            field("version", "text", "The version of the system under test."),
         ]),
         "build": object(vec![
             field("squall", "text", "The version of Squall."),
-            field("profile", "text", "How it was compiled."),
-            field("target", "text?", "The machine that it was compiled for."),
-            field("rustc", "text?", "The version of the compiler."),
-            field("lock", "text?", "The beginning of the git hash of its Cargo.lock."),
+            field("profile", "text", "The Cargo profile of the build."),
+            field("target", "text?", "The target triple of the build."),
+            field("rustc", "text?", "The Rust compiler version."),
+            field("lock", "text?", "A prefix of the git hash of the build's Cargo.lock."),
         ]),
         "cluster": object(vec![
-            field("nodes", "nodes", "Every node that can take part."),
-            field("clients", "clients", "Every client."),
+            field("nodes", "nodes", "All nodes, including those that may join later."),
+            field("clients", "clients", "All clients."),
         ]),
     })
 }
 
 fn header() -> Value {
     let schema = json!({"const": "trace"});
-    let about = "The format of the file.";
+    let about = "Identifies the file as a Squall trace.";
     let mut fields = vec![FieldSchema { key: "squall", about, schema, is_required: true }];
     fields.extend([
-        field("v", "version", "The version of the format. Readers accept a higher minor number."),
-        field("run", "run", "The name of the run: a hash of its inputs."),
+        field(
+            "v",
+            "version",
+            "The format version, as `major.minor`. Readers accept newer minor versions.",
+        ),
+        field("run", "run", "The run ID, which is a hash of the inputs of the run."),
         field("name", "text", "The name of the scenario."),
         field("scenario", "object", "The scenario, with the overrides applied."),
-        field("seed", "number", "The seed."),
-        field("plan", "plan", "What was drawn from the seed."),
-        field("overrides", "changes", "What the command line changed: pairs of a key and a value."),
-        field("flaw", "text?", "The mistake that is planted in the nodes."),
+        field("seed", "number", "The seed from which all random choices are derived."),
+        field("plan", "plan", "The faults and knob values of this run."),
+        field(
+            "overrides",
+            "changes",
+            "The scenario keys that were overridden on the command line, as [key, value] pairs.",
+        ),
+        field("flaw", "text?", "The name of the bug that was injected into the nodes."),
         field("system", "system", "The system under test."),
-        field("build", "build", "The program that wrote the trace."),
-        field("cluster", "cluster", "The nodes and clients that take part."),
+        field("build", "build", "The build that wrote the trace."),
+        field("cluster", "cluster", "The nodes and clients in the run."),
     ]);
     object(fields)
 }
@@ -166,20 +179,19 @@ mod tests {
     use super::trace_schema;
     use crate::checkpoint::Checkpoint;
     use crate::event::Kind;
-    use crate::line::arbitrary::{Any as _, event};
+    use crate::line::arbitrary::{AnyValue as _, event};
     use crate::line::{KindName, KindTable as _, write_line};
 
     /// Validates `value` against the subset of JSON Schema that the trace schema uses, ignoring
     /// `pattern`.
     fn valid(root: &Value, schema: &Value, value: &Value) -> Result<(), String> {
         if let Some(name) = schema["$ref"].as_str() {
-            let target =
-                root.pointer(name.trim_start_matches('#')).expect("a reference leads somewhere");
+            let target = root.pointer(name.trim_start_matches('#')).expect("every `$ref` resolves");
             return valid(root, target, value);
         }
         if let Some(any) = schema["anyOf"].as_array() {
             let fits = any.iter().any(|each| valid(root, each, value).is_ok());
-            return if fits { Ok(()) } else { Err(format!("{value} is none of {any:?}")) };
+            return if fits { Ok(()) } else { Err(format!("{value} matches none of {any:?}")) };
         }
         if let Some(constant) = schema.get("const")
             && constant != value
@@ -189,7 +201,7 @@ mod tests {
         if let Some(choices) = schema["enum"].as_array()
             && !choices.contains(value)
         {
-            return Err(format!("{value} is none of {choices:?}"));
+            return Err(format!("{value} is not one of {choices:?}"));
         }
         let fits = match schema["type"].as_str() {
             Some("object") => value.is_object(),
@@ -199,21 +211,24 @@ mod tests {
             Some("boolean") => value.is_boolean(),
             Some("null") => value.is_null(),
             None => true,
-            Some(other) => panic!("the check knows no {other}"),
+            Some(other) => panic!("unsupported schema type {other}"),
         };
         if !fits {
-            return Err(format!("{value} is no {}", schema["type"]));
+            return Err(format!("{value} is not of type {}", schema["type"]));
         }
         for name in schema["required"].as_array().into_iter().flatten() {
             let name = name.as_str().expect("names are strings");
-            value.get(name).ok_or_else(|| format!("{value} lacks {name}"))?;
+            value
+                .get(name)
+                .ok_or_else(|| format!("{value} is missing the required field {name}"))?;
         }
         if let (Some(properties), Some(fields)) =
             (schema["properties"].as_object(), value.as_object())
         {
             for (name, field) in fields {
-                let schema =
-                    properties.get(name).ok_or_else(|| format!("{name} is not described"))?;
+                let schema = properties
+                    .get(name)
+                    .ok_or_else(|| format!("field {name} is not in the schema"))?;
                 valid(root, schema, field)?;
             }
         }
@@ -225,8 +240,8 @@ mod tests {
 
     fn check(text: &str) {
         let schema = trace_schema();
-        let line: Value = serde_json::from_str(text).expect("a line is JSON");
-        let lines = schema["oneOf"].as_array().expect("there are kinds of line");
+        let line: Value = serde_json::from_str(text).expect("the line is valid JSON");
+        let lines = schema["oneOf"].as_array().expect("the schema has a `oneOf` list");
         let fitting = lines.iter().filter(|each| valid(&schema, each, &line).is_ok()).count();
         assert_eq!(fitting, 1, "{text}");
     }

@@ -105,8 +105,8 @@ impl<W: Write> Writer<W> {
     ///
     /// Panics if the event count or hash in `footer` doesn't match the events that were written.
     pub fn finish(mut self, footer: &Footer) -> io::Result<W> {
-        assert_eq!(footer.events, self.events, "the footer counts other events than were written");
-        assert_eq!(footer.hash, self.hash(), "the footer has the hash of another run");
+        assert_eq!(footer.events, self.events, "the footer's event count does not match the trace");
+        assert_eq!(footer.hash, self.hash(), "the footer's hash does not match the trace");
         Checkpoint::End { footer: Box::new(footer.clone()) }.write_line(&mut self.buffer);
         self.buffer.push('\n');
         self.flush()?;

@@ -101,7 +101,8 @@ impl ConfigSafety {
             }
             return;
         }
-        let last = self.known.last_key_value().expect("the founding one is known");
+        let last =
+            self.known.last_key_value().expect("the initial configuration is always present");
         let (_, (old, first)) = last;
         let wrong = if new.index < old.index { Some(Kind::OutOfOrder) } else { misstep(old, &new) };
         if let Some(kind) = wrong {

@@ -62,7 +62,7 @@ impl Durability {
 
     /// Records that the operations in `decided` are being pruned from the history.
     pub(crate) fn fold_writes(&mut self, decided: &History) {
-        assert!(self.settled.is_none(), "a fold after the storm");
+        assert!(self.settled.is_none(), "pruning is only allowed during the fault phase");
         let indexes = decided.operations.iter().filter_map(acknowledged_at);
         self.folded_writes = indexes.fold(self.folded_writes, u64::max);
     }

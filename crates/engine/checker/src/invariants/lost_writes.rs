@@ -109,7 +109,7 @@ mod tests {
 
     fn operation(number: u64, op: Op, (invoked_seq, returned_seq): (u64, u64)) -> Operation {
         let output = match &op {
-            Op::Get { .. } => unreachable!("see `read`"),
+            Op::Get { .. } => unreachable!("use `read` to create reads"),
             Op::Cas { .. } => Output::Swapped(true),
             _ => Output::Done,
         };

@@ -79,7 +79,7 @@ fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
         }
         _ => return None,
     };
-    assert!(NOTE_ORDER.contains(&pair), "{pair:?} is not declared");
+    assert!(NOTE_ORDER.contains(&pair), "{pair:?} is not a declared ordering rule");
     Some(pair)
 }
 

@@ -14,13 +14,13 @@ use squall_system::{
     NodeSet, Note, Op, OpKind, Output, ReadPath, Role, Summary, Transition,
 };
 
+use crate::codec::DISK_KINDS;
 use crate::event::MessageId;
 use crate::event::{CrashKind, DropReason, Event, Kind, Phase};
 use crate::fault::Setting;
-use crate::form::DISK;
 
 /// A type with a default proptest strategy.
-pub(crate) trait Any: Sized {
+pub(crate) trait AnyValue: Sized {
     /// Returns a strategy that generates arbitrary values of this type.
     fn any() -> BoxedStrategy<Self>;
 }
@@ -38,7 +38,7 @@ pub(crate) use all;
 
 macro_rules! any {
     ($($Type:ty: $values:expr;)*) => {
-        $(impl Any for $Type {
+        $(impl AnyValue for $Type {
             fn any() -> BoxedStrategy<Self> {
                 $values.boxed()
             }
@@ -75,7 +75,7 @@ any! {
     HaltReason: select(HaltReason::ALL.to_vec());
     Option<DiskError>: option::of(select(DiskError::ALL.to_vec()));
     DiskFault: select(DiskFault::ALL.to_vec());
-    EffectKind: select(DISK.map(|(_, act)| act).to_vec());
+    EffectKind: select(DISK_KINDS.map(|(_, act)| act).to_vec());
     Option<EffectKind>: option::of(select(EffectKind::ALL.to_vec()));
     CrashKind: select(CrashKind::ALL.to_vec());
     DropReason: select(DropReason::ALL.to_vec());

@@ -172,7 +172,7 @@ fn what_clients_saw_is_judged_with_the_rest() {
     read.outcome = Outcome::Ok { output: Output::Value(None), path: ReadPath::Log, index: 0 };
     history.operations.push(read);
     let Verdict::Fail(found) = Run::new().judge.finish(&history, Limits::new(1000)) else {
-        panic!("a lost write passes");
+        panic!("the lost write was not detected");
     };
     let found: Vec<String> = found.iter().map(|found| found.signature()).collect();
     assert!(found.iter().any(|found| found.starts_with("linearizable/")), "{found:?}");
@@ -198,13 +198,15 @@ fn an_acknowledged_write_is_on_a_majority_of_disks() {
     run.autopsy(1, &[(1, 101)]).autopsy(2, &[]).autopsy(3, &[]);
     let verdict = run.judge.finish(&acknowledged(1), Limits::new(1000));
     assert_eq!(verdict.signature(), lost);
-    let Verdict::Fail(found) = verdict else { unreachable!("it has a signature") };
+    let Verdict::Fail(found) = verdict else {
+        unreachable!("a verdict with a signature is a failure")
+    };
     let proof = &found[0];
     assert_eq!(
         (&proof.ops[..], &proof.nodes[..]),
         (&[OpId { client: 1, number: 1 }][..], &[1, 2, 3][..])
     );
-    assert_eq!(proof.core, [1, 2, 8, 9, 10], "the write, its answer, and what three disks hold");
+    assert_eq!(proof.core, [1, 2, 8, 9, 10], "invocation, response and three disks");
     let mut run = committed_run();
     run.autopsy(1, &[(1, 101)]).autopsy(2, &[(2, 102)]).autopsy(3, &[]);
     assert_eq!(signature(run, 1), lost);

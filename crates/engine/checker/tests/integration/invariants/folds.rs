@@ -51,7 +51,7 @@ fn doubt((mut run, history): (Run, HistoryBuilder), found: &Autopsy) -> String {
     match run.judge.finish(&history.finish(), Limits::new(1000)) {
         Verdict::Pass => String::new(),
         Verdict::Unknown(why) => why,
-        Verdict::Fail(found) => panic!("a judge that has folded can only confirm: {found:?}"),
+        Verdict::Fail(found) => panic!("a pruned checker must not fail a run: {found:?}"),
     }
 }
 
@@ -79,7 +79,7 @@ fn a_node_that_is_far_behind_is_still_compared() {
 fn a_report_of_a_dropped_index_is_not_passed_over() {
     let mut long = long_run(500);
     long.0.say(3, Note::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
-    assert!(doubt(long, &snapshot()).contains("an index that was dropped"));
+    assert!(doubt(long, &snapshot()).contains("a pruned log index"));
 }
 
 #[test]
@@ -99,5 +99,5 @@ fn dropped_writes_must_be_on_the_disks() {
         snapshot_digest: 1256,
         ..snapshot()
     };
-    assert!(doubt(long_run(500), &gap).contains("the disks may lack"));
+    assert!(doubt(long_run(500), &gap).contains("pruned writes may be missing"));
 }

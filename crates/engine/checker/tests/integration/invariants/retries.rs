@@ -70,7 +70,7 @@ fn a_write_is_not_seen_before_the_index_at_which_it_took_effect() {
         ["seen-before"]
     );
     let proof = HistoryScript::default().read("a", 2).put("a", 3).violations().remove(0);
-    assert_eq!((proof.ops.len(), proof.core), (2, vec![2, 3, 4, 5]), "both operations");
+    assert_eq!((proof.ops.len(), proof.core), (2, vec![2, 3, 4, 5]), "both operations are cited");
     // Reads and writes without a log index can't be compared.
     assert_eq!(HistoryScript::default().read("a", 0).put("a", 3).found(), [""; 0]);
     assert_eq!(

@@ -195,7 +195,7 @@ impl Run {
     /// Returns the nodes and sequence numbers that the latest violation cites. Events 0 to 2 are
     /// the starts of the three nodes.
     pub(crate) fn proof(&self) -> (Vec<NodeId>, Vec<u64>) {
-        let newest = self.judge.violations().last().expect("a violation");
+        let newest = self.judge.violations().last().expect("the run has a violation");
         (newest.nodes.clone(), newest.core.clone())
     }
 

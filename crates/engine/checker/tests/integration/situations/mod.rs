@@ -33,12 +33,12 @@ fn every_situation_is_told_from_what_is_nearly_it() {
             let reached = play(Script::new()).reached();
             reached.iter().find(|seen| seen.situation == situation).map_or(0, |seen| seen.hits)
         };
-        assert_eq!(hits(comes), 1, "{} is reached", situation.name());
-        assert_eq!(hits(nearly), 0, "{} is nearly reached", situation.name());
+        assert_eq!(hits(comes), 1, "{} should be reached once", situation.name());
+        assert_eq!(hits(nearly), 0, "{} should not be reached by the near miss", situation.name());
         shown.push(situation);
     }
     shown.sort();
-    assert_eq!(shown, Situation::ALL, "every situation is in the tables, and once");
+    assert_eq!(shown, Situation::ALL, "every coverage point needs exactly one test case");
 }
 
 #[test]

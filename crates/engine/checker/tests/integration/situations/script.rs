@@ -134,7 +134,7 @@ impl Script {
     }
 
     pub(crate) fn disk(self, node: NodeId, act: &'static str, path: &str) -> Script {
-        let act = EffectKind::named(act).expect("an effect has this name");
+        let act = EffectKind::named(act).expect("the effect name is valid");
         self.event(Kind::Disk { node, act, path: path.into(), bytes: 1, error: None })
     }
 

@@ -51,13 +51,13 @@ pub(crate) struct FieldSchema {
 }
 
 /// An encoding for event fields of type `T`.
-pub(crate) trait Form<T> {
+pub(crate) trait Codec<T> {
     /// The name of the field's type in the schema's `$defs`, followed by `?` if the field is
     /// optional.
     const TYPE: &'static str;
 
     /// Additional JSON keys that this codec writes, each as `[key, type, description]`.
-    const OTHER_KEYS: &[[&'static str; 3]] = &[];
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[];
 
     /// Writes the field to a JSON line or to the run hash.
     fn write(value: &T, key: &str, line: &mut impl Sink);
@@ -66,12 +66,12 @@ pub(crate) trait Form<T> {
     fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError>;
 
     /// Records the entity that this field refers to, if any.
-    fn add_about(_value: &T, _about: &mut About) {}
+    fn add_subject(_value: &T, _about: &mut About) {}
 
     /// Appends the schemas of the keys that this codec writes for an event of the given `kind`.
     fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
         out.push(field(key, Self::TYPE, about));
-        out.extend(Self::OTHER_KEYS.iter().map(|[key, of, about]| field(key, of, about)));
+        out.extend(Self::EXTRA_KEYS.iter().map(|[key, of, about]| field(key, of, about)));
     }
 }
 
@@ -83,13 +83,13 @@ pub(crate) fn field(key: &'static str, of: &str, about: &'static str) -> FieldSc
 }
 
 /// Declares codecs that delegate to methods of the same name on [`Sink`] and [`Fields`].
-macro_rules! plain {
-    ($($(#[$doc:meta])* $Form:ident: $T:ty = $of:literal, $method:ident
+macro_rules! simple_codecs {
+    ($($(#[$doc:meta])* $Codec:ident: $T:ty = $of:literal, $method:ident
         $(, |$value:ident, $about:ident| $add:expr)?;)*) => {$(
         $(#[$doc])*
-        pub(crate) struct $Form;
+        pub(crate) struct $Codec;
 
-        impl Form<$T> for $Form {
+        impl Codec<$T> for $Codec {
             const TYPE: &'static str = $of;
 
             #[inline]
@@ -101,14 +101,14 @@ macro_rules! plain {
                 Ok(line.$method(key)?)
             }
 
-            $(fn add_about($value: &$T, $about: &mut About) {
+            $(fn add_subject($value: &$T, $about: &mut About) {
                 $add;
             })?
         }
     )*};
 }
 
-plain! {
+simple_codecs! {
     /// Encodes a count or a size.
     Number: u64 = "number", number;
     /// Encodes the term that `term:` filters match against.
@@ -126,10 +126,10 @@ plain! {
     /// Encodes a set of nodes as a list.
     Nodes: NodeSet = "nodes", nodes;
     /// Encodes a fault ID, such as `f1`.
-    FaultName: FaultId = "fault", fault, |fault, about| about.fault = Some(*fault);
+    FaultRef: FaultId = "fault", fault, |fault, about| about.fault = Some(*fault);
 }
 
-impl Form<u32> for Number {
+impl Codec<u32> for Number {
     const TYPE: &'static str = "number";
 
     #[inline]
@@ -145,7 +145,7 @@ impl Form<u32> for Number {
 /// Encodes a string.
 pub(crate) struct Text;
 
-impl<T: AsRef<str> + From<String>> Form<T> for Text {
+impl<T: AsRef<str> + From<String>> Codec<T> for Text {
     const TYPE: &'static str = "text";
 
     #[inline]
@@ -161,7 +161,7 @@ impl<T: AsRef<str> + From<String>> Form<T> for Text {
 /// Encodes an enum as the name of its variant.
 pub(crate) struct Name;
 
-impl<T: Named> Form<T> for Name {
+impl<T: Named> Codec<T> for Name {
     const TYPE: &'static str = "text";
 
     #[inline]
@@ -202,7 +202,7 @@ pub(crate) type MaybeName = Maybe<Name>;
 pub(crate) type NonZero = NonDefault<Number>;
 
 /// Encodes a string, omitting it if it is empty.
-pub(crate) type SomeText = NonDefault<Text>;
+pub(crate) type NonEmptyText = NonDefault<Text>;
 
 /// Encodes a boolean, omitting it if it is `false`.
 pub(crate) type IfTrue = NonDefault<Flag>;
@@ -211,13 +211,13 @@ pub(crate) type IfTrue = NonDefault<Flag>;
 pub(crate) type MaybePeer = NonDefault<Peer>;
 
 /// Encodes a set of nodes, omitting it if it is empty.
-pub(crate) type SomeNodes = NonDefault<Nodes>;
+pub(crate) type NonEmptyNodes = NonDefault<Nodes>;
 
 /// Encodes a fault ID, omitting it if it is 0 (no fault).
-pub(crate) type Fault = NonDefault<FaultName>;
+pub(crate) type Fault = NonDefault<FaultRef>;
 
 /// Appends the schemas of `F`'s keys, marking all of them as optional.
-fn add_optional<T, F: Form<T>>(
+fn add_optional<T, F: Codec<T>>(
     kind: &str,
     key: &'static str,
     about: &'static str,
@@ -228,7 +228,7 @@ fn add_optional<T, F: Form<T>>(
     out[before..].iter_mut().for_each(|field| field.is_required = false);
 }
 
-impl<T, F: Form<T>> Form<Option<T>> for Maybe<F> {
+impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
     const TYPE: &'static str = F::TYPE;
 
     #[inline]
@@ -248,7 +248,7 @@ impl<T, F: Form<T>> Form<Option<T>> for Maybe<F> {
     }
 }
 
-impl<T: Default + PartialEq, F: Form<T>> Form<T> for NonDefault<F> {
+impl<T: Default + PartialEq, F: Codec<T>> Codec<T> for NonDefault<F> {
     const TYPE: &'static str = F::TYPE;
 
     #[inline]
@@ -260,9 +260,9 @@ impl<T: Default + PartialEq, F: Form<T>> Form<T> for NonDefault<F> {
         if line.get(key).is_some() { F::parse(key, line) } else { Ok(T::default()) }
     }
 
-    fn add_about(value: &T, about: &mut About) {
+    fn add_subject(value: &T, about: &mut About) {
         if *value != T::default() {
-            F::add_about(value, about);
+            F::add_subject(value, about);
         }
     }
 
@@ -288,51 +288,51 @@ macro_rules! key {
 /// event declarations.
 macro_rules! fields {
     ($(#[$about:meta])* $Type:ident {
-        $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Form:ident $(($key:literal))?,)*
+        $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Codec:ident $(($key:literal))?,)*
     }) => {
         $(#[$about])*
         pub struct $Type { $($(#[doc = $part])* pub $field: $Value,)* }
 
-        impl $crate::form::Form<Box<$Type>> for $crate::form::Flatten {
+        impl $crate::codec::Codec<Box<$Type>> for $crate::codec::Flatten {
             const TYPE: &'static str = "";
 
             fn write(value: &Box<$Type>, _: &str, line: &mut impl squall_history::json::Sink) {
-                $(<$Form as $crate::form::Form<$Value>>::write(
-                    &value.$field, $crate::form::key!($field $($key)?), line,
+                $(<$Codec as $crate::codec::Codec<$Value>>::write(
+                    &value.$field, $crate::codec::key!($field $($key)?), line,
                 );)*
             }
 
             fn parse(
                 _: &str,
                 line: squall_history::json::Fields<'_>,
-            ) -> Result<Box<$Type>, $crate::form::ParseError> {
-                $(let $field = <$Form as $crate::form::Form<$Value>>::parse(
-                    $crate::form::key!($field $($key)?), line,
+            ) -> Result<Box<$Type>, $crate::codec::ParseError> {
+                $(let $field = <$Codec as $crate::codec::Codec<$Value>>::parse(
+                    $crate::codec::key!($field $($key)?), line,
                 )?;)*
                 Ok(Box::new($Type { $($field),* }))
             }
 
-            fn add_about(value: &Box<$Type>, about: &mut $crate::event::About) {
-                $(<$Form as $crate::form::Form<$Value>>::add_about(&value.$field, about);)*
+            fn add_subject(value: &Box<$Type>, about: &mut $crate::event::About) {
+                $(<$Codec as $crate::codec::Codec<$Value>>::add_subject(&value.$field, about);)*
             }
 
             fn add_schema(
                 kind: &str,
                 _: &'static str,
                 _: &'static str,
-                out: &mut Vec<$crate::form::FieldSchema>,
+                out: &mut Vec<$crate::codec::FieldSchema>,
             ) {
-                $(<$Form as $crate::form::Form<$Value>>::add_schema(
-                    kind, $crate::form::key!($field $($key)?), concat!($($part),*), out,
+                $(<$Codec as $crate::codec::Codec<$Value>>::add_schema(
+                    kind, $crate::codec::key!($field $($key)?), concat!($($part),*), out,
                 );)*
             }
         }
 
         #[cfg(test)]
-        impl $crate::line::arbitrary::Any for Box<$Type> {
+        impl $crate::line::arbitrary::AnyValue for Box<$Type> {
             fn any() -> proptest::strategy::BoxedStrategy<Self> {
                 use proptest::strategy::Strategy;
-                $(let $field = <$Value as $crate::line::arbitrary::Any>::any();)*
+                $(let $field = <$Value as $crate::line::arbitrary::AnyValue>::any();)*
                 let fields = $crate::line::arbitrary::all!($($field),*);
                 fields.prop_map(|$crate::line::arbitrary::all!($($field),*)| {
                     Box::new($Type { $($field),* })
@@ -345,13 +345,13 @@ macro_rules! fields {
 pub(crate) use {fields, key};
 
 /// Declares list codecs, given closures that write and parse a single item.
-macro_rules! lists {
-    ($($(#[$doc:meta])* $Form:ident: $Item:ty = $of:literal, $what:literal,
+macro_rules! list_codecs {
+    ($($(#[$doc:meta])* $Codec:ident: $Item:ty = $of:literal, $what:literal,
         |$list:ident, $item:ident| $write:expr, |$value:ident| $parse:expr;)*) => {$(
         $(#[$doc])*
-        pub(crate) struct $Form;
+        pub(crate) struct $Codec;
 
-        impl Form<Vec<$Item>> for $Form {
+        impl Codec<Vec<$Item>> for $Codec {
             const TYPE: &'static str = $of;
 
             fn write(value: &Vec<$Item>, key: &str, line: &mut impl Sink) {
@@ -365,7 +365,7 @@ macro_rules! lists {
     )*};
 }
 
-lists! {
+list_codecs! {
     /// Encodes a list of node sets.
     GroupList: NodeSet = "groups", "a list of lists of nodes",
         |list, group| list.nodes("", *group), |value| nodes(value);
@@ -377,7 +377,7 @@ lists! {
             Some((parse_tagged(from, 'n')?, parse_tagged(to, 'n')?))
         };
     /// Encodes fault parameters as `[name, value]` pairs.
-    SettingList: (Word, Setting) = "settings", "pairs of a name and a number or a word",
+    SettingList: (Word, Setting) = "settings", "a list of [name, value] pairs",
         |list, setting| list.list("", [true, false].into_iter(), |pair, is_name| {
             match &setting.1 {
                 _ if is_name => pair.text("", &setting.0),
@@ -394,7 +394,7 @@ lists! {
             Some((name.as_str()?.to_owned().into(), setting))
         };
     /// Encodes log entries as `[term, digest]` pairs.
-    LogEntries: (u64, u64) = "entries", "pairs of term and digest",
+    LogEntries: (u64, u64) = "entries", "a list of [term, digest] pairs",
         |list, entry| {
             let (term, digest) = *entry;
             list.value("", format_args!("[{term},\"{digest:016x}\"]"), [term, digest]);
@@ -404,7 +404,7 @@ lists! {
             Some((term.as_u64()?, hash_digits(digest.as_str()?, 16)?))
         };
     /// Encodes the terms in a log as `[first index, term]` pairs.
-    LogTerms: (u64, u64) = "terms", "pairs of index and term",
+    LogTerms: (u64, u64) = "terms", "a list of [index, term] pairs",
         |list, run| list.value("", format_args!("[{},{}]", run.0, run.1), [run.0, run.1]),
         |value| {
             let [index, term] = value.as_array()?.as_slice() else { return None };
@@ -424,7 +424,7 @@ pub(crate) type Settings = NonDefault<SettingList>;
 /// Encodes named counters as a JSON object.
 pub(crate) struct Counts;
 
-impl Form<BTreeMap<String, u64>> for Counts {
+impl Codec<BTreeMap<String, u64>> for Counts {
     const TYPE: &'static str = "counts";
 
     fn write(value: &BTreeMap<String, u64>, key: &str, line: &mut impl Sink) {
@@ -443,16 +443,17 @@ impl Form<BTreeMap<String, u64>> for Counts {
 
 /// Declares codecs for a message ID. They differ in whether the event's `node` is the sender or the
 /// receiver.
-macro_rules! ends {
-    ($($(#[$doc:meta])* $Form:ident: $node:ident $(, $to:ident)?;)*) => {$(
+macro_rules! message_id_codecs {
+    ($($(#[$doc:meta])* $Codec:ident: $node:ident $(, $to:ident)?;)*) => {$(
         $(#[$doc])*
-        pub(crate) struct $Form;
+        pub(crate) struct $Codec;
 
-        impl Form<MessageId> for $Form {
+        impl Codec<MessageId> for $Codec {
             const TYPE: &'static str = "message";
-            const OTHER_KEYS: &[[&'static str; 3]] = &[
-                ["node", "node", "The end of the link at which it happens."],
-                $([stringify!($to), "node", "The receiver."],)?
+            const EXTRA_KEYS: &[[&'static str; 3]] = &[
+                ["node", "node", "The node on which the event occurs: the receiver for `msg.recv`, and \
+                     otherwise the sender."],
+                $([stringify!($to), "node", "The receiver of the message."],)?
             ];
 
             #[inline]
@@ -463,17 +464,17 @@ macro_rules! ends {
             }
 
             fn parse(key: &str, line: Fields<'_>) -> Result<MessageId, ParseError> {
-                Ok(line.parsed(key, "a message like \"n1>n3#88\"", MessageId::parse)?)
+                Ok(line.parsed(key, "a message ID like \"n1>n3#88\"", MessageId::parse)?)
             }
 
-            fn add_about(value: &MessageId, about: &mut About) {
+            fn add_subject(value: &MessageId, about: &mut About) {
                 (about.node, about.message) = (Some(value.$node), Some(*value));
             }
         }
     )*};
 }
 
-ends! {
+message_id_codecs! {
     /// Encodes a message ID and attributes the event to the sender.
     Sent: from;
     /// Encodes a message ID, attributes the event to the sender, and adds the receiver as `to`.
@@ -485,7 +486,7 @@ ends! {
 /// Encodes the message type that `type:` filters match against.
 pub(crate) struct MessageType;
 
-impl Form<MessageKind> for MessageType {
+impl Codec<MessageKind> for MessageType {
     const TYPE: &'static str = "type";
 
     #[inline]
@@ -497,21 +498,21 @@ impl Form<MessageKind> for MessageType {
         Name::parse(key, line)
     }
 
-    fn add_about(value: &MessageKind, about: &mut About) {
+    fn add_subject(value: &MessageKind, about: &mut About) {
         about.message_kind = Some(*value);
     }
 }
 
 /// Encodes a message summary. The type, term and size are top-level keys; the other fields go into
 /// a nested object, and are omitted if they are zero.
-pub(crate) struct MessageSummary;
+pub(crate) struct SummaryFields;
 
-impl Form<Summary> for MessageSummary {
+impl Codec<Summary> for SummaryFields {
     const TYPE: &'static str = "summary";
-    const OTHER_KEYS: &[[&'static str; 3]] = &[
-        ["type", "type", "What it is."],
-        ["term", "number", "The sender's term, or the term asked for."],
-        ["bytes", "number", "Its size on the wire."],
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["type", "type", "The message type."],
+        ["term", "number", "The sender's term, or the proposed term in a pre-vote."],
+        ["bytes", "number", "The encoded size of the message, in bytes."],
     ];
 
     #[inline(always)]
@@ -548,7 +549,7 @@ impl Form<Summary> for MessageSummary {
         })
     }
 
-    fn add_about(value: &Summary, about: &mut About) {
+    fn add_subject(value: &Summary, about: &mut About) {
         about.message_kind = Some(value.kind);
         (about.term, about.index) = (Some(value.term), Some(value.index));
     }
@@ -560,7 +561,7 @@ impl Form<Summary> for MessageSummary {
 /// The field's own [`KindTable`] supplies the kind name and any further keys.
 pub(crate) struct Nested;
 
-impl<T: KindTable> Form<T> for Nested {
+impl<T: KindTable> Codec<T> for Nested {
     const TYPE: &'static str = "";
 
     #[inline]
@@ -572,8 +573,8 @@ impl<T: KindTable> Form<T> for Nested {
         T::parse(line.text("k")?, line)
     }
 
-    fn add_about(value: &T, about: &mut About) {
-        value.add_about(about);
+    fn add_subject(value: &T, about: &mut About) {
+        value.add_subject(about);
     }
 
     fn add_schema(kind: &str, _: &'static str, _: &'static str, out: &mut Vec<FieldSchema>) {
@@ -583,7 +584,7 @@ impl<T: KindTable> Form<T> for Nested {
 }
 
 /// The event kind for each disk operation, indexed by its [`EffectKind`] discriminant.
-pub(crate) const DISK: [(KindName, EffectKind); 7] = [
+pub(crate) const DISK_KINDS: [(KindName, EffectKind); 7] = [
     (KindName::new("disk.append"), EffectKind::Append),
     (KindName::new("disk.write"), EffectKind::Write),
     (KindName::new("disk.truncate"), EffectKind::Truncate),
@@ -596,31 +597,31 @@ pub(crate) const DISK: [(KindName, EffectKind); 7] = [
 impl KindTable for EffectKind {
     #[inline]
     fn name(&self) -> KindName {
-        let (name, act) = DISK[*self as usize];
-        debug_assert_eq!(act, *self, "the order is that of the effects");
+        let (name, act) = DISK_KINDS[*self as usize];
+        debug_assert_eq!(act, *self, "the table must be in `EffectKind` order");
         name
     }
 
     fn knows(kind: &str) -> bool {
-        DISK.iter().any(|(name, _)| name.text == kind)
+        DISK_KINDS.iter().any(|(name, _)| name.text == kind)
     }
 
     fn parse(kind: &str, _line: Fields<'_>) -> Result<Self, ParseError> {
-        let found = DISK.iter().find(|(name, _)| name.text == kind);
+        let found = DISK_KINDS.iter().find(|(name, _)| name.text == kind);
         found.map(|(_, act)| *act).ok_or(ParseError::UnknownKind)
     }
 
     fn kinds() -> Vec<KindSchema> {
-        const ABOUT: [&str; DISK.len()] = [
-            "A disk has written at the end of a file, or failed to.",
-            "A disk has written in a file, or failed to.",
-            "A disk has cut a file, or failed to.",
-            "A disk has made the content of a file durable, or failed to.",
-            "A disk has renamed a file, or failed to.",
-            "A disk has removed a file, or failed to.",
-            "A disk has made the names in a directory durable, or failed to.",
+        const ABOUT: [&str; DISK_KINDS.len()] = [
+            "An append to a file completes or fails.",
+            "A write at an offset in a file completes or fails.",
+            "A file truncation completes or fails.",
+            "An fsync of a file completes or fails.",
+            "A file rename completes or fails.",
+            "A file removal completes or fails.",
+            "An fsync of a directory completes or fails.",
         ];
-        let kinds = DISK.iter().zip(ABOUT);
+        let kinds = DISK_KINDS.iter().zip(ABOUT);
         kinds.map(|((name, _), about)| KindSchema::new(name.text, about, [])).collect()
     }
 }
@@ -650,23 +651,36 @@ impl KindTable for Box<Outcome> {
 
     fn kinds() -> Vec<KindSchema> {
         let answer = [
-            field("out", "answer?", "The answer, if there is one."),
-            field("serve", "serve", "How it was served."),
-            field("index", "number?", "The index of the log at which it took effect."),
+            field("out", "answer?", "The return value, if the operation has one."),
+            field(
+                "serve",
+                "serve",
+                "The mechanism that served the operation, such as the log or a leader lease.",
+            ),
+            field("index", "number?", "The log index at which the operation took effect."),
         ];
-        let why = || [field("err", "text", "Why.")];
+        let why = || [field("err", "text", "The reason why the operation did not succeed.")];
         vec![
-            KindSchema::new("op.ok", "An operation of a client has happened.", answer),
-            KindSchema::new("op.fail", "An operation has not happened and never will.", why()),
-            KindSchema::new("op.info", "An operation may have happened, or may yet happen.", why()),
+            KindSchema::new("op.ok", "A client operation succeeds.", answer),
+            KindSchema::new(
+                "op.fail",
+                "A client operation fails and is guaranteed to have no effect.",
+                why(),
+            ),
+            KindSchema::new(
+                "op.info",
+                "A client operation ends with an unknown outcome: it may have taken effect, or \
+                 may do so later.",
+                why(),
+            ),
         ]
     }
 }
 
 /// Encodes an operation ID, such as `c2.5`.
-pub(crate) struct OpName;
+pub(crate) struct OpRef;
 
-impl Form<OpId> for OpName {
+impl Codec<OpId> for OpRef {
     const TYPE: &'static str = "op";
 
     #[inline]
@@ -678,7 +692,7 @@ impl Form<OpId> for OpName {
         Ok(ops::parse_id(line)?)
     }
 
-    fn add_about(value: &OpId, about: &mut About) {
+    fn add_subject(value: &OpId, about: &mut About) {
         about.op = Some(*value);
     }
 }
@@ -686,32 +700,33 @@ impl Form<OpId> for OpName {
 /// Encodes an operation ID, and its client under a separate key.
 pub(crate) struct ClientOp;
 
-impl Form<OpId> for ClientOp {
+impl Codec<OpId> for ClientOp {
     const TYPE: &'static str = "op";
-    const OTHER_KEYS: &[[&'static str; 3]] = &[["client", "client", "The client."]];
+    const EXTRA_KEYS: &[[&'static str; 3]] =
+        &[["client", "client", "The client that invoked the operation."]];
 
     #[inline]
     fn write(value: &OpId, key: &str, line: &mut impl Sink) {
-        OpName::write(value, key, line);
+        OpRef::write(value, key, line);
         line.name("client", format_args!("c{}", value.client), []);
     }
 
     fn parse(key: &str, line: Fields<'_>) -> Result<OpId, ParseError> {
-        OpName::parse(key, line)
+        OpRef::parse(key, line)
     }
 
-    fn add_about(value: &OpId, about: &mut About) {
-        OpName::add_about(value, about);
+    fn add_subject(value: &OpId, about: &mut About) {
+        OpRef::add_subject(value, about);
     }
 }
 
 /// Encodes a request ID, and the operation that it belongs to under a separate key.
 pub(crate) struct Request;
 
-impl Form<RequestId> for Request {
+impl Codec<RequestId> for Request {
     const TYPE: &'static str = "number";
-    const OTHER_KEYS: &[[&'static str; 3]] =
-        &[["op", "op", "The operation that the request is for."]];
+    const EXTRA_KEYS: &[[&'static str; 3]] =
+        &[["op", "op", "The operation that the request belongs to."]];
 
     #[inline]
     fn write(value: &RequestId, key: &str, line: &mut impl Sink) {
@@ -723,20 +738,25 @@ impl Form<RequestId> for Request {
         Ok(line.number(key)?)
     }
 
-    fn add_about(value: &RequestId, about: &mut About) {
+    fn add_subject(value: &RequestId, about: &mut About) {
         about.op = Some(OpId::of(*value));
     }
 }
 
 /// Encodes a client operation and its arguments.
-pub(crate) struct StoreOp;
+pub(crate) struct OpFields;
 
-impl Form<Box<Op>> for StoreOp {
+impl Codec<Box<Op>> for OpFields {
     const TYPE: &'static str = "text";
-    const OTHER_KEYS: &[[&'static str; 3]] = &[
-        ["key", "bytes", "The key."],
-        ["expect", "answer?", "What the key must hold; null if it must be absent."],
-        ["in", "bytes?", "The value that is written."],
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["key", "bytes", "The key that the operation accesses."],
+        [
+            "expect",
+            "answer?",
+            "The value that a compare-and-swap expects, or null if it expects the key to be \
+             absent.",
+        ],
+        ["in", "bytes?", "The value to write."],
     ];
 
     #[inline]
@@ -750,14 +770,18 @@ impl Form<Box<Op>> for StoreOp {
 }
 
 /// Encodes a membership change or a leadership transfer.
-pub(crate) struct AdminChange;
+pub(crate) struct AdminFields;
 
-impl Form<Box<Admin>> for AdminChange {
+impl Codec<Box<Admin>> for AdminFields {
     const TYPE: &'static str = "text";
-    const OTHER_KEYS: &[[&'static str; 3]] = &[
-        ["to", "node?", "The next leader."],
-        ["changes", "changes?", "Pairs of a verb and a node."],
-        ["transition", "text?", "`joint` for joint consensus, else `auto`."],
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["to", "node?", "The target of a leadership transfer."],
+        ["changes", "changes?", "The membership changes, as [action, node] pairs."],
+        [
+            "transition",
+            "text?",
+            "`joint` if the change must use joint consensus, and otherwise `auto`.",
+        ],
     ];
 
     fn write(value: &Box<Admin>, key: &str, line: &mut impl Sink) {
@@ -769,7 +793,8 @@ impl Form<Box<Admin>> for AdminChange {
             Admin::Reconfigure { changes, transition } => {
                 line.text(key, "reconfigure");
                 line.list("changes", changes.iter(), |list, change| {
-                    let pair = format_args!("[\"{}\",\"n{}\"]", verb(*change), change.node());
+                    let pair =
+                        format_args!("[\"{}\",\"n{}\"]", action_name(*change), change.node());
                     list.value("", pair, [place(*change) as u64, change.node()]);
                 });
                 let is_joint = *transition == Transition::Joint;
@@ -782,12 +807,13 @@ impl Form<Box<Admin>> for AdminChange {
         let admin = match line.text(key)? {
             "transfer" => Admin::Transfer { to: line.node("to")? },
             "reconfigure" => {
-                let changes = line.each("changes", "pairs of a verb and a node", change)?;
-                let transition = line.parsed("transition", "auto or joint", |text| match text {
-                    "auto" => Some(Transition::Auto),
-                    "joint" => Some(Transition::Joint),
-                    _ => None,
-                })?;
+                let changes = line.each("changes", "a list of [action, node] pairs", change)?;
+                let transition =
+                    line.parsed("transition", "`auto` or `joint`", |text| match text {
+                        "auto" => Some(Transition::Auto),
+                        "joint" => Some(Transition::Joint),
+                        _ => None,
+                    })?;
                 Admin::Reconfigure { changes, transition }
             }
             _ => return Err(ParseError::UnknownKind),
@@ -797,43 +823,47 @@ impl Form<Box<Admin>> for AdminChange {
 }
 
 /// The name of a membership change in traces, and its constructor.
-type Verb = (&'static str, fn(u64) -> ConfChange);
+type Action = (&'static str, fn(u64) -> ConfChange);
 
-const VERBS: [Verb; 3] = [
+const ACTIONS: [Action; 3] = [
     ("add-voter", ConfChange::AddVoter),
     ("add-learner", ConfChange::AddLearner),
     ("remove", ConfChange::Remove),
 ];
 
 /// Returns the name of a membership change in traces, such as `add-voter`.
-pub(crate) fn verb(change: ConfChange) -> &'static str {
-    VERBS[place(change)].0
+pub(crate) fn action_name(change: ConfChange) -> &'static str {
+    ACTIONS[place(change)].0
 }
 
 fn place(change: ConfChange) -> usize {
-    let found = VERBS.iter().position(|(_, of)| of(change.node()) == change);
-    found.expect("every change has a verb")
+    let found = ACTIONS.iter().position(|(_, of)| of(change.node()) == change);
+    found.expect("every membership change is listed in `ACTIONS`")
 }
 
 fn change(value: &Value) -> Option<ConfChange> {
-    let [verb, node] = value.as_array()?.as_slice() else { return None };
-    let (_, of) = VERBS.iter().find(|(name, _)| verb == name)?;
+    let [action_name, node] = value.as_array()?.as_slice() else { return None };
+    let (_, of) = ACTIONS.iter().find(|(name, _)| action_name == name)?;
     Some(of(parse_tagged(node.as_str()?, 'n')?))
 }
 
 /// Encodes a violation and its evidence.
-pub(crate) struct BrokenPromise;
+pub(crate) struct ViolationFields;
 
-impl Form<Box<Violation>> for BrokenPromise {
+impl Codec<Box<Violation>> for ViolationFields {
     const TYPE: &'static str = "text";
-    const OTHER_KEYS: &[[&'static str; 3]] = &[
-        ["sig", "text", "The check, a slash, and the kind of violation."],
-        ["msg", "text", "What happened, in one sentence."],
-        ["at", "number", "When the proof was complete, in virtual nanoseconds."],
-        ["ops", "ops", "The operations concerned."],
-        ["nodes", "nodes", "The nodes concerned."],
-        ["indexes", "numbers", "The indexes of the log concerned."],
-        ["core", "numbers", "The `seq` of the events that contradict each other."],
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["sig", "text", "The signature of the violation, in the form `check/kind`."],
+        ["msg", "text", "A one-sentence description of the violation."],
+        ["at", "number", "The virtual time at which the violation became certain, in nanoseconds."],
+        ["ops", "ops", "The operations involved."],
+        ["nodes", "nodes", "The nodes involved."],
+        ["indexes", "numbers", "The log indexes involved."],
+        [
+            "core",
+            "numbers",
+            "The evidence: the `seq` numbers of the events that contradict each other.",
+        ],
     ];
 
     fn write(value: &Box<Violation>, key: &str, line: &mut impl Sink) {
@@ -849,7 +879,7 @@ impl Form<Box<Violation>> for BrokenPromise {
 
     fn parse(key: &str, line: Fields<'_>) -> Result<Box<Violation>, ParseError> {
         let check = line.text(key)?;
-        let kind = line.parsed("sig", "the check, a slash and a kind", |sig| {
+        let kind = line.parsed("sig", "a signature of the form `check/kind`", |sig| {
             Some(sig.strip_prefix(check)?.strip_prefix('/')?.to_owned())
         })?;
         Ok(Box::new(Violation {
