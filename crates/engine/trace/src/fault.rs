@@ -6,7 +6,7 @@ use squall_history::Word;
 use squall_system::{Admin, NodeId, NodeSet};
 
 use crate::codec::{Groups, Links, NonEmptyNodes, NonEmptyText, Settings, action_name, fields};
-use crate::text::exact_time;
+use crate::text::duration;
 
 /// The name of the fault kind that crashes nodes.
 pub const CRASH: &str = "crash";
@@ -100,7 +100,7 @@ impl fmt::Display for FaultDetail {
         let struck = match (self.nodes.is_empty(), self.how.is_empty()) {
             (false, true) if self.nodes.iter().all(is_named) => String::new(),
             (false, true) => self.nodes.to_string(),
-            (false, false) => format!("{} of {}", self.how, self.nodes),
+            (false, false) => format!("{} on {}", self.how, self.nodes),
             (true, false) if links.len() == 1 => format!("{} {}", self.how, links[0]),
             (true, false) => self.how.to_string(),
             (true, true) if groups.is_empty() => links.join(" "),
@@ -124,7 +124,7 @@ fn setting(name: &str, value: &Setting) -> String {
     match (name.rsplit_once('_'), value) {
         (Some((name, "ns")), Setting::Number(nanos)) => {
             let sign = if *nanos < 0 { "-" } else { "" };
-            format!("{name} {sign}{}", exact_time(nanos.unsigned_abs()))
+            format!("{name} {sign}{}", duration(nanos.unsigned_abs()))
         }
         (Some((name, "ppm")), Setting::Number(rate)) => format!("{name} {rate:+}ppm"),
         (_, Setting::Number(number)) => format!("{name} {number}"),

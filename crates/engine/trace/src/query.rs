@@ -400,7 +400,7 @@ mod tests {
             "msg:n1>n3#88 -node:n2 -msg:n1>n3#8",
             "t:1.2s..1.5s t:1.5s t:>=1500ms t:<1.500000001s t:1s.. -t:..1.4s",
             "seq:40 -seq:41",
-            "\"append term 2\" n1>n3 -\"dropped\"",
+            "\"to n3: term 2\" n1>n3 -\"dropped\"",
         ] {
             assert!(matches(query, append()), "{query}");
         }

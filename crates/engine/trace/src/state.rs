@@ -158,7 +158,7 @@ impl StateTable {
     pub fn render(&self, at: Nanos) -> String {
         let groups = self.groups();
         let mut rows = vec![
-            ["node", "role", "term", "commit/applied", "last", "disk", "start", "group"]
+            ["node", "role", "term", "commit", "applied", "last entry", "disk", "restarts", "side"]
                 .map(String::from),
         ];
         for (id, state) in &self.nodes {
@@ -167,9 +167,10 @@ impl StateTable {
             let letter = letter.map_or("-".into(), |group| char::from(b'A' + group).to_string());
             rows.push(state.row(*id, letter));
         }
-        let faults = self.faults.iter().map(|(id, (name, detail))| {
-            format!("{}\n", format!("f{id} {name} {detail}").trim_end())
-        });
+        let faults = self
+            .faults
+            .iter()
+            .map(|(id, (name, detail))| text::active_fault(*id, name, detail) + "\n");
         let head = format!("at {}\n", text::exact_time(at));
         head + &columns(&rows) + &faults.collect::<String>()
     }
@@ -252,20 +253,21 @@ impl NodeState {
         self.last_index = from.saturating_sub(1);
     }
 
-    fn row(&self, id: NodeId, group: String) -> [String; 8] {
+    fn row(&self, id: NodeId, group: String) -> [String; 9] {
         let role = if self.up { self.role.name().to_string() } else { self.down.clone() };
         let disk = match self.disk_error {
-            Some(error) => format!("failed {}", error.name()),
-            None => format!("synced {}", self.synced),
+            Some(error) => format!("failed: {}", error.name()),
+            None => format!("synced to {}", self.synced),
         };
         [
             format!("n{id}"),
             role,
             self.term.to_string(),
-            format!("{}/{}", self.commit, self.applied),
-            format!("{}@{}", self.last().0, self.last().1),
+            self.commit.to_string(),
+            self.applied.to_string(),
+            format!("{} (term {})", self.last().0, self.last().1),
             disk,
-            format!("#{}", self.incarnation),
+            self.incarnation.to_string(),
             group,
         ]
     }
@@ -346,10 +348,10 @@ mod tests {
         ]);
         let expected = "\
 at 1.4905s
-node  role          term  commit/applied  last  disk      start  group
-n1    leader        1     2/1             3@1   synced 2  #0     A
-n3    crashed (f2)  0     0/0             0@0   synced 0  #2     B
-f1 partition {n1 n2}|{n3}
+node  role          term  commit  applied  last entry  disk         restarts  side
+n1    leader        1     2       1        3 (term 1)  synced to 2  0         A
+n3    crashed (f2)  0     0       0        0 (term 0)  synced to 0  2         B
+fault f1 (partition): {n1 n2}|{n3}
 ";
         assert_eq!(table.render(1_490_500_000), expected);
     }

@@ -6,10 +6,13 @@
 use std::fmt::Write as _;
 
 use squall_history::{OpId, Outcome};
-use squall_system::{Admin, EffectKind, Nanos, NodeId, Note, Op, Output, Role, Summary};
+use squall_system::{
+    Admin, ConfChange, EffectKind, Nanos, NodeId, Note, Op, Output, Role, Summary, Transition,
+};
 
 use crate::codec::action_name;
-use crate::event::{About, Autopsy, CrashKind, Event, FaultId, Kind};
+use crate::event::{About, Autopsy, CrashKind, DropReason, Event, FaultId, Kind};
+use crate::fault::FaultDetail;
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -34,9 +37,9 @@ pub fn event_line(event: &Event) -> String {
     format!("{} {:<3} {}", exact_time(event.at), who(&event.kind), what(&event.kind))
 }
 
-/// Returns a short label for the node, message or client that an event belongs to.
+/// Returns the node or client at which an event occurs, such as `n1` or `c2`.
 ///
-/// The label is `--` for cluster-wide events and `!!` for violations.
+/// The result is `--` for cluster-wide events and `!!` for violations.
 #[must_use]
 pub fn who(kind: &Kind) -> String {
     match (kind, kind.about()) {
@@ -44,7 +47,6 @@ pub fn who(kind: &Kind) -> String {
         (Kind::AdminInvoke { .. } | Kind::AdminDone { .. } | Kind::AdminFailed { .. }, _) => {
             "--".into()
         }
-        (_, About { message: Some(message), .. }) => message.to_string(),
         (_, About { node: Some(node), .. }) => format!("n{node}"),
         (_, About { op: Some(op), .. }) => format!("c{}", op.client),
         _ => "--".into(),
@@ -52,60 +54,94 @@ pub fn who(kind: &Kind) -> String {
 }
 
 /// Describes an event, without its time and actor.
+///
+/// The description of a message event ends in the message ID, in square brackets.
 #[must_use]
 pub fn what(kind: &Kind) -> String {
     match kind {
         Kind::Start { incarnation: 0, .. } => "starts".into(),
-        Kind::Start { incarnation, .. } => format!("restarts, incarnation {incarnation}"),
+        Kind::Start { incarnation, .. } => format!("restarts (incarnation {incarnation})"),
         Kind::Crash { how, fault, during, lost_bytes, torn_writes, .. } => {
             crash(*how, *fault, *during, *lost_bytes, *torn_writes)
         }
-        Kind::Halt { reason, detail, .. } => format!("halts: {}: {detail}", reason.name()),
+        Kind::Halt { reason, detail, .. } => format!("halts ({}): {detail}", reason.name()),
         Kind::Panic { panic, .. } => format!("panics{}: {}", panic.at_place(), panic.message),
-        Kind::Note { note: fact, .. } => note(fact),
-        Kind::Timer { timer, .. } => format!("timer {timer}"),
-        Kind::Send { summary: s, .. } => summary(s),
-        Kind::Receive { kind, .. } => format!("{} received", kind.name()),
-        Kind::Drop { kind, why, fault, .. } => {
-            format!("{} dropped: {}{}", kind.name(), why.name(), by(" ", *fault))
+        Kind::Note { note, .. } => raft_event(note),
+        Kind::Timer { timer, .. } => format!("timer {timer} fires"),
+        Kind::Send { message, summary } => {
+            let (name, fields) = (summary.kind.name(), message_fields(summary));
+            format!("sends {name} to n{}: {fields} [{message}]", message.to)
         }
-        Kind::Duplicate { kind, .. } => format!("{} duplicated", kind.name()),
-        Kind::Corrupt { kind, .. } => format!("{} damaged", kind.name()),
+        Kind::Receive { message, kind } => {
+            format!("receives {} from n{} [{message}]", kind.name(), message.from)
+        }
+        Kind::Drop { message, kind, why, fault } => {
+            let (name, why, fault) = (kind.name(), drop_reason(*why), fault_suffix(*fault));
+            format!("{name} to n{} dropped: {why}{fault} [{message}]", message.to)
+        }
+        Kind::Duplicate { message, kind } => {
+            format!("{} to n{} duplicated [{message}]", kind.name(), message.to)
+        }
+        Kind::Corrupt { message, kind } => {
+            format!("{} to n{} corrupted [{message}]", kind.name(), message.to)
+        }
         Kind::Disk { act, path, bytes, error, .. } => {
-            let size = if *bytes == 0 { String::new() } else { format!(" {bytes} bytes") };
-            let end = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
-            format!("{} {path}{size}{end}", act.name())
+            let error = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
+            format!("disk {} {path}{}{error}", act.name(), size_suffix(*bytes))
         }
         Kind::DiskFault { fault, what, path, bytes, .. } => {
-            let file = if path.is_empty() { String::new() } else { format!(" {path}") };
-            let size = if *bytes == 0 { String::new() } else { format!(" {bytes}") };
-            format!("disk: {}{file}{size}{}", what.name(), by(" ", *fault))
+            let file = if path.is_empty() { String::new() } else { format!(" in {path}") };
+            let (size, fault) = (size_suffix(*bytes), fault_suffix(*fault));
+            format!("disk fault: {}{file}{size}{fault}", what.name())
         }
-        Kind::FaultStart { fault, name, detail } => {
-            format!("f{fault} {name} {detail}").trim_end().to_owned()
-        }
-        Kind::FaultEnd { fault, name } => format!("f{fault} {name} ends"),
-        Kind::Invoke { id, op } => format!("{id} {}", operation(op)),
-        Kind::Attempt { id, to, attempt: 1 } => format!("{id} to n{to}"),
-        Kind::Attempt { id, to, attempt } => {
-            format!("{id} to n{to}, attempt {attempt}")
-        }
-        Kind::Request { id, .. } => format!("takes {}", id),
-        Kind::Return { id, outcome: how, node } => {
+        Kind::FaultStart { fault, name, detail } => active_fault(*fault, name, detail),
+        Kind::FaultEnd { fault, name } => format!("fault f{fault} ({name}) ends"),
+        Kind::Invoke { id, op } => format!("invokes op {id}: {}", operation(op)),
+        Kind::Attempt { id, to, attempt: 1 } => format!("sends op {id} to n{to}"),
+        Kind::Attempt { id, to, attempt } => format!("sends op {id} to n{to} (attempt {attempt})"),
+        Kind::Request { id, .. } => format!("receives op {id}"),
+        Kind::Return { id, outcome: result, node } => {
             let from = if *node == 0 { String::new() } else { format!(" from n{node}") };
-            format!("{id} {}{from}", outcome(how))
+            format!("op {id} returns {}{from}", outcome(result))
         }
-        Kind::AdminInvoke { id, admin: change } => format!("{id} {}", admin(change)),
-        Kind::AdminDone { id } => format!("{id} done"),
-        Kind::AdminFailed { id, error } => format!("{id} not done: {error}"),
-        Kind::Phase { name } => format!("phase {}", name.name()),
-        Kind::Autopsy { found, .. } => autopsy(found),
+        Kind::AdminInvoke { id, admin: request } => format!("admin op {id}: {}", admin(request)),
+        Kind::AdminDone { id } => format!("admin op {id} succeeds"),
+        Kind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
+        Kind::Phase { name } => format!("phase {} begins", name.name()),
+        Kind::Autopsy { found, .. } => disk_contents(found),
         Kind::Violation { found } => format!("{}: {}", found.signature(), found.message),
     }
 }
 
-fn by(before: &str, fault: FaultId) -> String {
-    if fault == 0 { String::new() } else { format!("{before}f{fault}") }
+/// Formats a number with its noun, as in `1 entry` or `3 entries`.
+fn quantity(number: u64, singular: &str, plural: &str) -> String {
+    format!("{number} {}", if number == 1 { singular } else { plural })
+}
+
+/// Formats a fault as `fault f1 (partition): {n1 n2}|{n3}`.
+pub(crate) fn active_fault(id: FaultId, name: &str, detail: &FaultDetail) -> String {
+    let detail = detail.to_string();
+    let separator = if detail.is_empty() { "" } else { ": " };
+    format!("fault f{id} ({name}){separator}{detail}")
+}
+
+fn fault_suffix(fault: FaultId) -> String {
+    if fault == 0 { String::new() } else { format!(" (fault f{fault})") }
+}
+
+fn size_suffix(bytes: u64) -> String {
+    if bytes == 0 { String::new() } else { format!(" ({})", quantity(bytes, "byte", "bytes")) }
+}
+
+fn drop_reason(reason: DropReason) -> &'static str {
+    match reason {
+        DropReason::Loss => "packet loss",
+        DropReason::Partition => "partition",
+        DropReason::Down => "receiver down",
+        DropReason::Queue => "mailbox full",
+        DropReason::Corrupt => "bad checksum",
+        DropReason::Size => "too large",
+    }
 }
 
 fn crash(
@@ -115,94 +151,105 @@ fn crash(
     lost_bytes: u64,
     torn_writes: u32,
 ) -> String {
-    let mut text = format!("crashes: {}", how.name());
-    text += &by(" ", fault);
+    let how = match how {
+        CrashKind::Power => "power failure",
+        CrashKind::Kill => "killed",
+    };
+    let mut text = format!("crashes: {how}{}", fault_suffix(fault));
     if let Some(effect) = during {
-        text += &format!(", during {}", effect.name());
+        text += &format!(" during {}", effect.name());
     }
     if lost_bytes > 0 {
-        text += &format!(", {lost_bytes} bytes lost");
+        text += &format!(", {} lost", quantity(lost_bytes, "byte", "bytes"));
     }
     if torn_writes > 0 {
-        text += &format!(", {torn_writes} torn");
+        text += &format!(", {} torn", quantity(torn_writes.into(), "write", "writes"));
     }
     text
 }
 
-fn note(note: &Note) -> String {
-    match note {
-        Note::Recovered { term, vote, commit, first_index, snapshot_index, .. } => {
-            let vote = node_or_none(*vote);
-            format!(
-                "recovered term {term} vote {vote} commit {commit} log from {first_index} \
-                 snapshot {snapshot_index}"
-            )
-        }
-        Note::TailCut { bytes } => format!("cut a torn tail of {bytes} bytes"),
-        Note::Role { role: Role::Leader, term, .. } => format!("leader of term {term}"),
-        Note::Role { role, term, leader: 0 } => format!("{} in term {term}", role.name()),
+fn raft_event(event: &Note) -> String {
+    match *event {
+        Note::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
+            "recovers term {term}, {}, commit {commit}, {}, log from index {first_index}",
+            vote_text(vote),
+            snapshot_text(snapshot_index),
+        ),
+        Note::TailCut { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
+        // Fault triggers match on role names, so each of these mentions exactly one role.
+        Note::Role { role: Role::Leader, term, .. } => format!("is leader in term {term}"),
+        Note::Role { role, term, leader: 0 } => format!("is {} in term {term}", role.name()),
         Note::Role { role, term, leader } => {
-            format!("{} of n{leader} in term {term}", role.name())
+            format!("is {} of n{leader} in term {term}", role.name())
         }
         Note::Vote { term, candidate } => format!("votes for n{candidate} in term {term}"),
         Note::Append { index, term, kind, .. } => {
-            format!("appends {index}@{term} {}", kind.name())
+            format!("appends entry {index} (term {term}, {})", kind.name())
         }
-        Note::Truncate { from } => format!("truncates from {from}"),
-        Note::Persisted { term, vote, commit, last_index } => {
-            let vote = node_or_none(*vote);
-            format!("durable: term {term} vote {vote} commit {commit} log to {last_index}")
-        }
-        Note::Commit { index } => format!("commits to {index}"),
-        Note::Apply { index, term, .. } => format!("applies {index}@{term}"),
+        Note::Truncate { from } => format!("truncates its log from index {from}"),
+        Note::Persisted { term, vote, commit, last_index } => format!(
+            "persists term {term}, {}, commit {commit}, log up to index {last_index}",
+            vote_text(vote),
+        ),
+        Note::Commit { index } => format!("commits up to index {index}"),
+        Note::Apply { index, term, .. } => format!("applies entry {index} (term {term})"),
         Note::Conf { index, voters, outgoing, learners } => {
-            let mut text = format!("configuration {voters}");
+            let mut text = format!("uses the configuration at index {index}: voters {voters}");
             if !outgoing.is_empty() {
-                text += &format!(" from {outgoing}");
+                text += &format!(", outgoing {outgoing}");
             }
             if !learners.is_empty() {
-                text += &format!(" learners {learners}");
+                text += &format!(", learners {learners}");
             }
-            text + &format!(" at {index}")
+            text
         }
-        Note::SnapshotTaken { index, term, .. } => format!("snapshot taken at {index}@{term}"),
-        Note::SnapshotSent { to, index } => format!("snapshot of {index} for n{to}"),
+        Note::SnapshotTaken { index, term, .. } => {
+            format!("takes a snapshot at index {index} (term {term})")
+        }
+        Note::SnapshotSent { to, index } => format!("sends n{to} a snapshot at index {index}"),
         Note::SnapshotInstalled { index, term, .. } => {
-            format!("snapshot installed at {index}@{term}")
+            format!("installs a snapshot at index {index} (term {term})")
         }
-        Note::Compact { first_index } => format!("log now from {first_index}"),
+        Note::Compact { first_index } => format!("compacts its log before index {first_index}"),
         Note::Read { request, path, index } => {
-            format!("{} read for {} at {index}", path.name(), OpId::of(*request))
+            format!("serves op {} at index {index} ({} read)", OpId::of(request), path.name())
         }
-        Note::Proposed { request, forwarded: false } => format!("proposes {}", OpId::of(*request)),
-        Note::Proposed { request, forwarded: true } => format!("forwards {}", OpId::of(*request)),
-        Note::Transfer { to } => format!("transfers leadership to n{to}"),
-        Note::TransferEnded { to, moved: true } => format!("leadership is with n{to}"),
-        Note::TransferEnded { to, moved: false } => format!("transfer to n{to} failed"),
-        Note::LeaseRefused { request } => format!("no lease for {}", OpId::of(*request)),
+        Note::Proposed { request, forwarded } => {
+            format!("{} op {}", if forwarded { "forwards" } else { "proposes" }, OpId::of(request))
+        }
+        Note::Transfer { to } => format!("starts a leadership transfer to n{to}"),
+        Note::TransferEnded { to, moved } => {
+            format!("leadership transfer to n{to} {}", if moved { "succeeds" } else { "fails" })
+        }
+        Note::LeaseRefused { request } => format!("has no lease for op {}", OpId::of(request)),
     }
 }
 
-fn node_or_none(node: NodeId) -> String {
-    if node == 0 { "none".into() } else { format!("n{node}") }
+fn vote_text(candidate: NodeId) -> String {
+    if candidate == 0 { "no vote".into() } else { format!("vote for n{candidate}") }
 }
 
-fn summary(s: &Summary) -> String {
-    let mut text = format!("{} term {}", s.kind.name(), s.term);
-    if s.index > 0 || s.log_term > 0 {
-        text += &format!(" at {}", s.index);
-        if s.log_term > 0 {
-            text += &format!("@{}", s.log_term);
-        }
+fn snapshot_text(index: u64) -> String {
+    if index == 0 { "no snapshot".into() } else { format!("snapshot at index {index}") }
+}
+
+fn message_fields(summary: &Summary) -> String {
+    let Summary { term, index, log_term, entries, commit, reject, .. } = *summary;
+    let mut text = format!("term {term}");
+    if index > 0 || log_term > 0 {
+        text += &format!(", index {index}");
     }
-    if s.entries > 0 {
-        text += &format!(" +{}", s.entries);
+    if log_term > 0 {
+        text += &format!(" (term {log_term})");
     }
-    if s.commit > 0 {
-        text += &format!(" commit {}", s.commit);
+    if entries > 0 {
+        text += &format!(", {}", quantity(entries.into(), "entry", "entries"));
     }
-    if s.reject {
-        text += " reject";
+    if commit > 0 {
+        text += &format!(", commit {commit}");
+    }
+    if reject {
+        text += ", rejected";
     }
     text
 }
@@ -237,28 +284,48 @@ fn admin(admin: &Admin) -> String {
     match admin {
         Admin::Transfer { to } => format!("transfer leadership to n{to}"),
         Admin::Reconfigure { changes, transition } => {
-            let mut text = String::from("reconfigure");
-            for change in changes {
-                text += &format!(" {} n{}", action_name(*change), change.node());
-            }
-            if *transition == squall_system::Transition::Joint {
-                text += " jointly";
-            }
-            text
+            let describe =
+                |&change: &ConfChange| format!("{} n{}", action_name(change), change.node());
+            let changes: Vec<String> = changes.iter().map(describe).collect();
+            let joint = if *transition == Transition::Joint { " (joint consensus)" } else { "" };
+            format!("reconfigure {}{joint}", changes.join(", "))
         }
     }
 }
 
-fn autopsy(found: &Autopsy) -> String {
-    if let Some(refused) = &found.refused {
-        return format!("does not start: {refused}");
+fn disk_contents(disk: &Autopsy) -> String {
+    if let Some(error) = &disk.refused {
+        return format!("cannot recover from its disk: {error}");
     }
-    let Autopsy { term, commit, snapshot_index, first_index, .. } = found;
-    let count = found.entries.len();
+    let Autopsy { term, commit, first_index, .. } = disk;
     format!(
-        "disk holds term {term} commit {commit} snapshot {snapshot_index} and {count} entries \
-         from {first_index}"
+        "disk holds term {term}, commit {commit}, {}, {} from index {first_index}",
+        snapshot_text(disk.snapshot_index),
+        quantity(disk.entries.len() as u64, "entry", "entries"),
     )
+}
+
+/// Formats a duration in the largest unit that fits, truncated to three decimals.
+///
+/// # Examples
+///
+/// ```
+/// use squall_trace::text::duration;
+///
+/// assert_eq!(duration(1_090_240_998), "1.09s");
+/// assert_eq!(duration(50_000_000), "50ms");
+/// assert_eq!(duration(1_500), "1.5us");
+/// ```
+#[must_use]
+pub fn duration(nanos: Nanos) -> String {
+    let (unit, scale) = match nanos {
+        0 | SECOND.. => ("s", SECOND),
+        1_000_000.. => ("ms", 1_000_000),
+        1_000.. => ("us", 1_000),
+        _ => ("ns", 1),
+    };
+    let number = format!("{}.{:03}", nanos / scale, nanos % scale * 1_000 / scale);
+    format!("{}{unit}", number.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// Formats a time in seconds at full precision, without trailing zeros: `1.303029958s`, `0.5s`.
