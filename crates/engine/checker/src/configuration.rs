@@ -72,15 +72,23 @@ impl Configuration {
 
 impl Display for Configuration {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.voters)?;
+        write!(f, "voters: {}", node_list(self.voters))?;
         if !self.outgoing.is_empty() {
-            write!(f, " from {}", self.outgoing)?;
+            write!(f, "; outgoing voters: {}", node_list(self.outgoing))?;
         }
         if !self.learners.is_empty() {
-            write!(f, " with learners {}", self.learners)?;
+            write!(f, "; learners: {}", node_list(self.learners))?;
         }
         Ok(())
     }
+}
+
+/// Formats `nodes` as `n1, n2` for a violation message.
+pub(crate) fn node_list(nodes: NodeSet) -> String {
+    if nodes.is_empty() {
+        return "no node".to_owned();
+    }
+    nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>().join(", ")
 }
 
 /// Holds back reported configurations until they are committed.

@@ -25,7 +25,7 @@
 //! use squall_system::{NodeSet, RaftEvent, Role};
 //! use squall_trace::{Event, EventKind};
 //!
-//! let members = InitialMembers { voters: NodeSet::first(3), learners: NodeSet::EMPTY };
+//! let members = InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY };
 //! let mut checker = Checker::new(members);
 //! for (seq, node) in [(0, 1), (1, 2)] {
 //!     let note = RaftEvent::Role { role: Role::Leader, term: 5, leader: node };

@@ -217,8 +217,8 @@ impl<R: BufRead> Reader<R> {
         if hash != found.value() {
             let (number, hash, found) = (self.number, hash_text(hash), hash_text(found.value()));
             return Err(format!(
-                "hash mismatch between line {from} and line {number}: the trace records \
-                     {hash}, but its events hash to {found}"
+                "hash mismatch between line {from} and line {number}: the trace records {hash}, \
+                 but its events hash to {found}"
             ));
         }
         Ok(())
@@ -312,8 +312,8 @@ fn differs(text: &str, expected: &str, name: &str) -> Result<(), String> {
     }
     let same = text.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
     Err(format!(
-        "{name}: the line is corrupt at byte {}: it differs from the canonical encoding of \
-             trace version {TRACE_VERSION}",
+        "{name}: the line is corrupt at byte {}: it differs from the canonical encoding of trace \
+         version {TRACE_VERSION}",
         same + 1
     ))
 }

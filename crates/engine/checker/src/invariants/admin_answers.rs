@@ -120,8 +120,10 @@ impl AdminAnswers {
             Goal::Transfer { to, term, led: false } if self.tells_leader => {
                 let best = self.led[to];
                 if term.is_none_or(|term| best <= term) {
-                    let message =
-                        format!("a transfer to n{to} was answered as done: {}", led(to, best));
+                    let message = format!(
+                        "a leadership transfer to n{to} was reported as successful, but {}",
+                        led(to, best)
+                    );
                     let proof = [(to, open.seq), (0, seq)];
                     findings.report_of(id, Kind::NotMoved, &proof, message);
                 }
@@ -199,7 +201,8 @@ impl AdminAnswers {
         let best = self.led[to];
         if self.tells_leader && best <= term {
             let message = format!(
-                "n{}, the leader of term {term}, says that it handed over to n{to}: {}",
+                "n{} reported that its leadership transfer to n{to} in term {term} succeeded, \
+                 but {}",
                 event.node,
                 led(to, best)
             );
@@ -221,12 +224,14 @@ fn change_not_made(
     let asked = (0, open.seq);
     if let Some(joint) = joint {
         let message = format!(
-            "a change was answered as done: n{} was in a joint configuration, and no node had left it",
+            "a membership change was reported as successful while still in joint consensus: n{} \
+             had entered a joint configuration, and no node had left it",
             joint.0
         );
         findings.report_of(open.id, Kind::StillJoint, &[asked, joint, (0, seq)], message);
     } else {
-        let message = "a change was answered as done: no node was in such a configuration";
+        let message = "a membership change was reported as successful, but no node had adopted a \
+             configuration that includes it";
         findings.report_of(open.id, Kind::NotInForce, &[asked, (0, seq)], message.into());
     }
 }
@@ -234,9 +239,9 @@ fn change_not_made(
 /// Describes the last term in which `node` was leader, for a violation message.
 fn led(node: NodeId, term: u64) -> String {
     if term == 0 {
-        format!("n{node} never led")
+        format!("n{node} was never leader")
     } else {
-        format!("n{node} led term {term} and none after it")
+        format!("n{node} has not been leader since term {term}")
     }
 }
 

@@ -30,10 +30,16 @@ pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Fin
         report(
             Kind::Again,
             since.applied,
-            format!("n{node} applied index {index} when it had applied up to {last}"),
+            format!("n{node} applied index {index} again after it had applied up to index {last}"),
         );
     } else if index > last + 1 {
-        report(Kind::Gap, since.applied, format!("n{node} applied index {index} after {last}"));
+        report(
+            Kind::Gap,
+            since.applied,
+            format!(
+                "n{node} skipped entries: it applied index {index} directly after index {last}"
+            ),
+        );
     }
     // Skip this check for systems that don't report their commit index.
     if replica.tells_commit && index > replica.commit {
@@ -41,7 +47,7 @@ pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Fin
         report(
             Kind::Uncommitted,
             since.commit,
-            format!("n{node} applied index {index} and its commit index is {commit}"),
+            format!("n{node} applied index {index} while its commit index was only {commit}"),
         );
     }
 }

@@ -61,18 +61,19 @@ impl CommitMonotonic {
             Note::Commit { index } => {
                 if index < bound {
                     let message = format!(
-                        "n{} took its commit index from {bound} back to {index}",
+                        "n{} decreased its commit index from {bound} to {index}",
                         event.node
                     );
                     findings.report(Kind::WentBack, &proof, message);
                 }
                 *known = (index, event.seq);
-                beyond_log("called", index, &[(event.node, event.seq)], replica, findings);
+                beyond_log("reported", index, &[(event.node, event.seq)], replica, findings);
             }
             Note::SnapshotInstalled { index, .. } if index > bound => *known = (index, event.seq),
             Note::Truncate { from } if from <= bound => {
                 let message = format!(
-                    "n{} had committed up to {bound} and cut its log from {from} on",
+                    "n{} truncated its log from index {from} although it had committed up to \
+                     index {bound}",
                     event.node
                 );
                 findings.report(Kind::TruncatedCommitted, &proof, message);
@@ -94,7 +95,8 @@ fn beyond_log(
     let last = replica.log.last_index();
     if replica.tells_log && commit > last {
         let node = proof[0].0;
-        let message = format!("n{node} {how} {commit} committed and its log ends at {last}");
+        let message =
+            format!("n{node} {how} commit index {commit}, but its log ends at index {last}");
         let proof = [proof, &[(node, replica.log.seq_at(last))]].concat();
         findings.report(Kind::BeyondLog, &proof, message);
     }

@@ -13,6 +13,7 @@
 
 use squall_system::{NodeId, NodeSet, Note, Role};
 
+use crate::configuration::node_list;
 use crate::findings::{Findings, NodeNote};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -63,8 +64,8 @@ impl CommitQuorum {
                 Kind::EarlierTerm,
                 &[who.since.role, who.log.seq_at(index), event.seq].map(|seq| (event.node, seq)),
                 format!(
-                    "n{} leads term {} and calls {index} of term {term} committed, before any entry \
-                     of its own term is",
+                    "n{}, the leader of term {}, committed index {index} from term {term} \
+                     without committing an entry from its own term",
                     event.node, who.term
                 ),
             );
@@ -86,8 +87,10 @@ impl CommitQuorum {
                 Kind::NotDurable,
                 &proof,
                 format!(
-                    "n{} calls {index} committed, which is durable on {holders} in {configuration}",
-                    event.node
+                    "n{} committed index {index} without a quorum: the entry is durable on {} \
+                     ({configuration})",
+                    event.node,
+                    node_list(holders)
                 ),
             );
         }

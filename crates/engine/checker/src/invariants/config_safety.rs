@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use squall_system::{EntryKind, NodeId, NodeSet, Note, Role};
 
-use crate::configuration::Configuration;
+use crate::configuration::{Configuration, node_list};
 use crate::findings::{Findings, NodeNote};
 use crate::replica::Replica;
 
@@ -93,9 +93,11 @@ impl ConfigSafety {
             if *old == new {
                 first.get_or_insert(new_event);
             } else {
-                let place = first.map_or("at first".to_owned(), |(node, _)| format!("on n{node}"));
-                let message =
-                    format!("index {} made {old} {place} and {new} on n{}", new.index, event.node);
+                let place = first.map_or("initially".to_owned(), |(node, _)| format!("on n{node}"));
+                let message = format!(
+                    "the configuration at index {} is ({old}) {place}, but ({new}) on n{}",
+                    new.index, event.node
+                );
                 let proof: Vec<_> = first.iter().copied().chain([new_event]).collect();
                 findings.report(Kind::Diverged, &proof, message);
             }
@@ -107,8 +109,9 @@ impl ConfigSafety {
         let wrong = if new.index < old.index { Some(Kind::OutOfOrder) } else { misstep(old, &new) };
         if let Some(kind) = wrong {
             let message = format!(
-                "n{} went to {} at {}, and the one before is {} at {}",
-                event.node, new, new.index, old, old.index
+                "n{} adopted the configuration at index {} ({new}), which cannot safely follow \
+                 the one at index {} ({old})",
+                event.node, new.index, old.index
             );
             let proof: Vec<_> = first.iter().copied().chain([new_event]).collect();
             findings.report(kind, &proof, message);
@@ -124,8 +127,10 @@ impl ConfigSafety {
         // Skip this check for systems that don't report votes.
         if !self.votes.is_empty() && !configuration.has_quorum(votes) {
             let message = format!(
-                "n{} leads term {term} by the votes of {votes} in {configuration}",
-                event.node
+                "n{} became leader in term {term} without a quorum: it had votes from {} \
+                 ({configuration})",
+                event.node,
+                node_list(votes)
             );
             let own = [replica.since.configuration, event.seq].map(|seq| (event.node, seq));
             findings.report(Kind::ElectedWithoutQuorum, &[given, &own].concat(), message);
@@ -143,7 +148,8 @@ fn one_at_a_time(
     let first = replica.log.first_change_after(replica.commit).filter(|_| leads);
     let Some((other, seq)) = first.filter(|(other, _)| *other < index) else { return };
     let message = format!(
-        "n{} appended a change at {index} while the one at {other} was not committed",
+        "n{} appended a membership change at index {index} while the change at index {other} was \
+         still uncommitted",
         event.node
     );
     let proof = [replica.since.role, seq, event.seq].map(|seq| (event.node, seq));

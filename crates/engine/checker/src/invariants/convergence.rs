@@ -36,7 +36,10 @@ pub(crate) fn compare(
             findings.report(
                 Kind::Diverged,
                 &[(node, since(node)), (other, since(other)), (0, seq)],
-                format!("n{node} and n{other} applied up to {index} and hold different states"),
+                format!(
+                    "n{node} and n{other} have different states although both have applied up to \
+                     index {index}"
+                ),
             );
         }
     }

@@ -16,7 +16,7 @@ use squall_system::{NodeId, NodeSet, Output};
 use squall_trace::Autopsy;
 
 use crate::committed::{Committed, CommittedEntry};
-use crate::configuration::Configuration;
+use crate::configuration::{Configuration, node_list};
 use crate::findings::Findings;
 use crate::states::States;
 
@@ -174,14 +174,20 @@ impl Durability {
             return None;
         }
         let refused: NodeSet = voters.iter().filter(|&node| self.refuses(node)).collect();
-        let place = format!("index {index} of term {}", entry.term);
+        let place = format!("index {index} (term {})", entry.term);
         if configuration.keeps(holders.union(refused)) {
             let message = format!(
-                "{place}, held by {holders} of {voters}, while {refused} refuse to read their disks"
+                "{place}, but at the end it can be recovered on {}; recovery fails on {} \
+                 ({configuration})",
+                node_list(holders),
+                node_list(refused)
             );
             return Some((Kind::Unreadable, message));
         }
-        Some((Kind::AckedWriteLost, format!("{place}, held at the end by {holders} of {voters}")))
+        let holders = node_list(holders);
+        let message =
+            format!("{place}, but at the end it is durable on {holders} ({configuration})");
+        Some((Kind::AckedWriteLost, message))
     }
 
     fn refuses(&self, node: NodeId) -> bool {
@@ -209,10 +215,10 @@ impl Durability {
         let first = operations[0];
         let more = match operations.len() {
             1 => String::new(),
-            many => format!(" (and {} more writes like it)", many - 1),
+            many => format!("; other writes affected: {}", many - 1),
         };
         let name = first.op.name();
-        let message = format!("{}'s {name} was acknowledged at {message}{more}", first.id);
+        let message = format!("op {} ({name}) was acknowledged at {message}{more}", first.id);
         let disks: Vec<_> = self.disks.iter().map(|(node, (seq, _))| (*node, *seq)).collect();
         let found = Violation::new(kind, message).with_operations(&[first]).with_events(&disks);
         let ops = operations.iter().take(OPS_MAX).map(|operation| operation.id);
@@ -230,7 +236,7 @@ fn is_in_snapshot(found: &Autopsy, index: u64, states: &States) -> bool {
 }
 
 fn never_committed(index: u64) -> String {
-    format!("index {index}, which no node called committed")
+    format!("index {index}, but no node had committed that index")
 }
 
 /// Returns the log index at which a write was acknowledged, or `None` for reads, unsuccessful

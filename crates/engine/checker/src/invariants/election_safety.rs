@@ -82,7 +82,7 @@ impl ElectionSafety {
         let Some((first, seq)) = self.leaders.insert(term, (event.node, event.seq)) else { return };
         let proof = [(first, seq), (event.node, event.seq)];
         if first == event.node {
-            let message = format!("n{first} became leader in term {term} twice");
+            let message = format!("n{first} became leader twice in term {term}");
             findings.report(Kind::LedTwice, &proof, message);
         } else {
             let message = format!("n{first} and n{} both became leader in term {term}", event.node);

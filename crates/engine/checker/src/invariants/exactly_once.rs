@@ -90,12 +90,17 @@ impl<'a> Writers<'a> {
         let mut once = BTreeSet::new();
         for write in seen {
             if !once.insert(write.id) {
-                findings.add(violation(Kind::AppendedTwice, write, read, "is in it twice"));
+                findings.add(violation(
+                    Kind::AppendedTwice,
+                    write,
+                    read,
+                    "appears in the value twice",
+                ));
             }
             if let Outcome::Ok { index: later, .. } = write.outcome
                 && later > index
             {
-                let what = format!("says that it took effect at {later}");
+                let what = format!("was acknowledged at the later index {later}");
                 findings.add(violation(Kind::SeenBefore, write, read, &what));
             }
         }
@@ -140,9 +145,9 @@ fn violation(kind: Kind, write: &Operation, read: &Operation, what: &str) -> Vio
         _ => 0,
     };
     let message = format!(
-        "{}'s read of {} at index {index} saw {}'s {}, which {what}",
-        read.id,
+        "the read of {} at index {index} (op {}) saw op {} ({}), which {what}",
         shown(write.op.key()),
+        read.id,
         write.id,
         write.op.name()
     );

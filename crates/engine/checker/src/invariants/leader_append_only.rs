@@ -21,7 +21,7 @@ pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Fin
             Kind::Truncated,
             &[replica.since.role, replica.log.seq_at(from), event.seq].map(|seq| (event.node, seq)),
             format!(
-                "n{} led term {} and cut its own log from index {from} to {}",
+                "n{}, the leader of term {}, truncated entries {from} to {} from its own log",
                 event.node,
                 replica.term,
                 replica.log.last_index()

@@ -119,14 +119,15 @@ fn missing(
     findings: &mut Findings,
 ) {
     let instead = match held {
-        Some(other) => format!("holds one of term {other} there"),
-        None => format!("its log ends at {}", election.last_index),
+        Some(other) => format!("its entry at that index is from term {other}"),
+        None => format!("its log ends at index {}", election.last_index),
     };
     findings.report(
         Kind::MissingCommitted,
         &[(entry.node, entry.seq), (leader, election.last_seq), (leader, election.seq)],
         format!(
-            "n{leader} leads term {term} without the committed entry {} of term {}: {instead}",
+            "n{leader} became leader in term {term} without the committed entry {} (term {}): \
+             {instead}",
             entry.index, entry.term
         ),
     );

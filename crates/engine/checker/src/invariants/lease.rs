@@ -34,8 +34,8 @@ pub(crate) fn observe(
             Kind::Deposed,
             &[(led.node, led.seq), (event.node, request.seq), (event.node, event.seq)],
             format!(
-                "n{} answered a read by its lease of term {}, and n{} had led term {} before it \
-                 was asked",
+                "n{} served a lease read in term {}, but n{} had become leader in term {} before \
+                 the request arrived",
                 event.node, replica.term, led.node, led.value
             ),
         );

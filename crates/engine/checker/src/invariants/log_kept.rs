@@ -60,7 +60,8 @@ impl LogKept {
                 Kind::Forgotten,
                 &[seq, replica.log.seq_at(held), event.seq].map(|seq| (event.node, seq)),
                 format!(
-                    "n{} had made its log durable up to {kept} and recovered one up to {held}",
+                    "n{} had persisted its log up to index {kept}, but recovered it only up to \
+                     index {held}",
                     event.node
                 ),
             );
@@ -90,10 +91,9 @@ impl LogKept {
                 Kind::Changed,
                 &[old.seq_at(index), seq, event.seq].map(|seq| (event.node, seq)),
                 format!(
-                    "n{} had made an entry of term {old_term} durable at index {index} and \
-                     recovered {} of term {term} there",
-                    event.node,
-                    if old_term == term { "another one" } else { "one" }
+                    "n{} had persisted entry {index} (term {old_term}), but recovered a \
+                     different entry (term {term}) at that index",
+                    event.node
                 ),
             );
         }

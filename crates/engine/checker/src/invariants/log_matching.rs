@@ -107,7 +107,7 @@ impl LogMatching {
         let log = &replica.log;
         if index > log.last_index() + 1 {
             let message = format!(
-                "n{} appended index {index} after a log that ends at {}",
+                "n{} appended index {index} to a log that ends at index {}, leaving a gap",
                 event.node,
                 log.last_index()
             );
@@ -118,7 +118,7 @@ impl LogMatching {
         let previous_term = log.term_at(index - 1);
         if previous_term.is_some_and(|previous| previous > term) {
             let message = format!(
-                "n{} appended index {index} of term {term} after one of a later term",
+                "n{} appended entry {index} (term {term}) after an entry from a later term",
                 event.node
             );
             let proof = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
@@ -157,12 +157,13 @@ impl LogMatching {
                 let fronts = fronts.filter(|front| terms.contains(&Some(front.term)));
                 proof.extend(fronts.map(|front| (front.node, front.seq)));
             }
-            let what = if front_differs { "another log in front" } else { "another content" };
+            let what =
+                if front_differs { "the preceding entries differ" } else { "its contents differ" };
             findings.report(
                 Kind::Diverged,
                 &proof,
                 format!(
-                    "n{} and n{} both hold an entry at index {index} of term {}, with {what}",
+                    "n{} and n{} both have entry {index} (term {}), but {what}",
                     old.node, new.node, new.term
                 ),
             );

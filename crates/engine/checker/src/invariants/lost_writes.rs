@@ -49,18 +49,18 @@ fn lost(operations: &OfKey<'_>) -> Option<Violation> {
         None => {
             let mut others = others;
             let removed = others.any(|o| o.op.change() == Change::Set(None) && !is_earlier(o));
-            (!removed).then(|| ("nothing".to_owned(), None))
+            (!removed).then(|| ("no value".to_owned(), None))
         }
         Some(value) => {
             let writers: Vec<_> = others.filter(|o| may_make(&o.op, value)).collect();
             let made_here = written(&write.op) == Some(value);
             let one = writers.len() == 1 && is_earlier(writers[0]) && !made_here;
-            let held = || format!("{}, written before it", shown(value));
+            let held = || format!("the older value {}", shown(value));
             one.then(|| (held(), Some(*writers[0])))
         }
     }?;
     let message = format!(
-        "{id}'s {} of {key} was acknowledged, but at the end {key} holds {held}",
+        "the {} of {key} (op {id}) was acknowledged, but the final read of {key} returned {held}",
         write.op.name(),
         id = write.id,
         key = shown(write.op.key()),
@@ -148,7 +148,7 @@ mod tests {
         let found =
             judge(vec![put(1, "a", (0, 1)), put(2, "b", (2, 3)), read(3, Some("a"), (4, 5))]);
         assert_eq!(found[0].signature(), "durability/acked-write-lost");
-        assert!(found[0].message.contains("c1.2's put of x"), "{}", found[0].message);
+        assert!(found[0].message.contains("the put of x (op c1.2)"), "{}", found[0].message);
         let found = judge(vec![put(1, "a", (0, 1)), read(2, None, (4, 5))]);
         assert_eq!(found.len(), 1);
     }

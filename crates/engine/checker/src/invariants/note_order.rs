@@ -44,6 +44,9 @@ pub const NOTE_ORDER: &[(&str, &str)] = &[
     ("SnapshotTaken", "Compact"),
 ];
 
+/// Stands for the second event of a pair when `Recovered` is missing or late.
+const ANY_OTHER: &str = "";
+
 /// Returns the pair in [`RAFT_EVENT_ORDER`] that is violated if `late` is reported after `early`.
 fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
     use Note::{
@@ -121,7 +124,7 @@ impl NoteOrder {
                 self.report(
                     event,
                     replica.log.seq_at(u64::MAX),
-                    ("Recovered", "the others"),
+                    ("Recovered", ANY_OTHER),
                     findings,
                 );
             }
@@ -136,7 +139,7 @@ impl NoteOrder {
                 }
             }
             note if !replica.recovered && replica.has_past && is_of_log(note) => {
-                self.report(event, event.seq, ("Recovered", "the others"), findings);
+                self.report(event, event.seq, ("Recovered", ANY_OTHER), findings);
             }
             _ => {}
         }
@@ -192,9 +195,10 @@ impl NoteOrder {
             return;
         }
         self.disordered.insert(node);
+        let then = if then == ANY_OTHER { "its other events".into() } else { format!("`{then}`") };
         let message = format!(
-            "`{first}` must stand before `{then}` in the notes of a turn, and n{node} reported it after \
-             that or not at all; its adapter is wrong, and nothing is known of its Raft"
+            "n{node} did not report `{first}` before {then}; this is a bug in the adapter, so \
+             the node's events say nothing about its Raft implementation"
         );
         findings.report(Kind::NoteOrder, &[(node, early), (node, event.seq)], message);
     }

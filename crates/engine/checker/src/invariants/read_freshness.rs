@@ -34,8 +34,8 @@ pub(crate) fn observe(event: NodeNote<'_>, request: RequestAtNode, findings: &mu
             Kind::Stale,
             &[(committed.node, committed.seq), (event.node, request.seq), (event.node, event.seq)],
             format!(
-                "n{} answered a read ({}) from the state at {index}, and n{} had called {} \
-                 committed before it was asked",
+                "n{} served a stale {} read from its state at index {index}: n{} had committed \
+                 index {} before the request arrived",
                 event.node,
                 path.name(),
                 committed.node,

@@ -12,6 +12,7 @@
 use squall_system::{NodeSet, Note, ReadPath, Role};
 use squall_trace::MessageId;
 
+use crate::configuration::node_list;
 use crate::findings::{Findings, NodeNote};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -74,9 +75,10 @@ impl ReadQuorum {
                 Kind::Unconfirmed,
                 &[since, request.seq, event.seq].map(|seq| (event.node, seq)),
                 format!(
-                    "n{} answered a read by a read index, which at most {confirmed} can have confirmed \
-                     in {configuration}",
-                    event.node
+                    "n{} served a ReadIndex read without a quorum: at most {} can have confirmed \
+                     its leadership ({configuration})",
+                    event.node,
+                    node_list(confirmed)
                 ),
             );
         }

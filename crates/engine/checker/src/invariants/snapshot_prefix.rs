@@ -26,9 +26,9 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
     let Mismatch { index, old, new } = mismatch;
     let holder = if new.is_snapshot { new } else { old };
     let other = if new.is_snapshot { old } else { new };
-    let whose = if other.is_snapshot { "another snapshot's" } else { "what was applied" };
+    let whose = if other.is_snapshot { "the snapshot" } else { "the applied state" };
     let message = format!(
-        "a snapshot of n{} up to index {index} is not {whose} there on n{}",
+        "the snapshot at index {index} on n{} differs from {whose} at that index on n{}",
         holder.node, other.node
     );
     findings.report(Kind::Differs, &mismatch.proof(), message);
@@ -40,14 +40,17 @@ pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Fin
         Note::SnapshotTaken { index, .. } if index > replica.applied => {
             let applied = replica.applied;
             let node = event.node;
-            let message =
-                format!("n{node} took a snapshot of index {index} and had applied {applied}");
+            let message = format!(
+                "n{node} took a snapshot at index {index} although it had only applied up to \
+                 index {applied}"
+            );
             (Kind::Ahead, replica.since.applied, message)
         }
         Note::Compact { first_index } if first_index > replica.snapshot + 1 => {
             let (node, held) = (event.node, replica.snapshot);
             let message = format!(
-                "n{node} dropped its log up to {first_index} and its snapshot ends at {held}"
+                "n{node} compacted its log before index {first_index}, but its snapshot only \
+                 covers up to index {held}"
             );
             (Kind::CompactedBeyond, replica.since.snapshot, message)
         }

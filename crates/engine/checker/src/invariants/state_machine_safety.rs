@@ -19,15 +19,15 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
     let Mismatch { index, old, new } = mismatch;
     let what = if mismatch.terms_differ() {
         format!(
-            "n{} an entry of term {}, n{} one of term {}",
+            "n{} applied an entry from term {}, and n{} an entry from term {}",
             old.node, old.term, new.node, new.term
         )
     } else {
-        format!("the states of n{} and n{} differ after it", old.node, new.node)
+        format!("n{} and n{} have different states after applying it", old.node, new.node)
     };
     findings.report(
         Kind::ApplyMismatch,
         &mismatch.proof(),
-        format!("index {index} was applied in two ways: {what}"),
+        format!("nodes diverged at index {index}: {what}"),
     );
 }

@@ -40,7 +40,7 @@ impl TermMonotonic {
         let (term, bound, how) = match *event.note {
             Note::Recovered { term, .. } => (term, self.durable[place], "recovered"),
             Note::Role { term, .. } | Note::Vote { term, .. } => {
-                (term, self.current[place], "went on with")
+                (term, self.current[place], "moved to")
             }
             Note::Persisted { term, .. } => {
                 if term >= self.durable[place].0 {
@@ -54,7 +54,10 @@ impl TermMonotonic {
             findings.report(
                 Kind::WentBack,
                 &[(event.node, bound.1), (event.node, event.seq)],
-                format!("n{} was in term {} and {how} term {term}", event.node, bound.0),
+                format!(
+                    "n{} was in term {}, but then {how} the lower term {term}",
+                    event.node, bound.0
+                ),
             );
         }
         self.current[place] = (term, event.seq);

@@ -83,7 +83,7 @@ impl VoteKept {
                     Kind::Changed,
                     &[(node, old.seq), (node, new.seq)],
                     format!(
-                        "n{node} voted for n{} and for n{} in term {}",
+                        "n{node} voted for both n{} and n{} in term {}",
                         old.candidate, new.candidate, new.term
                     ),
                 );
@@ -100,7 +100,8 @@ impl VoteKept {
                 Kind::Forgotten,
                 &[(event.node, old.seq), (event.node, event.seq)],
                 format!(
-                    "n{} had voted for n{} in term {} and recovered term {term} with {}",
+                    "n{} voted for n{} in term {}, but after a restart it recovered term {term} \
+                     with {}",
                     event.node,
                     old.candidate,
                     old.term,
