@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use squall_system::{NodeId, Note};
 
-use crate::by_index::ByIndex;
-use crate::findings::NodeNote;
+use crate::findings::NodeEvent;
+use crate::index_table::IndexTable;
 use crate::replica::LogEntry;
 use crate::replica::Replica;
 
@@ -27,7 +27,7 @@ pub(crate) struct CommittedEntry {
 #[derive(Debug, Default)]
 pub(crate) struct Committed {
     /// The entry at each index, or `None` if the reporting node didn't have it in its log.
-    pub(crate) entries: ByIndex<Option<CommittedEntry>>,
+    pub(crate) entries: IndexTable<Option<CommittedEntry>>,
     /// Maps a term to the highest entry that was known to be committed in that term. Indexes
     /// increase strictly with the term; terms that add no information are omitted.
     highest: BTreeMap<u64, CommittedEntry>,
@@ -55,7 +55,7 @@ impl Committed {
     /// equal or higher commit was reported in the node's term or an earlier one.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
     ) -> Option<CommittedEntry> {
         let Note::Commit { index } = *event.note else { return None };

@@ -5,7 +5,7 @@ use std::fmt::{Display, Formatter};
 
 use squall_system::{NodeId, NodeSet, Note};
 
-use crate::findings::NodeNote;
+use crate::findings::NodeEvent;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -38,7 +38,7 @@ impl From<Founding> for Configuration {
 
 impl Configuration {
     /// Adopts the configuration that `event` reports if it has a higher index than this one.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
         let Note::Conf { index, voters, outgoing, learners } = *event.note else { return };
         if index > self.index {
             *self = Configuration { index, voters, outgoing, learners };
@@ -56,7 +56,7 @@ impl Configuration {
     /// In the initial configuration, that requires a majority. After a membership change, it is
     /// enough that the other voters can't form a majority, because the entry may have been
     /// committed by an earlier, smaller configuration.
-    pub(crate) fn keeps(&self, holders: NodeSet) -> bool {
+    pub(crate) fn is_durable_on(&self, holders: NodeSet) -> bool {
         [self.voters, self.outgoing].into_iter().all(|voters| {
             let others = voters.difference(holders);
             voters.has_majority_in(holders) || self.index > 0 && others.len() < voters.majority()
@@ -65,8 +65,8 @@ impl Configuration {
 
     /// Returns `true` if `nodes` includes a majority of the voters and, in a joint configuration, a
     /// majority of the outgoing voters.
-    pub(crate) fn has_quorum(&self, some: NodeSet) -> bool {
-        self.voters.has_majority_in(some) && self.outgoing.has_majority_in(some)
+    pub(crate) fn has_quorum(&self, nodes: NodeSet) -> bool {
+        self.voters.has_majority_in(nodes) && self.outgoing.has_majority_in(nodes)
     }
 }
 
@@ -98,9 +98,9 @@ pub(crate) fn node_list(nodes: NodeSet) -> String {
 /// overwrite it. Checks that compare configurations across nodes must therefore wait for the
 /// commit.
 #[derive(Debug, Default)]
-pub(crate) struct Proposed(PerNode<Vec<(u64, Note)>>);
+pub(crate) struct PendingConfigs(PerNode<Vec<(u64, Note)>>);
 
-impl Proposed {
+impl PendingConfigs {
     /// Forgets a restarting node's pending configurations. It will report them again.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.0[node].clear();
@@ -108,7 +108,7 @@ impl Proposed {
 
     /// Processes a Raft event, which `replica` must already reflect. Returns the configuration
     /// events that are now committed, with their sequence numbers.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>, replica: &Replica) -> Vec<(u64, Note)> {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, replica: &Replica) -> Vec<(u64, Note)> {
         let waiting = &mut self.0[event.node];
         match *event.note {
             Note::Conf { index, .. } => {

@@ -16,7 +16,7 @@ use crate::invariants::CHECKS;
 /// Something that must occur in a run for a check to be exercised. The discriminants are bit flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-pub(crate) enum Seen {
+pub(crate) enum Prerequisite {
     /// A node starts for the first time.
     Start = 1,
     /// A node restarts.
@@ -59,12 +59,12 @@ pub(crate) enum Seen {
     IndexRead = 1 << 19,
 }
 
-use Seen::{
+use Prerequisite::{
     AdminDone, Append, Apply, Change, Commit, Durable, End, IndexRead, Leader, LeaseRead, Members,
     Read, Restart, Retry, Snapshot, Start, Term, Vote, Write,
 };
 
-impl Seen {
+impl Prerequisite {
     /// Returns a noun phrase for this prerequisite, for use in `squall explain`.
     const fn about(self) -> &'static str {
         match self {
@@ -83,7 +83,7 @@ impl Seen {
             LeaseRead => "a lease read",
             Retry => "a client retry",
             Durable => "a report of persisted state",
-            Seen::Note => "a Raft event of any kind",
+            Prerequisite::Note => "a Raft event of any kind",
             Members => "a reported configuration",
             Write => "a successful write",
             AdminDone => "a successful membership change or leadership transfer",
@@ -104,8 +104,8 @@ pub fn needs(check: &str) -> Option<String> {
 
 /// Returns the prerequisites that a Raft event satisfies, as a bit mask.
 #[inline]
-fn shown_by(note: &Note) -> u32 {
-    let shown: &[Seen] = match note {
+fn satisfied_by(note: &Note) -> u32 {
+    let shown: &[Prerequisite] = match note {
         Note::Role { role: Role::Leader, .. } => &[Term, Leader],
         Note::Role { .. } => &[Term],
         Note::Vote { .. } => &[Term, Vote],
@@ -121,7 +121,7 @@ fn shown_by(note: &Note) -> u32 {
         Note::Read { .. } => &[Read],
         _ => &[],
     };
-    shown.iter().fold(Seen::Note as u32, |sum, seen| sum | *seen as u32)
+    shown.iter().fold(Prerequisite::Note as u32, |sum, seen| sum | *seen as u32)
 }
 
 /// Returns sample Raft events of every kind, chosen so that together they satisfy every
@@ -167,7 +167,7 @@ pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)>
     let mut kinds: Vec<(&'static str, u32)> = Vec::new();
     for note in samples() {
         // Ignore the prerequisite that every Raft event satisfies.
-        let shown = shown_by(&note) & !(Seen::Note as u32);
+        let shown = satisfied_by(&note) & !(Prerequisite::Note as u32);
         let name = Kind::Note { node: 1, note }.name();
         match kinds.last_mut().filter(|(last, _)| *last == name) {
             Some((_, of_kind)) => *of_kind |= shown,
@@ -175,7 +175,7 @@ pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)>
         }
     }
     kinds.into_iter().map(|(name, shown)| {
-        let is_fed = |needs: &&[Seen]| needs.iter().any(|need| shown & *need as u32 != 0);
+        let is_fed = |needs: &&[Prerequisite]| needs.iter().any(|need| shown & *need as u32 != 0);
         let fed = CHECKS.iter().filter(|(_, needs)| is_fed(needs)).map(|(check, _)| check.name);
         (name, fed.collect())
     })
@@ -225,10 +225,10 @@ impl Exercised {
 
     #[inline]
     fn note(&mut self, note: &Note) {
-        self.seen |= shown_by(note);
+        self.seen |= satisfied_by(note);
     }
 
-    fn saw(&mut self, what: Seen) {
+    fn saw(&mut self, what: Prerequisite) {
         self.seen |= what as u32;
     }
 
@@ -245,7 +245,7 @@ impl Exercised {
 
     /// Returns the name of every check and whether it was exercised.
     pub fn each(self) -> impl Iterator<Item = (&'static str, bool)> {
-        let has_seen = move |need: &Seen| self.seen & *need as u32 != 0;
+        let has_seen = move |need: &Prerequisite| self.seen & *need as u32 != 0;
         CHECKS.iter().map(move |(check, needs)| (check.name, needs.iter().all(has_seen)))
     }
 
@@ -264,7 +264,7 @@ impl Exercised {
             Leader,
             Term,
             Durable,
-            Seen::Note,
+            Prerequisite::Note,
             Members,
         ];
         self.seen & !idle.iter().fold(0, |sum, seen| sum | *seen as u32) == 0
@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_of_note_has_its_checks() {
+    fn every_raft_event_kind_lists_its_checks() {
         let fed: Vec<_> = fed_by_notes().collect();
         let kinds: Vec<_> = Kind::all().map(|(name, _)| name).collect();
         let notes = kinds.iter().filter(|name| name.starts_with("raft."));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_says_what_it_needs() {
+    fn prerequisites_are_described() {
         let of_log_kept = "an appended entry and a report of persisted state and a node restart";
         assert_eq!(needs("log-kept").as_deref(), Some(of_log_kept));
         assert_eq!(needs("taste"), None);
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_is_fed_by_all_that_it_needs() {
+    fn check_is_exercised_only_with_all_prerequisites() {
         let mut seen = Exercised::default();
         let start = || event(Kind::Start { node: 3, incarnation: 0 });
         seen.observe(&start());
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_happen_feeds_no_check() {
+    fn failed_operations_do_not_exercise_checks() {
         let id = OpId { client: 1, number: 1 };
         let write = |outcome| Operation {
             id,

@@ -12,7 +12,7 @@ use squall_trace::Event;
 
 /// A Raft event together with the node that reported it and its position in the run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct NodeNote<'a> {
+pub(crate) struct NodeEvent<'a> {
     /// The sequence number of the event.
     pub(crate) seq: u64,
     /// The virtual time, in nanoseconds.
@@ -23,14 +23,14 @@ pub(crate) struct NodeNote<'a> {
 
 /// The violations of a run, in order of discovery and deduplicated by signature.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct ViolationLog {
     found: Vec<Violation>,
     /// The number of leading violations whose time and log index have been filled in.
-    placed: usize,
+    annotated: usize,
     seen: BTreeSet<String>,
 }
 
-impl Findings {
+impl ViolationLog {
     /// Adds a violation, unless one with the same signature has already been added.
     ///
     /// # Panics
@@ -54,7 +54,7 @@ impl Findings {
     }
 
     /// Like [`report`](Self::report), but also records the operation that the violation concerns.
-    pub(crate) fn report_of(
+    pub(crate) fn report_for_op(
         &mut self,
         id: OpId,
         kind: impl ViolationKind,
@@ -68,32 +68,32 @@ impl Findings {
     /// Fills in the time and log index of `event` on all violations added since the previous call.
     #[inline]
     pub(crate) fn place(&mut self, event: &Event) {
-        if self.placed < self.found.len() {
-            self.place_new(event);
+        if self.annotated < self.found.len() {
+            self.annotate_new(event);
         }
     }
 
     #[cold]
-    fn place_new(&mut self, event: &Event) {
-        for violation in &mut self.found[self.placed..] {
+    fn annotate_new(&mut self, event: &Event) {
+        for violation in &mut self.found[self.annotated..] {
             violation.at = event.at;
             violation.indexes.extend(event.kind.about().index);
         }
-        self.placed = self.found.len();
+        self.annotated = self.found.len();
     }
 
     /// Removes the violations that match `predicate`, so that their signatures can be reported
     /// again.
-    pub(crate) fn withdraw(&mut self, is_meant: impl Fn(&Violation) -> bool) {
+    pub(crate) fn withdraw(&mut self, predicate: impl Fn(&Violation) -> bool) {
         let seen = &mut self.seen;
         self.found.retain(|violation| {
-            let goes = is_meant(violation);
-            if goes {
+            let matches = predicate(violation);
+            if matches {
                 seen.remove(&violation.signature());
             }
-            !goes
+            !matches
         });
-        self.placed = self.placed.min(self.found.len());
+        self.annotated = self.annotated.min(self.found.len());
     }
 
     /// Returns the violations in order of discovery.

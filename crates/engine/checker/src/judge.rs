@@ -20,11 +20,11 @@ use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
 use squall_system::{DiskFault, EntryMark, NodeId, Note, View};
 use squall_trace::{Event, Kind, Phase, Verdict};
 
-use crate::by_index::{Needed, Table};
 use crate::committed::Committed;
-use crate::configuration::Proposed;
+use crate::configuration::PendingConfigs;
 use crate::configuration::{Configuration, Founding};
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
+use crate::index_table::{Prunable, RetainedIndexes};
 use crate::invariants::admin_answers::AdminAnswers;
 use crate::invariants::commit_monotonic::CommitMonotonic;
 use crate::invariants::commit_quorum::CommitQuorum;
@@ -40,21 +40,21 @@ use crate::invariants::sut::Sut;
 use crate::invariants::term_monotonic::TermMonotonic;
 use crate::invariants::vote_kept::VoteKept;
 use crate::invariants::{
-    apply_order, convergence, exactly_once, leader_append_only, lease, lost_writes, read_freshness,
-    snapshot_prefix, state_machine_safety, sut, takes_durable_data,
+    apply_order, convergence, destroys_durable_data, exactly_once, leader_append_only, lease,
+    lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
 };
 use crate::per_node::PerNode;
 use crate::replica::LogEntry;
 use crate::replica::Replica;
 use crate::requests::Requests;
-use crate::states::States;
+use crate::states::StateDigests;
 
 /// The number of most recent operations that are never pruned. They are used to validate the point
 /// at which the history is split.
-const OPERATIONS_RECENT: usize = 1024;
+const RECENT_OPERATIONS: usize = 1024;
 
 /// The minimum number of indexes to retain on either side of each node's log.
-const INDEXES_MARGIN: u64 = 256;
+const INDEX_MARGIN: u64 = 256;
 
 /// Checks one run against all invariants.
 ///
@@ -62,15 +62,15 @@ const INDEXES_MARGIN: u64 = 256;
 /// get the verdict. See the [crate documentation](crate) for an example.
 #[derive(Debug, Default)]
 pub struct Judge {
-    findings: Findings,
+    findings: ViolationLog,
     replicas: PerNode<Replica>,
     configuration: Configuration,
-    proposed: Proposed,
+    pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_answers: AdminAnswers,
     committed: Committed,
     commit_quorum: CommitQuorum,
-    states: States,
+    states: StateDigests,
     requests: Requests,
     read_quorum: ReadQuorum,
     election_safety: ElectionSafety,
@@ -86,7 +86,7 @@ pub struct Judge {
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
     /// `None` until the first call to `prune`.
-    folded: Option<Folded>,
+    pruned: Option<PruneState>,
 }
 
 impl Judge {
@@ -108,7 +108,7 @@ impl Judge {
         let seq = event.seq;
         match &event.kind {
             Kind::Note { node, note } => {
-                self.note(NodeNote { seq, at: event.at, node: *node, note })
+                self.note(NodeEvent { seq, at: event.at, node: *node, note })
             }
             Kind::Send { message, summary } => {
                 self.vote_kept.send(message.from, seq, summary);
@@ -138,7 +138,7 @@ impl Judge {
                 if *what == DiskFault::KeptOut {
                     self.replicas[*node].stop();
                 }
-                if takes_durable_data(*what) {
+                if destroys_durable_data(*what) {
                     self.sut.damaged(*node);
                     self.log_kept.damaged(*node);
                 }
@@ -250,10 +250,10 @@ impl Judge {
         self.commit_monotonic.start(node);
         self.vote_kept.start(node);
         self.admin_answers.start(node);
-        self.proposed.start(node);
+        self.pending_configs.start(node);
     }
 
-    fn note(&mut self, event: NodeNote<'_>) {
+    fn note(&mut self, event: NodeEvent<'_>) {
         let known = self.findings.found().len();
         self.note_order.before(event, &self.replicas[event.node], &mut self.findings);
         self.before(event);
@@ -263,10 +263,10 @@ impl Judge {
     }
 
     /// Runs the checks that need the node's state before `event`.
-    fn before(&mut self, event: NodeNote<'_>) {
+    fn before(&mut self, event: NodeEvent<'_>) {
         let findings = &mut self.findings;
         let replica = &self.replicas[event.node];
-        if replica.has_recovered(event.note) {
+        if replica.ends_recovery(event.note) {
             self.log_kept.recovered(event, replica, findings);
             self.commit_monotonic.recovered(event, replica, findings);
         }
@@ -296,7 +296,7 @@ impl Judge {
     }
 
     /// Runs the checks that need the node's state after `event`.
-    fn after(&mut self, event: NodeNote<'_>) {
+    fn after(&mut self, event: NodeEvent<'_>) {
         let findings = &mut self.findings;
         let replica = &self.replicas[event.node];
         match event.note {
@@ -339,8 +339,8 @@ impl Judge {
         if !matches!(event.note, Note::Conf { .. }) {
             self.config_safety.observe(event, replica, &mut self.findings);
         }
-        for (seq, note) in self.proposed.observe(event, replica) {
-            let event = NodeNote { seq, note: &note, ..event };
+        for (seq, note) in self.pending_configs.observe(event, replica) {
+            let event = NodeEvent { seq, note: &note, ..event };
             self.configuration.observe(event);
             self.admin_answers.observe(event, replica, &mut self.findings);
             self.config_safety.observe(event, replica, &mut self.findings);
@@ -348,7 +348,7 @@ impl Judge {
     }
 
     /// Compares a reported state digest with the first one reported for the same index.
-    fn state(&mut self, event: NodeNote<'_>) {
+    fn state(&mut self, event: NodeEvent<'_>) {
         let Some(mismatch) = self.states.observe(event) else { return };
         if mismatch.old.is_snapshot || mismatch.new.is_snapshot {
             snapshot_prefix::report(&mismatch, &mut self.findings);
@@ -365,36 +365,36 @@ impl Judge {
     /// `compacted_max` is the number of already compacted entries that a node may still find on its
     /// disk when it restarts. If it finds more, the verdict may be `Unknown`.
     pub fn fold(&mut self, history: &mut HistoryBuilder, limits: Limits, compacted_max: u64) {
-        let mut folded = self.folded.take().unwrap_or_default();
+        let mut pruned = self.pruned.take().unwrap_or_default();
         // Wait until the history has doubled, so that the cost stays amortized even if nothing can
         // be pruned.
-        if history.retained() >= 2 * folded.operations + OPERATIONS_RECENT {
-            history.fold(OPERATIONS_RECENT, limits, &mut |decided| {
+        if history.retained() >= 2 * pruned.operations + RECENT_OPERATIONS {
+            history.fold(RECENT_OPERATIONS, limits, &mut |decided| {
                 exactly_once::find(decided, &mut self.findings);
-                self.durability.fold_writes(decided);
+                self.durability.prune_writes(decided);
             });
-            folded.operations = history.retained();
+            pruned.operations = history.retained();
         }
         let logs = self.logs(compacted_max);
-        let needed = needed([&logs[..], &folded.logs].concat(), self.committed.last_index());
-        self.committed.entries.fold(&needed);
-        self.states.reports.fold(&needed);
-        self.log_matching.entries.fold(&needed);
-        self.durability.fold_log(needed.base);
-        self.folded = Some(Folded { logs, ..folded });
+        let needed = needed([&logs[..], &pruned.logs].concat(), self.committed.last_index());
+        self.committed.entries.prune(&needed);
+        self.states.reports.prune(&needed);
+        self.log_matching.entries.prune(&needed);
+        self.durability.prune_log(needed.base);
+        self.pruned = Some(PruneState { logs, ..pruned });
     }
 
     /// Returns `true` if [`prune`](Self::prune) has been called.
     #[must_use]
     pub fn has_folded(&self) -> bool {
-        self.folded.is_some()
+        self.pruned.is_some()
     }
 
     /// Returns `true` if the run can still pass: no violation has been found, and no check has
     /// needed a pruned record.
     #[must_use]
     pub fn may_pass(&self) -> bool {
-        self.violations().is_empty() && !self.tables().iter().any(|table| table.has_missed())
+        self.violations().is_empty() && !self.tables().iter().any(|table| table.had_miss())
     }
 
     /// Returns the number of log indexes for which the checker holds records.
@@ -406,8 +406,8 @@ impl Judge {
     /// Returns the verdict of a pruned checker, which is `Pass` or `Unknown`.
     fn confirm(&self, history: &History, limits: Limits) -> Verdict {
         let Judge { durability, configuration, committed, states, .. } = self;
-        let is_durable = self.stopped || durability.holds_folded(configuration, committed, states);
-        let doubt = match self.violations().first() {
+        let is_durable = self.stopped || durability.holds_pruned(configuration, committed, states);
+        let unknown_reason = match self.violations().first() {
             Some(violation) => violation.signature(),
             None if !self.may_pass() => "a node reported a pruned log index".to_owned(),
             None if !is_durable => "pruned writes may be missing from the disks".to_owned(),
@@ -416,20 +416,20 @@ impl Judge {
             }
             None => "the remaining history was not shown to be linearizable".to_owned(),
         };
-        Verdict::Unknown(format!("the run could not be verified after pruning ({doubt})"))
+        Verdict::Unknown(format!("the run could not be verified after pruning ({unknown_reason})"))
     }
 
-    fn tables(&self) -> [&dyn Table; 3] {
+    fn tables(&self) -> [&dyn Prunable; 3] {
         [&self.committed.entries, &self.states.reports, &self.log_matching.entries]
     }
 
     /// Returns the ranges of log indexes that the nodes may still report, including nodes that are
     /// down.
     fn logs(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
-        let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.last_life]);
+        let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.previous_log]);
         let ranges = logs.map(|log| {
-            log.base_index().saturating_sub(compacted_max.max(INDEXES_MARGIN))
-                ..=log.last_index() + INDEXES_MARGIN
+            log.base_index().saturating_sub(compacted_max.max(INDEX_MARGIN))
+                ..=log.last_index() + INDEX_MARGIN
         });
         let mut ranges: Vec<_> = ranges.collect();
         ranges.dedup();
@@ -443,7 +443,7 @@ fn has_success(history: &History) -> bool {
 
 /// The state after the most recent pruning.
 #[derive(Debug, Default)]
-struct Folded {
+struct PruneState {
     /// The number of operations that remained in the history.
     operations: usize,
     /// The index ranges of the nodes' logs. They are retained for one more round, because a crash
@@ -453,8 +453,8 @@ struct Folded {
 
 /// Computes the indexes to retain, given the cluster's commit index and the `ranges` that nodes may
 /// still report.
-fn needed(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> Needed {
+fn needed(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> RetainedIndexes {
     let current = ranges.iter().filter(|range| *range.end() >= commit);
     let first = current.map(|range| *range.start()).fold(commit, u64::min);
-    Needed { base: first.saturating_sub(1), ranges }
+    RetainedIndexes { base: first.saturating_sub(1), ranges }
 }

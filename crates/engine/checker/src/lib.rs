@@ -35,11 +35,11 @@
 //! assert_eq!(checker.violations()[0].signature(), "election-safety/two-leaders-one-term");
 //! ```
 
-mod by_index;
 mod committed;
 mod configuration;
 pub mod exercised;
 mod findings;
+mod index_table;
 mod invariants;
 pub mod judge;
 mod per_node;

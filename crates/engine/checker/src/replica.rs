@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 use squall_system::{EntryKind, NodeId, NodeSet, Note, Role, View};
 
 use crate::configuration::Configuration;
-use crate::findings::NodeNote;
+use crate::findings::NodeEvent;
 
 /// The sequence number of the event that last set each part of a node's state, or of its start
 /// event if none has. Violations cite these as evidence.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Events {
+pub(crate) struct LastChanged {
     pub(crate) role: u64,
     pub(crate) commit: u64,
     pub(crate) applied: u64,
@@ -24,8 +24,8 @@ pub(crate) struct Events {
     pub(crate) durable: Option<u64>,
 }
 
-impl Events {
-    fn observe(&mut self, event: NodeNote<'_>, recovers: bool) {
+impl LastChanged {
+    fn observe(&mut self, event: NodeEvent<'_>, recovers: bool) {
         let seq = event.seq;
         match event.note {
             Note::Recovered { .. } | Note::SnapshotInstalled { .. } => {
@@ -50,7 +50,7 @@ pub(crate) struct Replica {
     /// The in-memory log.
     pub(crate) log: LogView,
     /// The log of the previous incarnation. It is kept from a restart until recovery is complete.
-    pub(crate) last_life: LogView,
+    pub(crate) previous_log: LogView,
     pub(crate) term: u64,
     /// The candidate that the node voted for in `term`, or 0.
     vote: NodeId,
@@ -73,17 +73,17 @@ pub(crate) struct Replica {
     pub(crate) durable: u64,
     /// Whether the node has ever reported an append. The next two fields are the same for persisted
     /// state and commits.
-    pub(crate) tells_log: bool,
-    pub(crate) tells_durable: bool,
-    pub(crate) tells_commit: bool,
+    pub(crate) reports_log: bool,
+    pub(crate) reports_durable: bool,
+    pub(crate) reports_commit: bool,
     /// Whether the node is still reporting the entries that it recovered.
     pub(crate) recovers: bool,
     /// Whether the node has reported `Recovered` in this incarnation.
     pub(crate) recovered: bool,
     /// Whether the node had any log entries, commits or applied state in an earlier incarnation.
-    pub(crate) has_past: bool,
+    pub(crate) had_progress: bool,
     /// The events that established the current state.
-    pub(crate) since: Events,
+    pub(crate) since: LastChanged,
 }
 
 impl Replica {
@@ -91,11 +91,11 @@ impl Replica {
     pub(crate) fn start(&mut self, seq: u64) {
         // An interrupted recovery reported only part of the log, so keep the log from before it.
         let is_whole = !self.recovers && !self.log.is_blank();
-        let old = if is_whole { &mut self.log } else { &mut self.last_life };
+        let old = if is_whole { &mut self.log } else { &mut self.previous_log };
         let durable = self.since.durable.or(Some(seq));
         *self = Replica {
             live: true,
-            since: Events {
+            since: LastChanged {
                 role: seq,
                 commit: seq,
                 applied: seq,
@@ -103,13 +103,13 @@ impl Replica {
                 configuration: seq,
                 durable,
             },
-            last_life: std::mem::take(old),
+            previous_log: std::mem::take(old),
             log: LogView::new(seq),
             durable: self.durable,
-            has_past: self.has_past || self.has_progress(),
-            tells_log: self.tells_log,
-            tells_durable: self.tells_durable,
-            tells_commit: self.tells_commit,
+            had_progress: self.had_progress || self.has_progress(),
+            reports_log: self.reports_log,
+            reports_durable: self.reports_durable,
+            reports_commit: self.reports_commit,
             ..Replica::default()
         };
     }
@@ -152,11 +152,11 @@ impl Replica {
     /// Returns the log that is on disk up to [`Replica::durable`]. Between a restart and recovery,
     /// this is the log of the previous incarnation.
     pub(crate) fn log_on_disk(&self) -> &LogView {
-        if self.log.is_blank() { &self.last_life } else { &self.log }
+        if self.log.is_blank() { &self.previous_log } else { &self.log }
     }
 
     /// Returns `true` if `note` is the first event after the node's recovery events.
-    pub(crate) fn has_recovered(&self, note: &Note) -> bool {
+    pub(crate) fn ends_recovery(&self, note: &Note) -> bool {
         self.recovers && !matches!(note, Note::Recovered { .. } | Note::Append { .. })
     }
 
@@ -168,10 +168,10 @@ impl Replica {
     }
 
     /// Updates the model with a Raft event from this node.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
         self.log.observe(event.seq, event.note);
-        if self.has_recovered(event.note) {
-            self.last_life = LogView::default();
+        if self.ends_recovery(event.note) {
+            self.previous_log = LogView::default();
         }
         let recovers = std::mem::take(&mut self.recovers);
         self.since.observe(event, recovers);
@@ -194,7 +194,7 @@ impl Replica {
                 (self.recovers, self.recovered) = (true, true);
             }
             Note::Append { index, .. } => {
-                self.tells_log = true;
+                self.reports_log = true;
                 if recovers {
                     self.durable = index;
                     self.recovers = true;
@@ -203,7 +203,7 @@ impl Replica {
             Note::Truncate { from } => self.durable = self.durable.min(from.saturating_sub(1)),
             Note::Persisted { last_index, .. } => {
                 self.durable = last_index;
-                self.tells_durable = true;
+                self.reports_durable = true;
             }
             Note::Role { role, term, leader } => {
                 (self.role, self.leader) = (role, leader);
@@ -215,7 +215,7 @@ impl Replica {
             }
             Note::Commit { index } => {
                 self.commit = self.commit.max(index);
-                self.tells_commit = true;
+                self.reports_commit = true;
             }
             Note::Conf { index, voters, outgoing, learners } => {
                 self.configuration = Some(Configuration { index, voters, outgoing, learners });
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_follows_its_notes() {
+    fn log_tracks_appends_truncation_and_compaction() {
         let mut log = LogView::default();
         for index in 1..=5 {
             append(&mut log, index, 1, EntryKind::Command);
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_leaves_with_the_entry_that_makes_it() {
+    fn config_change_is_forgotten_with_its_entry() {
         let with_changes = || {
             let mut log = LogView::default();
             append(&mut log, 1, 1, EntryKind::Conf);

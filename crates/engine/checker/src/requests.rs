@@ -4,11 +4,11 @@
 use squall_history::OpId;
 use squall_system::{NodeId, Note};
 
-use crate::findings::NodeNote;
+use crate::findings::NodeEvent;
 
 /// The highest value of a counter across the cluster, and the event that first reported it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct FirstReport {
+pub(crate) struct HighWaterMark {
     pub(crate) value: u64,
     pub(crate) node: NodeId,
     pub(crate) seq: u64,
@@ -16,15 +16,15 @@ pub(crate) struct FirstReport {
 
 /// A request that a node received, with the state of the cluster at that moment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestAtNode {
+pub(crate) struct ReceivedRequest {
     node: NodeId,
     pub(crate) id: OpId,
     /// The sequence number of the event in which the node received the request.
     pub(crate) seq: u64,
     /// The highest index that any node had reported as committed.
-    pub(crate) committed: FirstReport,
+    pub(crate) committed: HighWaterMark,
     /// The highest term in which any node had been leader.
-    pub(crate) led: FirstReport,
+    pub(crate) led: HighWaterMark,
 }
 
 /// The requests for a client's current operation.
@@ -33,30 +33,30 @@ struct ClientRequests {
     number: u64,
     /// The first request that each node received. Later ones are ignored, because a response may be
     /// to the first.
-    requests: Vec<RequestAtNode>,
+    requests: Vec<ReceivedRequest>,
 }
 
 /// The requests for the current operation of every client.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    committed: FirstReport,
+    committed: HighWaterMark,
     /// Indexed by client ID.
     clients: Vec<ClientRequests>,
 }
 
 impl Requests {
     /// Updates the highest known commit index.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
         if let Note::Commit { index } = *event.note
             && index > self.committed.value
         {
-            self.committed = FirstReport { value: index, node: event.node, seq: event.seq };
+            self.committed = HighWaterMark { value: index, node: event.node, seq: event.seq };
         }
     }
 
     /// Records that `node` received a request for the operation `id`. `led` is the highest term
     /// that has had a leader. Requests for a client's earlier operations are ignored.
-    pub(crate) fn take(&mut self, seq: u64, node: NodeId, id: OpId, led: FirstReport) {
+    pub(crate) fn take(&mut self, seq: u64, node: NodeId, id: OpId, led: HighWaterMark) {
         let Ok(place) = usize::try_from(id.client) else { return };
         if self.clients.len() <= place {
             self.clients.resize(place + 1, ClientRequests::default());
@@ -67,13 +67,13 @@ impl Requests {
             last.requests.clear();
         }
         if id.number == last.number && !last.requests.iter().any(|request| request.node == node) {
-            last.requests.push(RequestAtNode { node, id, seq, committed: self.committed, led });
+            last.requests.push(ReceivedRequest { node, id, seq, committed: self.committed, led });
         }
     }
 
     /// Returns the first request that `node` received for `id`, unless the client has moved on to a
     /// later operation.
-    pub(crate) fn find(&self, node: NodeId, id: OpId) -> Option<RequestAtNode> {
+    pub(crate) fn find(&self, node: NodeId, id: OpId) -> Option<ReceivedRequest> {
         let last = self.clients.get(usize::try_from(id.client).ok()?)?;
         let at = last.requests.iter().find(|request| request.node == node).copied();
         at.filter(|_| last.number == id.number)

@@ -19,13 +19,13 @@ use crate::per_node::PerNode;
 
 /// A promoted learner counts as lagging if its log ends at least this many entries before the
 /// promotion.
-const LAG_MIN: u64 = 10;
+const MIN_LEARNER_LAG: u64 = 10;
 
 /// The mask bit that means that no fault is active.
-const NONE: u32 = 1 << 31;
+const NO_FAULT_BIT: u32 = 1 << 31;
 
 /// The number of bits available for fault kinds, which exceeds the number of kinds that exist.
-const KINDS_MAX: usize = 31;
+const MAX_FAULT_KINDS: usize = 31;
 
 /// The hit count of one coverage point in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,9 +48,9 @@ pub const NO_FAULT: &str = "none";
 /// Call [`observe`](Self::observe) for every event in order, and then [`reached`](Self::reached).
 #[derive(Debug)]
 pub struct Situations {
-    nodes: PerNode<Node>,
+    nodes: PerNode<NodeProgress>,
     cluster: Cluster,
-    tally: Tally,
+    counts: HitCounts,
     /// The latest operation of each client, indexed by client ID. Client 0 is the nemesis.
     asked: Vec<LastOperation>,
     files: FileNames,
@@ -58,7 +58,7 @@ pub struct Situations {
 
 /// The per-node state that is needed to detect coverage points.
 #[derive(Clone, Copy, Debug, Default)]
-struct Node {
+struct NodeProgress {
     role: Role,
     term: u64,
     /// The node has started but has not reported a role yet.
@@ -88,7 +88,7 @@ struct Node {
     sent: NodeSet,
 }
 
-impl Node {
+impl NodeProgress {
     const NOT_YET: u64 = u64::MAX;
 }
 
@@ -103,7 +103,7 @@ enum SnapshotFile {
     /// The file has been renamed, but the directory has not been synced.
     Renamed,
     /// The file is durable, but the write-ahead log doesn't refer to it yet.
-    Unmarked,
+    Unreferenced,
 }
 
 /// The cluster-wide state that is needed to detect coverage points.
@@ -124,7 +124,7 @@ struct Cluster {
     outgoing: NodeSet,
     learners: NodeSet,
     /// A leader has crashed or stepped down during the current joint configuration.
-    is_orphaned: bool,
+    lost_leader_while_joint: bool,
 }
 
 /// A client's latest operation, and the node that most recently received a request for it.
@@ -140,22 +140,22 @@ struct LastOperation {
 /// The hit count of each coverage point, and a mask of the fault kinds that were active during its
 /// hits.
 #[derive(Debug)]
-struct Tally {
+struct HitCounts {
     total: u64,
     hits: [u32; Situation::COUNT],
-    under: [u32; Situation::COUNT],
-    faults: Faults,
+    fault_masks: [u32; Situation::COUNT],
+    faults: ActiveFaults,
 }
 
-impl Tally {
+impl HitCounts {
     fn hit(&mut self, situation: Situation) {
         self.hits[situation as usize] += 1;
         self.total += 1;
-        self.under[situation as usize] |= self.faults.mask();
+        self.fault_masks[situation as usize] |= self.faults.mask();
     }
 
-    fn hit_if(&mut self, is_so: bool, situation: Situation) {
-        if is_so {
+    fn hit_if(&mut self, condition: bool, situation: Situation) {
+        if condition {
             self.hit(situation);
         }
     }
@@ -165,18 +165,18 @@ impl Situations {
     /// Creates a tracker for a cluster with the given initial members.
     #[must_use]
     pub fn new(founding: Founding) -> Situations {
-        let tally = Tally {
+        let counts = HitCounts {
             total: 0,
             hits: [0; Situation::COUNT],
-            under: [0; Situation::COUNT],
-            faults: Faults::new(),
+            fault_masks: [0; Situation::COUNT],
+            faults: ActiveFaults::new(),
         };
         let Founding { voters, learners } = founding;
         let cluster = Cluster { voters, learners, ..Cluster::default() };
         Situations {
             nodes: PerNode::default(),
             cluster,
-            tally,
+            counts,
             asked: Vec::new(),
             files: FileNames::USUAL,
         }
@@ -198,8 +198,8 @@ impl Situations {
         match &event.kind {
             Kind::Note { node, note } => self.note(*node, note),
             Kind::Disk { node, act, path, error, .. } => {
-                self.tally.hit_if(*error == Some(DiskError::Full), Situation::DiskFull);
-                on_disk_op(&mut self.nodes[*node], *act, path, self.files, &mut self.tally);
+                self.counts.hit_if(*error == Some(DiskError::Full), Situation::DiskFull);
+                on_disk_op(&mut self.nodes[*node], *act, path, self.files, &mut self.counts);
             }
             Kind::Send { .. } | Kind::Timer { .. } | Kind::Attempt { .. } => {}
             Kind::Receive { message, kind } => {
@@ -207,118 +207,118 @@ impl Situations {
                     self.nodes[message.from].sent.remove(message.to);
                 }
             }
-            other => self.seldom(other),
+            other => self.observe_rare(other),
         }
     }
 
     /// Returns the number of times that the run has reached `point`.
     #[must_use]
     pub fn hits(&self, situation: Situation) -> u32 {
-        self.tally.hits[situation as usize]
+        self.counts.hits[situation as usize]
     }
 
     /// Returns the total number of hits across all coverage points.
     #[inline]
     #[must_use]
     pub fn total(&self) -> u64 {
-        self.tally.total
+        self.counts.total
     }
 
     /// Returns the coverage points that the run has reached, in declaration order.
     #[must_use]
     pub fn reached(&self) -> Vec<Reached> {
-        let tally = &self.tally;
-        let reached = Situation::ALL.iter().filter(|which| tally.hits[**which as usize] > 0);
+        let counts = &self.counts;
+        let reached = Situation::ALL.iter().filter(|which| counts.hits[**which as usize] > 0);
         reached
             .map(|&situation| Reached {
                 situation,
-                hits: tally.hits[situation as usize],
-                faults: tally.faults.names(tally.under[situation as usize]),
+                hits: counts.hits[situation as usize],
+                faults: counts.faults.names(counts.fault_masks[situation as usize]),
             })
             .collect()
     }
 
     fn note(&mut self, id: NodeId, note: &Note) {
-        let Situations { nodes, cluster, tally, asked, .. } = self;
+        let Situations { nodes, cluster, counts, asked, .. } = self;
         let node = &mut nodes[id];
         match *note {
             Note::Apply { .. } | Note::Compact { .. } | Note::SnapshotTaken { .. } => {}
             Note::Append { index, kind, .. } => on_append(node, index, kind),
             Note::Persisted { .. } => node.votes = false,
-            Note::Commit { index } => on_commit(node, index, tally),
-            Note::Truncate { from } => on_truncate(node, from, tally),
+            Note::Commit { index } => on_commit(node, index, counts),
+            Note::Truncate { from } => on_truncate(node, from, counts),
             Note::Proposed { forwarded, .. } => {
                 if !forwarded && cluster.leaders.len() > 1 {
-                    on_proposal(node, cluster, tally);
+                    on_proposal(node, cluster, counts);
                 }
             }
-            Note::Read { request, path, .. } => on_read(id, node, request, path, asked, tally),
+            Note::Read { request, path, .. } => on_read(id, node, request, path, asked, counts),
             Note::Role { role, term, leader } => {
                 if std::mem::take(&mut node.is_recovering) {
-                    on_recovered(id, node, term, cluster, tally);
+                    on_recovered(id, node, term, cluster, counts);
                 }
                 node.is_rejoining &= leader == 0;
-                on_role(id, node, role, term, cluster, tally);
+                on_role(id, node, role, term, cluster, counts);
             }
             Note::Vote { .. } => node.votes = true,
             Note::Recovered { commit, first_index, snapshot_index, .. } => {
                 (node.commit, node.last) = (commit, first_index.saturating_sub(1));
-                tally.hit_if(snapshot_index > 0, Situation::RestartFromSnapshot);
+                counts.hit_if(snapshot_index > 0, Situation::RestartFromSnapshot);
             }
-            Note::TailCut { .. } => tally.hit(Situation::TornTailCut),
+            Note::TailCut { .. } => counts.hit(Situation::TornTailCut),
             Note::Conf { index, voters, outgoing, learners } => {
                 let conf = Conf { index, voters, outgoing, learners };
-                on_configuration(id, conf, nodes, cluster, tally);
+                on_configuration(id, conf, nodes, cluster, counts);
             }
             Note::SnapshotSent { to, .. } => {
                 node.sent.insert(to);
-                tally.hit(Situation::SnapshotSent);
+                counts.hit(Situation::SnapshotSent);
             }
-            Note::SnapshotInstalled { index, .. } => on_snapshot_installed(node, index, tally),
+            Note::SnapshotInstalled { index, .. } => on_snapshot_installed(node, index, counts),
             Note::Transfer { .. } => {}
-            Note::TransferEnded { moved: true, .. } => tally.hit(Situation::TransferCompleted),
-            Note::TransferEnded { moved: false, .. } => tally.hit(Situation::TransferFailed),
-            Note::LeaseRefused { .. } => tally.hit(Situation::LeaseRefused),
+            Note::TransferEnded { moved: true, .. } => counts.hit(Situation::TransferCompleted),
+            Note::TransferEnded { moved: false, .. } => counts.hit(Situation::TransferFailed),
+            Note::LeaseRefused { .. } => counts.hit(Situation::LeaseRefused),
         }
     }
 
     /// Handles the less frequent event kinds, which are kept out of the inlined fast path.
-    fn seldom(&mut self, kind: &Kind) {
-        let Situations { nodes, cluster, tally, asked, .. } = self;
+    fn observe_rare(&mut self, kind: &Kind) {
+        let Situations { nodes, cluster, counts, asked, .. } = self;
         match kind {
             Kind::Invoke { id, op } => on_invoke(*id, op.is_read(), asked),
-            Kind::Request { node, id } => on_request(*node, &nodes[*node], *id, asked, tally),
+            Kind::Request { node, id } => on_request(*node, &nodes[*node], *id, asked, counts),
             Kind::Return { outcome, .. } => {
                 let remembered = matches!(**outcome, Outcome::Ok { path: ReadPath::Session, .. });
-                tally.hit_if(remembered, Situation::RetryRemembered);
+                counts.hit_if(remembered, Situation::RetryRemembered);
             }
             Kind::Drop { message, kind, why, .. } => {
-                tally.hit_if(*why == DropReason::Corrupt, Situation::CorruptMessageRefused);
-                tally.hit_if(*why == DropReason::Queue, Situation::MailboxFull);
+                counts.hit_if(*why == DropReason::Corrupt, Situation::CorruptMessageRefused);
+                counts.hit_if(*why == DropReason::Queue, Situation::MailboxFull);
                 if *kind == MessageKind::Snapshot {
                     nodes[message.from].sent.remove(message.to);
-                    tally.hit(Situation::SnapshotLost);
+                    counts.hit(Situation::SnapshotLost);
                 }
             }
             Kind::Duplicate { kind, .. } => {
-                tally.hit_if(*kind == MessageKind::Snapshot, Situation::SnapshotDoubled);
-                tally.hit_if(*kind == MessageKind::Propose, Situation::ForwardDoubled);
+                counts.hit_if(*kind == MessageKind::Snapshot, Situation::SnapshotDoubled);
+                counts.hit_if(*kind == MessageKind::Propose, Situation::ForwardDoubled);
             }
             Kind::Start { node, incarnation } => {
                 on_start(*node, *incarnation, &mut nodes[*node], cluster);
             }
             Kind::Crash { node, during, lost_bytes, torn_writes, .. } => {
                 let loss = Loss { during: *during, bytes: *lost_bytes, torn: *torn_writes };
-                on_crash(*node, loss, nodes, cluster, tally);
+                on_crash(*node, loss, nodes, cluster, counts);
             }
             Kind::Halt { node, reason, .. } => {
-                on_halt(*reason, tally);
+                on_halt(*reason, counts);
                 on_stop(*node, &mut nodes[*node], cluster);
             }
             Kind::Panic { node, .. } => on_stop(*node, &mut nodes[*node], cluster),
-            Kind::FaultStart { name, .. } => tally.faults.begin(name),
-            Kind::FaultEnd { name, .. } => tally.faults.end(name),
-            Kind::Phase { name: Phase::Settle } => tally.faults.heal(),
+            Kind::FaultStart { name, .. } => counts.faults.begin(name),
+            Kind::FaultEnd { name, .. } => counts.faults.end(name),
+            Kind::Phase { name: Phase::Settle } => counts.faults.heal(),
             _ => {}
         }
     }
@@ -327,83 +327,83 @@ impl Situations {
 /// Handles a change of a node's role, term or known leader.
 fn on_role(
     id: NodeId,
-    node: &mut Node,
+    node: &mut NodeProgress,
     role: Role,
     term: u64,
     cluster: &mut Cluster,
-    tally: &mut Tally,
+    counts: &mut HitCounts,
 ) {
     let (old, old_term) = (node.role, node.term);
     (node.role, node.term) = (role, term);
     if old == Role::Leader && role != Role::Leader {
-        on_step_down(id, term > old_term, cluster, tally);
+        on_step_down(id, term > old_term, cluster, counts);
     }
     let gave_up = old == Role::PreCandidate && matches!(role, Role::Follower | Role::Learner);
-    tally.hit_if(gave_up && term == old_term, Situation::PreVoteRefused);
+    counts.hit_if(gave_up && term == old_term, Situation::PreVoteRefused);
     let is_new = role != old || term != old_term;
     cluster.candidates.remove(id);
     match role {
         Role::Candidate => {
             if is_new {
-                on_campaign(term, cluster, tally);
+                on_campaign(term, cluster, counts);
             }
             cluster.candidates.insert(id);
         }
         Role::Leader if is_new => {
-            (node.first_of_term, node.own) = (Node::NOT_YET, 0);
-            on_elected(id, term, cluster, tally);
+            (node.first_of_term, node.own) = (NodeProgress::NOT_YET, 0);
+            on_elected(id, term, cluster, counts);
         }
         _ => {}
     }
 }
 
-fn on_step_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, tally: &mut Tally) {
+fn on_step_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, counts: &mut HitCounts) {
     cluster.leaders.remove(id);
-    cluster.is_orphaned |= !cluster.outgoing.is_empty();
+    cluster.lost_leader_while_joint |= !cluster.outgoing.is_empty();
     let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
     if is_deposed {
-        tally.hit(Situation::LeaderDeposed);
+        counts.hit(Situation::LeaderDeposed);
     } else {
         // A leader that was removed from the voters also steps down within its term, so exclude
         // that case.
-        tally.hit_if(is_voter, Situation::LeaderLosesQuorum);
+        counts.hit_if(is_voter, Situation::LeaderLosesQuorum);
     }
 }
 
-fn on_campaign(term: u64, cluster: &mut Cluster, tally: &mut Tally) {
+fn on_campaign(term: u64, cluster: &mut Cluster, counts: &mut HitCounts) {
     let last = cluster.candidate_term;
     let is_second = term == last && !cluster.candidates.is_empty();
-    tally.hit_if(is_second, Situation::TwoCandidatesOneTerm);
-    tally.hit_if(term > last && last > cluster.leader_term, Situation::TermWithoutLeader);
+    counts.hit_if(is_second, Situation::TwoCandidatesOneTerm);
+    counts.hit_if(term > last && last > cluster.leader_term, Situation::TermWithoutLeader);
     cluster.candidate_term = last.max(term);
 }
 
-fn on_elected(id: NodeId, term: u64, cluster: &mut Cluster, tally: &mut Tally) {
+fn on_elected(id: NodeId, term: u64, cluster: &mut Cluster, counts: &mut HitCounts) {
     cluster.leaders.remove(id);
-    tally.hit_if(!cluster.leaders.is_empty(), Situation::TwoLeadersAtOnce);
+    counts.hit_if(!cluster.leaders.is_empty(), Situation::TwoLeadersAtOnce);
     cluster.leaders.insert(id);
     cluster.leader_term = cluster.leader_term.max(term);
     let again = std::mem::take(&mut cluster.crashed_leader) == id;
-    tally.hit_if(again, Situation::CrashedLeaderLeadsAgain);
-    tally.hit_if(tally.faults.is_on(fault::PAUSE), Situation::ElectedInPause);
-    tally.hit_if(
-        ["drift", "jump", "tick-stall"].iter().any(|kind| tally.faults.is_on(kind)),
+    counts.hit_if(again, Situation::CrashedLeaderLeadsAgain);
+    counts.hit_if(counts.faults.is_active(fault::PAUSE), Situation::ElectedInPause);
+    counts.hit_if(
+        ["drift", "jump", "tick-stall"].iter().any(|kind| counts.faults.is_active(kind)),
         Situation::ElectedUnderClockFault,
     );
 }
 
 /// Handles a proposal that a node accepts while several nodes believe that they are leader.
-fn on_proposal(node: &Node, cluster: &Cluster, tally: &mut Tally) {
+fn on_proposal(node: &NodeProgress, cluster: &Cluster, counts: &mut HitCounts) {
     let is_deposed = node.role == Role::Leader && node.term < cluster.leader_term;
-    tally.hit_if(is_deposed, Situation::ProposalAtDeposedLeader);
+    counts.hit_if(is_deposed, Situation::ProposalAtDeposedLeader);
 }
 
 #[inline]
-fn on_append(node: &mut Node, index: u64, kind: EntryKind) {
+fn on_append(node: &mut NodeProgress, index: u64, kind: EntryKind) {
     node.last = index;
     if node.role == Role::Leader {
         node.own = index;
-        if node.first_of_term == Node::NOT_YET {
+        if node.first_of_term == NodeProgress::NOT_YET {
             node.first_of_term = index;
         }
     }
@@ -413,21 +413,21 @@ fn on_append(node: &mut Node, index: u64, kind: EntryKind) {
 }
 
 #[inline]
-fn on_commit(node: &mut Node, index: u64, tally: &mut Tally) {
+fn on_commit(node: &mut NodeProgress, index: u64, counts: &mut HitCounts) {
     if node.role == Role::Leader {
         let first = node.first_of_term;
         let is_first = node.commit < first && index >= first;
-        tally.hit_if(is_first && node.commit + 1 < first, Situation::EarlierTermCommitted);
+        counts.hit_if(is_first && node.commit + 1 < first, Situation::EarlierTermCommitted);
     }
     node.commit = index;
 }
 
-fn on_truncate(node: &mut Node, from: u64, tally: &mut Tally) {
+fn on_truncate(node: &mut NodeProgress, from: u64, counts: &mut HitCounts) {
     let left = from.saturating_sub(1);
-    tally.hit(Situation::TailTruncated);
-    tally.hit_if(from <= node.recovered, Situation::RestartedTailTruncated);
-    tally.hit_if(from <= node.own, Situation::OwnEntriesTruncated);
-    tally.hit_if(from <= node.change, Situation::ChangeTruncated);
+    counts.hit(Situation::TailTruncated);
+    counts.hit_if(from <= node.recovered, Situation::RestartedTailTruncated);
+    counts.hit_if(from <= node.own, Situation::OwnEntriesTruncated);
+    counts.hit_if(from <= node.change, Situation::ChangeTruncated);
     (node.last, node.own) = (left, 0);
     node.recovered = node.recovered.min(left);
     if from <= node.change {
@@ -436,14 +436,14 @@ fn on_truncate(node: &mut Node, from: u64, tally: &mut Tally) {
 }
 
 /// Handles a node installing a snapshot from the leader.
-fn on_snapshot_installed(node: &mut Node, index: u64, tally: &mut Tally) {
+fn on_snapshot_installed(node: &mut NodeProgress, index: u64, counts: &mut HitCounts) {
     node.installs += 1;
-    tally.hit(Situation::SnapshotInstalled);
-    tally.hit_if(tally.faults.is_partition(), Situation::SnapshotInstalledInPartition);
-    tally.hit_if(node.installs > 1, Situation::SnapshotInstalledTwice);
-    tally.hit_if(node.last > node.commit, Situation::SnapshotReplacesTail);
-    tally.hit_if(node.last > index, Situation::SnapshotShortensLog);
-    tally.hit_if(node.last == 0, Situation::NewcomerInstallsSnapshot);
+    counts.hit(Situation::SnapshotInstalled);
+    counts.hit_if(counts.faults.is_partitioned(), Situation::SnapshotInstalledInPartition);
+    counts.hit_if(node.installs > 1, Situation::SnapshotInstalledTwice);
+    counts.hit_if(node.last > node.commit, Situation::SnapshotReplacesTail);
+    counts.hit_if(node.last > index, Situation::SnapshotShortensLog);
+    counts.hit_if(node.last == 0, Situation::NewcomerInstallsSnapshot);
     (node.last, node.commit) = (index, index);
     (node.own, node.recovered, node.change) = (0, 0, 0);
 }
@@ -455,103 +455,125 @@ struct Loss {
     torn: u32,
 }
 
-fn on_start(id: NodeId, incarnation: u64, node: &mut Node, cluster: &mut Cluster) {
+fn on_start(id: NodeId, incarnation: u64, node: &mut NodeProgress, cluster: &mut Cluster) {
     let again = incarnation > 0;
-    *node = Node { is_recovering: true, is_rejoining: again, ..Node::default() };
+    *node = NodeProgress { is_recovering: true, is_rejoining: again, ..NodeProgress::default() };
     cluster.live.insert(id);
 }
 
 /// Handles the first role that a node reports after starting, which marks the end of recovery.
-fn on_recovered(id: NodeId, node: &mut Node, term: u64, cluster: &Cluster, tally: &mut Tally) {
+fn on_recovered(
+    id: NodeId,
+    node: &mut NodeProgress,
+    term: u64,
+    cluster: &Cluster,
+    counts: &mut HitCounts,
+) {
     node.recovered = node.last;
     let leaderless = node.is_rejoining && term > cluster.leader_term;
-    tally.hit_if(leaderless, Situation::RestartInElection);
-    tally.faults.recovered(id);
+    counts.hit_if(leaderless, Situation::RestartInElection);
+    counts.faults.recovered(id);
 }
 
 fn on_crash(
     id: NodeId,
     loss: Loss,
-    nodes: &mut PerNode<Node>,
+    nodes: &mut PerNode<NodeProgress>,
     cluster: &mut Cluster,
-    tally: &mut Tally,
+    counts: &mut HitCounts,
 ) {
-    tally.faults.crash(id);
+    counts.faults.crash(id);
     let node = nodes[id];
-    tally.hit_if(loss.torn > 0, Situation::WriteTorn);
-    tally.hit_if(loss.bytes > 0, Situation::UnsyncedLost);
-    tally.hit_if(loss.during == Some(EffectKind::Sync), Situation::CrashInSync);
+    counts.hit_if(loss.torn > 0, Situation::WriteTorn);
+    counts.hit_if(loss.bytes > 0, Situation::UnsyncedLost);
+    counts.hit_if(loss.during == Some(EffectKind::Sync), Situation::CrashInSync);
     let renames = loss.during == Some(EffectKind::Rename) || node.file == SnapshotFile::Renamed;
-    tally.hit_if(renames, Situation::CrashInRename);
-    tally.hit_if(node.file == SnapshotFile::Written, Situation::CrashInSnapshotFile);
-    tally.hit_if(node.file == SnapshotFile::Unmarked, Situation::CrashBeforeSnapshotMark);
-    tally.hit_if(node.is_rejoining, Situation::CrashBeforeRejoining);
-    tally.hit_if(node.role == Role::Candidate, Situation::CandidateCrashes);
-    tally.hit_if(node.votes, Situation::CrashBetweenVoteAndSync);
+    counts.hit_if(renames, Situation::CrashInRename);
+    counts.hit_if(node.file == SnapshotFile::Written, Situation::CrashInSnapshotFile);
+    counts.hit_if(node.file == SnapshotFile::Unreferenced, Situation::CrashBeforeSnapshotMark);
+    counts.hit_if(node.is_rejoining, Situation::CrashBeforeRejoining);
+    counts.hit_if(node.role == Role::Candidate, Situation::CandidateCrashes);
+    counts.hit_if(node.votes, Situation::CrashBetweenVoteAndSync);
     if node.role == Role::Leader {
-        on_leader_crash(id, nodes, cluster, tally);
+        on_leader_crash(id, nodes, cluster, counts);
     }
     on_stop(id, &mut nodes[id], cluster);
     let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
     let [up, voters, outgoing] = [cluster.live, cluster.voters, cluster.outgoing];
     let has_quorum = voters.has_majority_in(up) && outgoing.has_majority_in(up);
-    tally.hit_if(is_voter && !has_quorum, Situation::QuorumDown);
+    counts.hit_if(is_voter && !has_quorum, Situation::QuorumDown);
     let somebody = !voters.union(outgoing).intersection(up).is_empty();
-    tally.hit_if(is_voter && !somebody, Situation::AllDown);
+    counts.hit_if(is_voter && !somebody, Situation::AllDown);
 }
 
-fn on_leader_crash(id: NodeId, nodes: &PerNode<Node>, cluster: &mut Cluster, tally: &mut Tally) {
+fn on_leader_crash(
+    id: NodeId,
+    nodes: &PerNode<NodeProgress>,
+    cluster: &mut Cluster,
+    counts: &mut HitCounts,
+) {
     let node = &nodes[id];
-    tally.hit_if(node.is_unsynced, Situation::LeaderCrashesBeforeSync);
-    tally.hit_if(node.change > node.commit, Situation::LeaderCrashesInChange);
-    tally.hit_if(!node.sent.is_empty(), Situation::SnapshotSenderCrashes);
+    counts.hit_if(node.is_unsynced, Situation::LeaderCrashesBeforeSync);
+    counts.hit_if(node.change > node.commit, Situation::LeaderCrashesInChange);
+    counts.hit_if(!node.sent.is_empty(), Situation::SnapshotSenderCrashes);
     let others = nodes.iter().filter(|(other, _)| *other != id);
     let known = others.map(|(_, other)| other.commit).max().unwrap_or(0);
-    tally.hit_if(node.commit > known, Situation::LeaderCrashesWithCommit);
+    counts.hit_if(node.commit > known, Situation::LeaderCrashesWithCommit);
     if node.term == cluster.leader_term {
         cluster.crashed_leader = id;
     }
 }
 
 /// Resets the state of a node that has crashed, halted or panicked.
-fn on_stop(id: NodeId, node: &mut Node, cluster: &mut Cluster) {
+fn on_stop(id: NodeId, node: &mut NodeProgress, cluster: &mut Cluster) {
     if node.role == Role::Leader {
-        cluster.is_orphaned |= !cluster.outgoing.is_empty();
+        cluster.lost_leader_while_joint |= !cluster.outgoing.is_empty();
     }
     for set in [&mut cluster.live, &mut cluster.leaders, &mut cluster.candidates] {
         set.remove(id);
     }
-    *node = Node { commit: node.commit, last: node.last, sent: NodeSet::EMPTY, ..Node::default() };
+    *node = NodeProgress {
+        commit: node.commit,
+        last: node.last,
+        sent: NodeSet::EMPTY,
+        ..NodeProgress::default()
+    };
 }
 
 /// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
-fn on_disk_op(node: &mut Node, act: EffectKind, path: &str, files: FileNames, tally: &mut Tally) {
+fn on_disk_op(
+    node: &mut NodeProgress,
+    act: EffectKind,
+    path: &str,
+    files: FileNames,
+    counts: &mut HitCounts,
+) {
     if path.starts_with(files.log) {
         match act {
             Append | Write => node.is_unsynced = true,
             Sync => {
                 node.is_unsynced = false;
-                if node.file == SnapshotFile::Unmarked {
+                if node.file == SnapshotFile::Unreferenced {
                     node.file = SnapshotFile::None;
                 }
             }
             // Files that recovery removes are leftovers, not compacted segments.
-            Remove => tally.hit_if(!node.is_recovering, Situation::SegmentReleased),
+            Remove => counts.hit_if(!node.is_recovering, Situation::SegmentReleased),
             _ => {}
         }
     } else if path.starts_with(files.snapshot) {
         node.file = match act {
             Append | Write => SnapshotFile::Written,
             Rename => SnapshotFile::Renamed,
-            SyncDir if node.file == SnapshotFile::Renamed => SnapshotFile::Unmarked,
+            SyncDir if node.file == SnapshotFile::Renamed => SnapshotFile::Unreferenced,
             _ => node.file,
         };
     }
 }
 
-fn on_halt(reason: HaltReason, tally: &mut Tally) {
-    tally.hit_if(reason == HaltReason::DiskFailed, Situation::HaltedByDisk);
-    tally.hit_if(reason == HaltReason::Corrupt, Situation::DamageFound);
+fn on_halt(reason: HaltReason, counts: &mut HitCounts) {
+    counts.hit_if(reason == HaltReason::DiskFailed, Situation::HaltedByDisk);
+    counts.hit_if(reason == HaltReason::Corrupt, Situation::DamageFound);
 }
 
 /// Records a client's new operation.
@@ -564,30 +586,36 @@ fn on_invoke(id: OpId, is_read: bool, asked: &mut Vec<LastOperation>) {
 }
 
 /// Handles a node receiving a request.
-fn on_request(id: NodeId, node: &Node, op: OpId, asked: &mut [LastOperation], tally: &mut Tally) {
+fn on_request(
+    id: NodeId,
+    node: &NodeProgress,
+    op: OpId,
+    asked: &mut [LastOperation],
+    counts: &mut HitCounts,
+) {
     let Some(last) = current_op(op, asked) else { return };
     (last.node, last.term) = (id, node.term);
     let waits = node.role == Role::Leader && node.commit < node.first_of_term;
-    tally.hit_if(last.is_read && waits, Situation::ReadBeforeFirstCommit);
+    counts.hit_if(last.is_read && waits, Situation::ReadBeforeFirstCommit);
 }
 
 /// Handles a node serving a read.
 fn on_read(
     id: NodeId,
-    node: &Node,
+    node: &NodeProgress,
     request: RequestId,
     path: ReadPath,
     asked: &mut [LastOperation],
-    tally: &mut Tally,
+    counts: &mut HitCounts,
 ) {
-    tally.hit_if(path == ReadPath::Lease, Situation::LeaseRead);
-    tally.hit_if(path == ReadPath::FollowerReadIndex, Situation::FollowerRead);
+    counts.hit_if(path == ReadPath::Lease, Situation::LeaseRead);
+    counts.hit_if(path == ReadPath::FollowerReadIndex, Situation::FollowerRead);
     if !matches!(path, ReadPath::ReadIndex | ReadPath::FollowerReadIndex) {
         return;
     }
     if let Some(last) = current_op(OpId::of(request), asked) {
         let is_later = last.node == id && last.term > 0 && last.term != node.term;
-        tally.hit_if(is_later, Situation::ReadAcrossLeaders);
+        counts.hit_if(is_later, Situation::ReadAcrossLeaders);
     }
 }
 
@@ -610,41 +638,41 @@ struct Conf {
 fn on_configuration(
     id: NodeId,
     conf: Conf,
-    nodes: &PerNode<Node>,
+    nodes: &PerNode<NodeProgress>,
     cluster: &mut Cluster,
-    tally: &mut Tally,
+    counts: &mut HitCounts,
 ) {
     if conf.index == 0 {
         return;
     }
     let leads = nodes[id].role == Role::Leader;
     let is_voter = conf.voters.union(conf.outgoing).contains(id);
-    tally.hit_if(leads && !is_voter, Situation::LeaderRemoved);
+    counts.hit_if(leads && !is_voter, Situation::LeaderRemoved);
     if conf.index > cluster.conf_index {
-        on_new_configuration(conf, nodes, cluster, tally);
+        on_new_configuration(conf, nodes, cluster, counts);
     }
 }
 
 /// Handles the first report of a configuration by any node.
 fn on_new_configuration(
     conf: Conf,
-    nodes: &PerNode<Node>,
+    nodes: &PerNode<NodeProgress>,
     cluster: &mut Cluster,
-    tally: &mut Tally,
+    counts: &mut HitCounts,
 ) {
-    tally.hit_if(tally.faults.is_partition(), Situation::ChangeInPartition);
+    counts.hit_if(counts.faults.is_partitioned(), Situation::ChangeInPartition);
     let was_joint = !cluster.outgoing.is_empty();
     if conf.outgoing.is_empty() {
-        tally.hit_if(was_joint, Situation::JointLeft);
-        tally.hit_if(was_joint && cluster.is_orphaned, Situation::JointSurvivesLeader);
-        cluster.is_orphaned = false;
+        counts.hit_if(was_joint, Situation::JointLeft);
+        counts.hit_if(was_joint && cluster.lost_leader_while_joint, Situation::JointSurvivesLeader);
+        cluster.lost_leader_while_joint = false;
     } else {
-        tally.hit_if(!was_joint, Situation::JointEntered);
+        counts.hit_if(!was_joint, Situation::JointEntered);
     }
     for promoted in cluster.learners.intersection(conf.voters).iter() {
-        tally.hit(Situation::LearnerPromoted);
-        let lags = nodes[promoted].last + LAG_MIN <= conf.index;
-        tally.hit_if(lags, Situation::LaggingLearnerPromoted);
+        counts.hit(Situation::LearnerPromoted);
+        let lags = nodes[promoted].last + MIN_LEARNER_LAG <= conf.index;
+        counts.hit_if(lags, Situation::LaggingLearnerPromoted);
     }
     cluster.conf_index = conf.index;
     (cluster.voters, cluster.outgoing) = (conf.voters, conf.outgoing);
@@ -653,11 +681,11 @@ fn on_new_configuration(
 
 /// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.
 #[derive(Debug)]
-struct Faults {
+struct ActiveFaults {
     /// The name of the kind for each bit. Bit 0 is always [`fault::CRASH`].
     kinds: Vec<Word>,
     /// The number of active faults of each kind.
-    open: [u32; KINDS_MAX],
+    open: [u32; MAX_FAULT_KINDS],
     /// A bit mask of the kinds that have at least one active fault.
     on: u32,
     /// The nodes that have crashed and not yet recovered. A crash has no end event, so it counts as
@@ -665,11 +693,11 @@ struct Faults {
     crashed: NodeSet,
 }
 
-impl Faults {
-    fn new() -> Faults {
-        Faults {
+impl ActiveFaults {
+    fn new() -> ActiveFaults {
+        ActiveFaults {
             kinds: vec![fault::CRASH.into()],
-            open: [0; KINDS_MAX],
+            open: [0; MAX_FAULT_KINDS],
             on: 0,
             crashed: NodeSet::EMPTY,
         }
@@ -678,18 +706,18 @@ impl Faults {
     /// Returns the mask of active kinds, or [`NO_FAULT_BIT`] if there are none.
     fn mask(&self) -> u32 {
         let mask = self.on | u32::from(!self.crashed.is_empty());
-        if mask == 0 { NONE } else { mask }
+        if mask == 0 { NO_FAULT_BIT } else { mask }
     }
 
     /// Returns `true` if a fault of the kind `name` is active.
-    fn is_on(&self, name: &str) -> bool {
+    fn is_active(&self, name: &str) -> bool {
         let bit = self.kinds.iter().position(|kind| kind == name);
         bit.is_some_and(|bit| self.on & 1 << bit != 0)
     }
 
     /// Returns `true` if a partition, steady or flapping, is active.
-    fn is_partition(&self) -> bool {
-        self.is_on(fault::PARTITION) || self.is_on(fault::FLAP)
+    fn is_partitioned(&self) -> bool {
+        self.is_active(fault::PARTITION) || self.is_active(fault::FLAP)
     }
 
     /// Returns the sorted names of the kinds in `mask`.
@@ -697,7 +725,7 @@ impl Faults {
         let kinds = self.kinds.iter().enumerate();
         let mut names: Vec<Word> =
             kinds.filter(|(bit, _)| mask & 1 << bit != 0).map(|(_, kind)| kind.clone()).collect();
-        if mask & NONE != 0 {
+        if mask & NO_FAULT_BIT != 0 {
             names.push(NO_FAULT.into());
         }
         names.sort_unstable();
@@ -712,7 +740,7 @@ impl Faults {
         }
         let known = self.kinds.iter().position(|kind| kind == name);
         let bit = known.unwrap_or_else(|| {
-            assert!(self.kinds.len() < KINDS_MAX, "too many fault kinds for the bit mask");
+            assert!(self.kinds.len() < MAX_FAULT_KINDS, "too many fault kinds for the bit mask");
             self.kinds.push(name.clone());
             self.kinds.len() - 1
         });
@@ -739,6 +767,6 @@ impl Faults {
 
     /// Marks all faults as ended.
     fn heal(&mut self) {
-        (self.open, self.on, self.crashed) = ([0; KINDS_MAX], 0, NodeSet::EMPTY);
+        (self.open, self.on, self.crashed) = ([0; MAX_FAULT_KINDS], 0, NodeSet::EMPTY);
     }
 }

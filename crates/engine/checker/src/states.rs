@@ -6,8 +6,8 @@
 
 use squall_system::{NodeId, Note};
 
-use crate::by_index::ByIndex;
-use crate::findings::NodeNote;
+use crate::findings::NodeEvent;
+use crate::index_table::IndexTable;
 
 /// One node's report of its state at some index.
 #[derive(Clone, Copy, Debug)]
@@ -48,11 +48,11 @@ impl Mismatch {
 
 /// The first reported state for each log index.
 #[derive(Debug, Default)]
-pub(crate) struct States {
-    pub(crate) reports: ByIndex<Option<ReportedState>>,
+pub(crate) struct StateDigests {
+    pub(crate) reports: IndexTable<Option<ReportedState>>,
 }
 
-impl States {
+impl StateDigests {
     /// Returns `true` if no node has reported a state.
     pub(crate) fn is_empty(&self) -> bool {
         self.reports.last_index() == 0
@@ -70,7 +70,7 @@ impl States {
 
     /// Records the state that `event` reports, if any. Returns the mismatch if it conflicts with an
     /// earlier report.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>) -> Option<Mismatch> {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) -> Option<Mismatch> {
         let (index, term, digest, is_snapshot) = match *event.note {
             Note::Apply { index, term, digest } => (index, term, digest, false),
             Note::SnapshotTaken { index, term, digest }

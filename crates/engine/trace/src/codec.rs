@@ -602,7 +602,7 @@ impl KindTable for EffectKind {
         name
     }
 
-    fn knows(kind: &str) -> bool {
+    fn has_kind(kind: &str) -> bool {
         DISK_KINDS.iter().any(|(name, _)| name.text == kind)
     }
 
@@ -641,7 +641,7 @@ impl KindTable for Box<Outcome> {
         ops::write_outcome(line, self);
     }
 
-    fn knows(kind: &str) -> bool {
+    fn has_kind(kind: &str) -> bool {
         matches!(kind, "op.ok" | "op.fail" | "op.info")
     }
 

@@ -96,7 +96,7 @@ impl fmt::Display for FaultDetail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let groups: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
         let links: Vec<String> = self.links.iter().map(|(a, b)| format!("n{a}>n{b}")).collect();
-        let is_named = |node| self.settings.iter().any(|(name, _)| is_of(name, node));
+        let is_named = |node| self.settings.iter().any(|(name, _)| applies_to_node(name, node));
         let struck = match (self.nodes.is_empty(), self.how.is_empty()) {
             (false, true) if self.nodes.iter().all(is_named) => String::new(),
             (false, true) => self.nodes.to_string(),
@@ -114,7 +114,7 @@ impl fmt::Display for FaultDetail {
 }
 
 /// Returns `true` if the parameter applies to `node`, as `n1_ppm` does to n1.
-fn is_of(setting: &str, node: NodeId) -> bool {
+fn applies_to_node(setting: &str, node: NodeId) -> bool {
     setting.split_once('_').is_some_and(|(name, _)| name == format!("n{node}"))
 }
 

@@ -66,7 +66,7 @@ impl Header {
         let mut line = Object::open(&mut text);
         self.write_inputs(&mut line);
         line.close();
-        run_of(&text)
+        run_id_of(&text)
     }
 
     /// Appends the header to `out` as JSON, without a trailing newline.
@@ -142,7 +142,7 @@ impl Header {
             let [key, value] = value.as_array()?.as_slice() else { return None };
             Some((key.as_str()?.to_string(), value.as_str()?.to_string()))
         };
-        intact(line)?;
+        verify_run_id(line)?;
         let overrides = line.list("overrides")?.iter().map(|value| {
             pair(value).ok_or_else(|| {
                 "field `overrides` should be a list of [key, value] pairs".to_string()
@@ -181,7 +181,7 @@ fn knobs(plan: Fields<'_>) -> Result<Vec<(String, u64)>, String> {
     fields.iter().map(knob).collect()
 }
 
-fn run_of(inputs: &str) -> String {
+fn run_id_of(inputs: &str) -> String {
     hash_text(Digest::new().bytes(inputs.as_bytes()).finish())
 }
 
@@ -189,7 +189,7 @@ fn run_of(inputs: &str) -> String {
 ///
 /// This hashes the JSON as it was written, not a parsed scenario, so old traces stay valid when
 /// scenarios gain new options.
-fn intact(line: Fields<'_>) -> Result<(), String> {
+fn verify_run_id(line: Fields<'_>) -> Result<(), String> {
     let mut text = String::new();
     let mut inputs = Object::open(&mut text);
     for key in ["name", "scenario", "seed", "plan", "overrides", "flaw"] {
@@ -198,7 +198,7 @@ fn intact(line: Fields<'_>) -> Result<(), String> {
         }
     }
     inputs.close();
-    let (expected, found) = (line.text("run")?, run_of(&text));
+    let (expected, found) = (line.text("run")?, run_id_of(&text));
     if expected == found {
         return Ok(());
     }

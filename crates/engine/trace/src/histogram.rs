@@ -59,7 +59,7 @@ impl Histogram {
     /// Panics if `per_mille` is greater than 1000.
     #[must_use]
     pub fn at_least(&self, part: u64) -> Option<Nanos> {
-        self.bucket_at(part).map(|bucket| bucket.checked_sub(1).map_or(0, |b| longest(b) + 1))
+        self.bucket_at(part).map(|bucket| bucket.checked_sub(1).map_or(0, |b| bucket_max(b) + 1))
     }
 
     /// Returns an upper bound for a quantile, or `None` if the histogram is empty.
@@ -71,7 +71,7 @@ impl Histogram {
     /// Panics if `per_mille` is greater than 1000.
     #[must_use]
     pub fn at_most(&self, part: u64) -> Option<Nanos> {
-        self.bucket_at(part).map(longest)
+        self.bucket_at(part).map(bucket_max)
     }
 
     fn bucket_at(&self, part: u64) -> Option<u32> {
@@ -97,7 +97,7 @@ fn bucket(duration: Nanos) -> u32 {
 }
 
 /// Returns the longest duration that falls into `bucket`.
-fn longest(bucket: u32) -> Nanos {
+fn bucket_max(bucket: u32) -> Nanos {
     if bucket < 1 << (SUB_BUCKET_BITS + 1) {
         return u64::from(bucket);
     }
@@ -111,19 +111,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_follow_each_other_and_hold_what_they_say() {
+    fn buckets_are_contiguous_and_contain_their_durations() {
         let mut last = None;
         for duration in (0..4_096).chain([1 << 40, (1 << 40) + 1, u64::MAX - 1, u64::MAX]) {
             let place = bucket(duration);
             assert!(last.is_none_or(|last| place == last || place == last + 1 || duration > 4_096));
-            assert!(duration <= longest(place), "{duration}");
-            assert!(place == 0 || duration > longest(place - 1), "{duration}");
+            assert!(duration <= bucket_max(place), "{duration}");
+            assert!(place == 0 || duration > bucket_max(place - 1), "{duration}");
             last = Some(place);
         }
     }
 
     #[test]
-    fn percentiles_are_exact_to_an_eighth() {
+    fn quantiles_are_accurate_to_one_eighth() {
         let mut all = Histogram::default();
         assert_eq!(all.at_most(500), None);
         for half in [1..=500, 501..=1_000] {

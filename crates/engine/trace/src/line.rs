@@ -27,7 +27,7 @@ pub(crate) trait KindTable: Sized {
     fn write(&self, _line: &mut impl Sink) {}
 
     /// Returns `true` if `kind` names one of this table's kinds.
-    fn knows(kind: &str) -> bool;
+    fn has_kind(kind: &str) -> bool;
 
     /// Parses a line of the given `kind`.
     fn parse(kind: &str, line: Fields<'_>) -> Result<Self, ParseError>;
@@ -101,7 +101,7 @@ macro_rules! lines {
                 })* }
             }
 
-            fn knows(kind: &str) -> bool {
+            fn has_kind(kind: &str) -> bool {
                 $($crate::line::name!(is $name, kind))||*
             }
 
@@ -156,7 +156,7 @@ macro_rules! name {
         const { $crate::line::KindName::new($name) }
     };
     (is ($field:ident: $Value:ty), $kind:expr) => {
-        <$Value as $crate::line::KindTable>::knows($kind)
+        <$Value as $crate::line::KindTable>::has_kind($kind)
     };
     (is $name:literal, $kind:expr) => {
         $kind == $name
@@ -246,7 +246,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_event_survives_its_line(event in event()) {
+        fn events_round_trip_through_json(event in event()) {
             let line = written(&event);
             prop_assert!(!line.contains('\n'), "{line}");
             prop_assert_eq!(parse_line(&line), Ok(Some(event)), "{}", line);
@@ -266,7 +266,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_makes_the_reader_panic(event in event(), place: usize, byte: u8) {
+        fn corrupt_line_does_not_panic(event in event(), place: usize, byte: u8) {
             let mut bytes = written(&event).into_bytes();
             let place = place % bytes.len();
             bytes[place] = byte;
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_canonical() {
+    fn encoding_is_canonical() {
         let put = Op::Put { key: "x".into(), value: vec![0xff, 0].into() };
         let message = MessageId { from: 1, to: 3, number: 88 };
         let id = OpId { client: 2, number: 5 };
@@ -327,14 +327,14 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_stands_last() {
+    fn cause_is_the_last_field() {
         let event = Event { cause: 12, ..at(13, 1, Kind::Timer { node: 2, timer: "tick".into() }) };
         let line = r#"{"seq":13,"t":1,"k":"timer.fire","node":"n2","timer":"tick","cause":12}"#;
         assert_eq!(written(&event), line);
     }
 
     #[test]
-    fn unknown_kinds_and_fields_are_passed_over() {
+    fn unknown_kinds_and_fields_are_ignored() {
         let clock = r#"{"seq":1,"t":2,"k":"clock","node":"n1","skew_ns":5}"#;
         assert_eq!(parse_line(clock), Ok(None));
         let timer = r#"{"seq":1,"t":2,"k":"timer.fire","node":"n1","timer":"tick","after":7}"#;
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_names_the_field_and_what_belongs_there() {
+    fn parse_error_names_field_and_expected_value() {
         let line = r#"{"seq":1,"t":2,"k":"timer.fire","node":"node1","timer":"tick"}"#;
         let problem = parse_line(line).expect_err("`node1` is not a valid node name");
         assert_eq!(

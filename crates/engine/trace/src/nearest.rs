@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn misspelt_words_find_their_neighbour() {
+    fn suggests_closest_word_for_typos() {
         let known = ["partition", "crash", "links"];
         assert_eq!(nearest("partiton", &known), Some("partition"));
         assert_eq!(nearest("crahs", &known), Some("crash"));

@@ -103,7 +103,7 @@ impl Query {
         let mut at = 0;
         while let Some(start) = text[at..].find(|c: char| !c.is_whitespace()) {
             let start = at + start;
-            let (word, end) = next_word(text, start)?;
+            let (word, end) = next_term(text, start)?;
             at = end;
             let (wanted, word) = match word.strip_prefix('-') {
                 Some(rest) if !rest.is_empty() => (false, rest),
@@ -130,7 +130,7 @@ impl Query {
 
 /// Returns the term that begins at byte offset `start`, and its end offset. Whitespace inside
 /// quotes doesn't end a term.
-fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
+fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
     let mut quoted = false;
     for (offset, c) in text[start..].char_indices() {
         if c == '"' {
@@ -277,7 +277,7 @@ impl Test {
         let kind = &event.kind;
         let about = || kind.about();
         match self {
-            Test::Node(id) => has_node(kind, *id),
+            Test::Node(id) => involves_node(kind, *id),
             Test::From(id) => about().message.is_some_and(|message| message.from == *id),
             Test::To(id) => about().message.is_some_and(|message| message.to == *id),
             Test::Client(id) => about().op.is_some_and(|op| op.client == *id),
@@ -298,7 +298,7 @@ impl Test {
     }
 }
 
-fn has_node(kind: &Kind, id: u64) -> bool {
+fn involves_node(kind: &Kind, id: u64) -> bool {
     match kind {
         Kind::Attempt { to, .. } => *to == id,
         Kind::Return { node, .. } => *node == id,
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn every_term_must_hold() {
+    fn event_must_match_every_term() {
         for query in [
             "",
             "node:n1",
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_roles_and_faults_are_found() {
+    fn filters_match_operations_roles_and_faults() {
         let id = OpId { client: 2, number: 4 };
         let attempt = || Kind::Attempt { id, to: 1, attempt: 1 };
         assert!(matches("op:c2.4 client:c2 node:n1", attempt()));
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_names_its_term() {
+    fn syntax_error_points_to_invalid_term() {
         for (query, at, part) in [
             ("node:n1 nod:n1", 8, "unknown key `nod`"),
             ("  node:1", 2, "as in `node:n1`"),
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_read_exactly() {
+    fn durations_parse_without_rounding() {
         assert_eq!(duration("1.303029958s"), Some(1_303_029_958));
         assert_eq!(duration("20ms"), Some(20_000_000));
         assert_eq!(duration("3us"), Some(3_000));
@@ -456,7 +456,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_query_panics(text in ".{0,24}", event in event()) {
+        fn arbitrary_filter_does_not_panic(text in ".{0,24}", event in event()) {
             if let Ok(query) = Query::parse(&text) {
                 let _ = query.matches(&event);
             }
@@ -464,7 +464,7 @@ mod tests {
 
         /// Every event matches either a term or its negation, but not both.
         #[test]
-        fn a_minus_is_the_opposite(event in event()) {
+        fn minus_negates_a_term(event in event()) {
             for term in ["node:n1", "k:raft", "type:Append", "term:>=5", "t:..1s", "\"term\""] {
                 let with = Query::parse(term).expect("well-formed").matches(&event);
                 let without = Query::parse(&format!("-{term}")).expect("well-formed").matches(&event);
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_that_does_not_exist_is_refused_with_the_nearest() {
+    fn unknown_kind_is_rejected_with_suggestion() {
         for right in ["k:raft.role", "k:raft", "k:msg", "k:op.ok", "k:phase"] {
             assert!(Query::parse(right).is_ok(), "{right}");
         }
@@ -485,24 +485,24 @@ mod tests {
         }
     }
 
-    fn sieve_of(query: &Query) -> Sieve {
+    fn prefilter_for(query: &Query) -> Sieve {
         let mut sieve = Sieve::default();
         sieve.add(query);
         sieve
     }
 
     #[test]
-    fn a_sieve_holds_back_other_kinds() {
+    fn prefilter_rejects_other_kinds() {
         let query = Query::parse("k:raft.role leader").expect("the filter is valid");
-        assert!(!sieve_of(&query).passes(&append()));
+        assert!(!prefilter_for(&query).passes(&append()));
     }
 
     proptest! {
         #[test]
-        fn a_sieve_passes_all_that_its_query_matches(event in event()) {
+        fn prefilter_has_no_false_negatives(event in event()) {
             for text in ["", "k:raft", "-k:raft", "k:raft -k:raft.role", &format!("k:{}", event.kind.name())] {
                 let query = Query::parse(text).expect("the filter is valid");
-                prop_assert!(sieve_of(&query).passes(&event.kind) || !query.matches(&event), "{text}");
+                prop_assert!(prefilter_for(&query).passes(&event.kind) || !query.matches(&event), "{text}");
             }
         }
     }

@@ -27,7 +27,7 @@ use crate::state::StateTable;
 /// The maximum length of a line in a trace, in bytes.
 pub const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-const CUT_HEADER: &str = "the file ends in the middle of the trace header";
+const TRUNCATED_HEADER: &str = "the file ends in the middle of the trace header";
 
 /// A line of a trace other than the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,9 +82,9 @@ impl<R: BufRead> Reader<R> {
     /// header.
     pub fn new(mut input: R) -> Result<Self, TraceProblem> {
         let mut line = Vec::new();
-        if let Err(error) = take_line(&mut input, &mut line) {
+        if let Err(error) = read_bounded_line(&mut input, &mut line) {
             let cut = error.kind() == io::ErrorKind::UnexpectedEof;
-            return Err(if cut { at(1, CUT_HEADER) } else { unreadable(1, &error) });
+            return Err(if cut { at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
         }
         let (header, newer) = header(&line)?;
         Ok(Reader {
@@ -145,7 +145,7 @@ impl<R: BufRead> Reader<R> {
         TraceProblem { line: self.number, column, message: message.into() }
     }
 
-    fn understand(&mut self, text: String) -> Result<Line, TraceProblem> {
+    fn parse_and_verify(&mut self, text: String) -> Result<Line, TraceProblem> {
         let fields: Map<String, Value> = serde_json::from_str(&text).map_err(|error| {
             let message = format!("expected a JSON object: {}", plain(&error));
             self.problem(Some(error.column() as u64), message)
@@ -175,7 +175,7 @@ impl<R: BufRead> Reader<R> {
         if !self.newer {
             let mut expected = String::with_capacity(text.len());
             write_line(&event, &mut expected);
-            differs(text, &expected, event.kind.name())?;
+            check_canonical(text, &expected, event.kind.name())?;
         }
         self.state.observe(&event);
         if let Some(hash) = &mut self.hash {
@@ -188,7 +188,7 @@ impl<R: BufRead> Reader<R> {
         if !self.newer {
             let mut expected = String::with_capacity(text.len());
             checkpoint.write_line(&mut expected);
-            differs(text, &expected, checkpoint.kind())?;
+            check_canonical(text, &expected, checkpoint.kind())?;
         }
         match checkpoint {
             Checkpoint::Mark { events, hash } => self.verify(events, hash),
@@ -246,7 +246,7 @@ impl<R: BufRead> Iterator for Reader<R> {
         }
         let mut bytes = Vec::new();
         self.number += 1;
-        match take_line(&mut self.input, &mut bytes) {
+        match read_bounded_line(&mut self.input, &mut bytes) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return self.cut(),
             Err(error) => {
@@ -264,7 +264,7 @@ impl<R: BufRead> Iterator for Reader<R> {
             return self.cut();
         }
         match String::from_utf8(bytes) {
-            Ok(text) => Some(self.understand(text)),
+            Ok(text) => Some(self.parse_and_verify(text)),
             Err(error) => {
                 let column = error.utf8_error().valid_up_to() as u64 + 1;
                 Some(Err(self.problem(Some(column), "invalid UTF-8")))
@@ -274,7 +274,7 @@ impl<R: BufRead> Iterator for Reader<R> {
 }
 
 /// Reads one line, including its newline, into `line`. Reads nothing at the end of the input.
-fn take_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
+fn read_bounded_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
     input.by_ref().take(LINE_BYTES_MAX + 1).read_until(b'\n', line)?;
     if line.len() as u64 > LINE_BYTES_MAX {
         let text = format!("the line is longer than {} MiB", LINE_BYTES_MAX >> 20);
@@ -306,7 +306,7 @@ impl fmt::Display for TraceProblem {
 impl std::error::Error for TraceProblem {}
 
 /// Checks that a line is identical to its canonical encoding, `expected`.
-fn differs(text: &str, expected: &str, name: &str) -> Result<(), String> {
+fn check_canonical(text: &str, expected: &str, name: &str) -> Result<(), String> {
     if text == expected {
         return Ok(());
     }
@@ -322,7 +322,7 @@ fn at(line: u64, message: impl Into<String>) -> TraceProblem {
     TraceProblem { line, column: None, message: message.into() }
 }
 
-fn unreadable(line: u64, error: &io::Error) -> TraceProblem {
+fn io_error(line: u64, error: &io::Error) -> TraceProblem {
     at(line, format!("cannot read the trace: {error}"))
 }
 
@@ -355,7 +355,7 @@ fn header(bytes: &[u8]) -> Result<(Header, bool), TraceProblem> {
     let fields: Map<String, Value> = serde_json::from_str(text.trim_end()).map_err(|error| {
         if text.starts_with("{\"squall\":\"trace\"") {
             let problem = format!("expected a JSON object: {}", plain(&error));
-            let message = if whole { &problem } else { CUT_HEADER };
+            let message = if whole { &problem } else { TRUNCATED_HEADER };
             return TraceProblem { column: Some(error.column() as u64), ..at(1, message) };
         }
         at(1, "this file is not a trace: expected it to start with {\"squall\":\"trace\"")
@@ -401,7 +401,7 @@ pub fn reader<'a, R: Read + 'a>(
 ) -> Result<Reader<Box<dyn BufRead + 'a>>, TraceProblem> {
     const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     let mut first = Vec::with_capacity(4);
-    input.by_ref().take(4).read_to_end(&mut first).map_err(|error| unreadable(1, &error))?;
+    input.by_ref().take(4).read_to_end(&mut first).map_err(|error| io_error(1, &error))?;
     let compressed = first == ZSTD;
     open_reader(Cursor::new(first).chain(input), compressed)
 }
@@ -417,7 +417,7 @@ pub fn open_reader<'a, R: Read + 'a>(
     compressed: bool,
 ) -> Result<Reader<Box<dyn BufRead + 'a>>, TraceProblem> {
     let input: Box<dyn BufRead + 'a> = if compressed {
-        let decoder = zstd::Decoder::new(input).map_err(|error| unreadable(1, &error))?;
+        let decoder = zstd::Decoder::new(input).map_err(|error| io_error(1, &error))?;
         Box::new(BufReader::new(decoder))
     } else {
         Box::new(BufReader::new(input))
@@ -510,7 +510,7 @@ mod tests {
         (problems, events)
     }
 
-    fn only_problem(bytes: &[u8]) -> String {
+    fn single_error(bytes: &[u8]) -> String {
         let (problems, _) = problems(bytes);
         assert_eq!(problems.len(), 1, "{problems:?}");
         problems[0].to_string()
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn trace_round_trips() {
         let events = ticks(2500);
         let bytes = written(&events);
         let recording = reader(&bytes[..])
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_trace_is_recognized() {
+    fn compressed_trace_is_detected() {
         let events = ticks(1500);
         let mut writer =
             Writer::new(compressed(Vec::new()).expect("zstd"), &header()).expect("memory");
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_trace_is_readable_up_to_the_cut() {
+    fn truncated_trace_is_readable_up_to_its_end() {
         let bytes = written(&ticks(20));
         let header_len = bytes.iter().position(|byte| *byte == b'\n').expect("lines") + 1;
         let mut last = 0;
@@ -574,15 +574,15 @@ mod tests {
             last = events;
         }
         assert_eq!(last, 20);
-        let message = only_problem(&bytes[..header_len / 2]);
+        let message = single_error(&bytes[..header_len / 2]);
         assert!(message.contains("ends in the middle of the trace header"), "{message}");
     }
 
     #[test]
-    fn a_flipped_digit_is_found_between_two_marks() {
+    fn changed_number_is_detected_at_next_checkpoint() {
         let bytes =
             change(&written(&ticks(2500)), r#""seq":1200,"t":8400"#, r#""seq":1200,"t":8401"#);
-        let message = only_problem(&bytes);
+        let message = single_error(&bytes);
         assert!(
             message.starts_with("line 2003: hash mismatch between line 1002 and line 2003"),
             "{message}"
@@ -590,35 +590,35 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_letter_is_found_where_it_is() {
+    fn malformed_line_is_reported_with_its_location() {
         let bytes = written(&ticks(30));
         for (to, part) in [
             (r#""seq":5,"t":35,"k":"timer.firf""#, "unknown event kind `timer.firf`"),
             (r#""seq":5,"t":35 "k":"timer.fire""#, "column 17: expected a JSON object"),
             (r#""seq":5, "t":35,"k":"timer.fire""#, "corrupt at byte 10"),
         ] {
-            let message = only_problem(&change(&bytes, r#""seq":5,"t":35,"k":"timer.fire""#, to));
+            let message = single_error(&change(&bytes, r#""seq":5,"t":35,"k":"timer.fire""#, to));
             assert!(message.starts_with("line 7"), "{message}");
             assert!(message.contains(part), "{message}");
         }
         let mut bytes = bytes;
         let end = bytes.len() - 5;
         bytes[end] = 0xff;
-        assert!(only_problem(&bytes).contains("invalid UTF-8"));
+        assert!(single_error(&bytes).contains("invalid UTF-8"));
     }
 
     #[test]
-    fn a_changed_header_is_found() {
+    fn modified_header_is_detected() {
         let bytes = change(&written(&ticks(1)), "\"seed\":18446744073709551615", "\"seed\":7");
-        assert!(only_problem(&bytes).contains("the header is corrupt"));
+        assert!(single_error(&bytes).contains("the header is corrupt"));
     }
 
     #[test]
-    fn other_files_are_told_apart() {
+    fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
         let other = change(&bytes, r#""v":"2.0""#, r#""v":"1.0""#);
         assert_eq!(
-            only_problem(&other),
+            single_error(&other),
             "line 1: unsupported trace version 1.0; this build reads version 2.x"
         );
         let cases: [(&[u8], &str); 7] = [
@@ -631,15 +631,15 @@ mod tests {
             (b"\x28\xb5\x2f\xfd but nothing that zstd wrote", "cannot read the trace"),
         ];
         for (bytes, part) in cases {
-            let message = only_problem(bytes);
+            let message = single_error(bytes);
             assert!(message.contains(part), "{message}");
         }
         let more = [&bytes[..], b"{}\n"].concat();
-        assert!(only_problem(&more).contains("unexpected data after the footer"));
+        assert!(single_error(&more).contains("unexpected data after the footer"));
     }
 
     #[test]
-    fn a_newer_minor_version_may_say_more() {
+    fn newer_minor_version_may_add_fields_and_kinds() {
         let newer = change(&written(&ticks(3)), r#""v":"2.0""#, r#""v":"2.9""#);
         let newer = change(&newer, r#""timer":"tick""#, r#""timer":"tick","after":7"#);
         assert_eq!(problems(&newer), (vec![], 3), "an unknown field");
@@ -648,7 +648,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_refused() {
+    fn oversized_line_is_rejected() {
         struct Endless;
         impl std::io::Read for Endless {
             fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
@@ -673,7 +673,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn any_events_survive_the_file(events in proptest::collection::vec(arbitrary::event(), 0..8)) {
+        fn arbitrary_events_round_trip(events in proptest::collection::vec(arbitrary::event(), 0..8)) {
             let bytes = written(&events);
             let recording = reader(&bytes[..]).expect("the header is valid").read_all();
             prop_assert_eq!(recording.expect("the trace is valid").events, events);
@@ -682,7 +682,7 @@ mod tests {
         /// Changing any byte after the header causes an error or a visibly different footer, and never
         /// a panic.
         #[test]
-        fn no_flipped_byte_goes_unnoticed(
+        fn every_corrupted_byte_is_detected(
             events in proptest::collection::vec(arbitrary::event(), 1..6),
             place: usize,
             flip in 1..=255_u8,
@@ -698,7 +698,7 @@ mod tests {
         }
 
         #[test]
-        fn no_file_makes_the_reader_panic(
+        fn arbitrary_input_does_not_panic(
             bytes in proptest::collection::vec(any::<u8>(), 0..64),
             events in proptest::collection::vec(arbitrary::event(), 0..3),
             at: usize,

@@ -25,12 +25,12 @@ pub fn observe(history: &mut HistoryBuilder, event: &Event) {
 pub fn read_history(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let plain = foreign::without_mark(bytes);
     match hints.format.map_or_else(|| foreign::detect(plain), Ok)? {
-        Format::Trace => of_trace(plain, hints)?.checked(hints),
+        Format::Trace => history_from_trace(plain, hints)?.checked(hints),
         _ => foreign::read(bytes, hints),
     }
 }
 
-fn of_trace(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
+fn history_from_trace(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let wrong = |problem: TraceProblem| {
         let column = problem.column.map_or(String::new(), |column| format!("column {column}: "));
         HistoryProblem::new(problem.line, format!("{column}{}", problem.message))

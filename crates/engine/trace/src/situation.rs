@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_words_that_stand_once_and_lead_back() {
+    fn names_are_unique_kebab_case_and_round_trip() {
         for (place, situation) in Situation::ALL.iter().enumerate() {
             let name = situation.name();
             assert_eq!(*situation as usize, place, "{name}");

@@ -192,7 +192,7 @@ impl NodeState {
                 (self.term, self.vote, self.vote_term) = (term, vote, term);
                 (self.commit, self.applied) = (commit, snapshot_index);
                 self.snapshot_index = snapshot_index;
-                self.begin_log(first_index, base_term);
+                self.reset_log(first_index, base_term);
                 self.synced = self.last_index;
                 self.recovering = true;
             }
@@ -201,7 +201,7 @@ impl NodeState {
             }
             Note::Vote { term, candidate } => (self.vote, self.vote_term) = (candidate, term),
             Note::Append { index, term, .. } => {
-                self.cut_log(index);
+                self.truncate_log(index);
                 self.last_index = index;
                 if self.terms.last().is_none_or(|(_, last)| *last != term) {
                     self.terms.push((index, term));
@@ -211,7 +211,7 @@ impl NodeState {
                 }
             }
             Note::Truncate { from } => {
-                self.cut_log(from);
+                self.truncate_log(from);
                 self.synced = self.synced.min(self.last_index);
             }
             Note::Persisted { last_index, .. } => self.synced = last_index,
@@ -221,7 +221,7 @@ impl NodeState {
             Note::SnapshotInstalled { index, term, .. } => {
                 (self.snapshot_index, self.applied) = (index, index);
                 self.commit = self.commit.max(index);
-                self.begin_log(index.saturating_add(1), term);
+                self.reset_log(index.saturating_add(1), term);
                 self.synced = self.synced.min(index);
             }
             Note::Compact { first_index } => {
@@ -241,14 +241,14 @@ impl NodeState {
 
     /// Resets the log to be empty and start at `first_index`. `term` is the term of the preceding
     /// entry.
-    fn begin_log(&mut self, first_index: u64, term: u64) {
+    fn reset_log(&mut self, first_index: u64, term: u64) {
         let before = first_index.saturating_sub(1);
         (self.first_index, self.last_index) = (first_index, before);
         self.terms = vec![(before, term)];
     }
 
     /// Removes all entries at or after index `from`.
-    fn cut_log(&mut self, from: u64) {
+    fn truncate_log(&mut self, from: u64) {
         self.terms.retain(|(index, _)| *index < from);
         self.last_index = from.saturating_sub(1);
     }
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_shows_roles_logs_disks_and_groups() {
+    fn table_shows_roles_logs_disks_and_partition_sides() {
         let groups = vec![NodeSet::first(2), [3].into_iter().collect()];
         let detail = Box::new(FaultDetail { groups, ..FaultDetail::default() });
         let table = table(vec![
@@ -357,7 +357,7 @@ fault f1 (partition): {n1 n2}|{n3}
     }
 
     #[test]
-    fn what_is_recovered_is_durable_and_what_is_truncated_is_gone() {
+    fn synced_index_follows_recovery_and_truncation() {
         let recovered = Note::Recovered {
             term: 3,
             vote: 0,
@@ -390,7 +390,7 @@ fault f1 (partition): {n1 n2}|{n3}
     }
 
     #[test]
-    fn a_snapshot_replaces_the_whole_log() {
+    fn installed_snapshot_replaces_whole_log() {
         let mut events = vec![Kind::Start { node: 1, incarnation: 0 }];
         events.extend((1..=5).map(|index| append(1, index, 1)));
         events.push(note(1, Note::Persisted { term: 1, vote: 0, commit: 0, last_index: 5 }));
@@ -409,7 +409,7 @@ fault f1 (partition): {n1 n2}|{n3}
     }
 
     #[test]
-    fn a_log_that_is_cut_off_whole_is_empty() {
+    fn fully_truncated_log_is_empty() {
         let state = table(vec![
             Kind::Start { node: 1, incarnation: 0 },
             append(1, 1, 1),
@@ -430,7 +430,7 @@ fault f1 (partition): {n1 n2}|{n3}
 
         /// Starting at a checkpoint must give the same state as reading from the beginning.
         #[test]
-        fn a_checkpoint_and_the_events_after_it_give_the_whole_state(
+        fn resuming_from_checkpoint_matches_full_replay(
             mut events in vec(event(), 1..40),
             cut: usize,
         ) {

@@ -249,7 +249,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn every_line_fits_one_kind(event in event()) {
+        fn every_event_matches_exactly_one_schema(event in event()) {
             let mut text = String::new();
             write_line(&event, &mut text);
             check(&text);
@@ -259,7 +259,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn every_checkpoint_fits_one_kind(checkpoint in Checkpoint::any()) {
+        fn every_checkpoint_matches_exactly_one_schema(checkpoint in Checkpoint::any()) {
             let mut text = String::new();
             checkpoint.write_line(&mut text);
             check(&text);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_line_has_a_name_and_a_hash_of_its_own() {
+    fn kind_names_and_hashes_are_unique() {
         let mut kinds = Kind::kinds();
         kinds.extend(Checkpoint::kinds());
         let names: BTreeSet<&str> = kinds.iter().map(|kind| kind.name).collect();
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_is_described() {
+    fn every_field_has_a_description() {
         fn look(schema: &Value, place: &str) {
             for (name, field) in schema["properties"].as_object().into_iter().flatten() {
                 let about = field["description"].as_str().unwrap_or_default();

@@ -15,7 +15,7 @@ use squall_history::OpId;
 use squall_system::{Admin, ConfChange, NodeId, Note, Role};
 
 use crate::configuration::Configuration;
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -37,7 +37,7 @@ struct AdminRequest {
     id: OpId,
     /// The sequence number of the invocation.
     seq: u64,
-    wish: Goal,
+    goal: Goal,
 }
 
 /// The requested outcome of an admin operation, and the progress observed so far.
@@ -72,8 +72,8 @@ pub(crate) struct AdminAnswers {
     /// The term and sequence number of each node's transfer in progress.
     begun: PerNode<Option<(u64, u64)>>,
     /// Whether any node has ever reported a configuration. The next field is the same for leaders.
-    tells_configuration: bool,
-    tells_leader: bool,
+    reports_configuration: bool,
+    reports_leader: bool,
 }
 
 impl AdminAnswers {
@@ -90,11 +90,11 @@ impl AdminAnswers {
         configuration: &Configuration,
         replicas: &PerNode<Replica>,
     ) {
-        let wish = match admin {
+        let goal = match admin {
             Admin::Reconfigure { changes, .. } => Goal::Change {
                 changes: changes.clone(),
                 base: configuration.index,
-                met: meets(configuration, changes),
+                met: includes_changes(configuration, changes),
                 joint: None,
             },
             Admin::Transfer { to } => {
@@ -103,21 +103,21 @@ impl AdminAnswers {
                 Goal::Transfer { to: *to, term: None, led }
             }
         };
-        self.open.push(AdminRequest { id, seq, wish });
+        self.open.push(AdminRequest { id, seq, goal });
     }
 
     /// Records the completion of an admin operation, and checks it if it succeeded.
-    pub(crate) fn answered(&mut self, seq: u64, id: OpId, done: bool, findings: &mut Findings) {
+    pub(crate) fn answered(&mut self, seq: u64, id: OpId, done: bool, findings: &mut ViolationLog) {
         let Some(place) = self.open.iter().position(|open| open.id == id) else { return };
         let open = self.open.swap_remove(place);
         if !done {
             return;
         }
-        match open.wish {
-            Goal::Change { met: false, joint, .. } if self.tells_configuration => {
-                change_not_made(&open, joint, seq, findings);
+        match open.goal {
+            Goal::Change { met: false, joint, .. } if self.reports_configuration => {
+                report_change_not_applied(&open, joint, seq, findings);
             }
-            Goal::Transfer { to, term, led: false } if self.tells_leader => {
+            Goal::Transfer { to, term, led: false } if self.reports_leader => {
                 let best = self.led[to];
                 if term.is_none_or(|term| best <= term) {
                     let message = format!(
@@ -125,7 +125,7 @@ impl AdminAnswers {
                         led(to, best)
                     );
                     let proof = [(to, open.seq), (0, seq)];
-                    findings.report_of(id, Kind::NotMoved, &proof, message);
+                    findings.report_for_op(id, Kind::NotMoved, &proof, message);
                 }
             }
             _ => {}
@@ -135,13 +135,13 @@ impl AdminAnswers {
     /// Processes a Raft event, which `replica` must already reflect.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         match *event.note {
             Note::Conf { index, voters, outgoing, learners } => {
-                self.tells_configuration = true;
+                self.reports_configuration = true;
                 self.entered(event, &Configuration { index, voters, outgoing, learners });
             }
             Note::Role { role: Role::Leader, term, .. } => self.leads(event.node, term),
@@ -156,11 +156,11 @@ impl AdminAnswers {
         }
     }
 
-    fn entered(&mut self, event: NodeNote<'_>, new: &Configuration) {
+    fn entered(&mut self, event: NodeEvent<'_>, new: &Configuration) {
         for open in &mut self.open {
-            let Goal::Change { changes, base, met, joint } = &mut open.wish else { continue };
+            let Goal::Change { changes, base, met, joint } = &mut open.goal else { continue };
             if new.index > *base {
-                *met |= meets(new, changes);
+                *met |= includes_changes(new, changes);
                 if !new.outgoing.is_empty() {
                     *joint = Some((event.node, event.seq));
                 }
@@ -169,20 +169,20 @@ impl AdminAnswers {
     }
 
     fn leads(&mut self, node: NodeId, term: u64) {
-        self.tells_leader = true;
+        self.reports_leader = true;
         let best = &mut self.led[node];
         *best = term.max(*best);
         for open in &mut self.open {
-            if let Goal::Transfer { to, led, .. } = &mut open.wish {
+            if let Goal::Transfer { to, led, .. } = &mut open.goal {
                 *led |= *to == node;
             }
         }
     }
 
-    fn begins(&mut self, event: NodeNote<'_>, target: NodeId, now: u64) {
+    fn begins(&mut self, event: NodeEvent<'_>, target: NodeId, now: u64) {
         self.begun[event.node] = Some((now, event.seq));
         for open in &mut self.open {
-            if let Goal::Transfer { to, term, .. } = &mut open.wish
+            if let Goal::Transfer { to, term, .. } = &mut open.goal
                 && *to == target
             {
                 *term = Some(term.map_or(now, |term| term.min(now)));
@@ -193,13 +193,13 @@ impl AdminAnswers {
     /// Checks a node's claim that the transfer it started has completed.
     fn moved(
         &self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         to: NodeId,
         (term, seq): (u64, u64),
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let best = self.led[to];
-        if self.tells_leader && best <= term {
+        if self.reports_leader && best <= term {
             let message = format!(
                 "n{} reported that its leadership transfer to n{to} in term {term} succeeded, \
                  but {}",
@@ -215,11 +215,11 @@ impl AdminAnswers {
     }
 }
 
-fn change_not_made(
+fn report_change_not_applied(
     open: &AdminRequest,
     joint: Option<(NodeId, u64)>,
     seq: u64,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let asked = (0, open.seq);
     if let Some(joint) = joint {
@@ -228,11 +228,11 @@ fn change_not_made(
              had entered a joint configuration, and no node had left it",
             joint.0
         );
-        findings.report_of(open.id, Kind::StillJoint, &[asked, joint, (0, seq)], message);
+        findings.report_for_op(open.id, Kind::StillJoint, &[asked, joint, (0, seq)], message);
     } else {
         let message = "a membership change was reported as successful, but no node had adopted a \
              configuration that includes it";
-        findings.report_of(open.id, Kind::NotInForce, &[asked, (0, seq)], message.into());
+        findings.report_for_op(open.id, Kind::NotInForce, &[asked, (0, seq)], message.into());
     }
 }
 
@@ -246,7 +246,7 @@ fn led(node: NodeId, term: u64) -> String {
 }
 
 /// Returns `true` if `configuration` is not joint and reflects all of `changes`.
-fn meets(configuration: &Configuration, changes: &[ConfChange]) -> bool {
+fn includes_changes(configuration: &Configuration, changes: &[ConfChange]) -> bool {
     let Configuration { voters, outgoing, learners, .. } = configuration;
     outgoing.is_empty()
         && changes.iter().all(|change| match *change {

@@ -3,7 +3,7 @@
 
 use squall_system::Note;
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 
 invariant! {
@@ -19,7 +19,7 @@ invariant! {
 }
 
 /// Checks an apply event against the state of `replica` before the event.
-pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let Note::Apply { index, .. } = *event.note else { return };
     let (node, last) = (event.node, replica.applied);
     let mut report = |kind, since, message| {
@@ -42,7 +42,7 @@ pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Fin
         );
     }
     // Skip this check for systems that don't report their commit index.
-    if replica.tells_commit && index > replica.commit {
+    if replica.reports_commit && index > replica.commit {
         let commit = replica.commit;
         report(
             Kind::Uncommitted,

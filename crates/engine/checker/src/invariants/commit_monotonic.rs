@@ -3,7 +3,7 @@
 
 use squall_system::{NodeId, Note};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -37,21 +37,21 @@ impl CommitMonotonic {
     /// after recovery, and `replica` doesn't reflect it yet.
     pub(crate) fn recovered(
         &self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let (commit, seq) = self.commit[event.node];
         let proof = [(event.node, seq), (event.node, event.seq)];
-        beyond_log("recovered", commit, &proof, replica, findings);
+        check_within_log("recovered", commit, &proof, replica, findings);
     }
 
     /// Checks an event that changes the commit index or truncates the log.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let known = &mut self.commit[event.node];
         let (bound, bound_seq) = *known;
@@ -67,7 +67,7 @@ impl CommitMonotonic {
                     findings.report(Kind::WentBack, &proof, message);
                 }
                 *known = (index, event.seq);
-                beyond_log("reported", index, &[(event.node, event.seq)], replica, findings);
+                check_within_log("reported", index, &[(event.node, event.seq)], replica, findings);
             }
             Note::SnapshotInstalled { index, .. } if index > bound => *known = (index, event.seq),
             Note::Truncate { from } if from <= bound => {
@@ -85,15 +85,15 @@ impl CommitMonotonic {
 
 /// Reports a violation if `commit` is past the end of the node's log. Does nothing for a node that
 /// has never reported an entry.
-fn beyond_log(
+fn check_within_log(
     how: &str,
     commit: u64,
     proof: &[(NodeId, u64)],
     replica: &Replica,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let last = replica.log.last_index();
-    if replica.tells_log && commit > last {
+    if replica.reports_log && commit > last {
         let node = proof[0].0;
         let message =
             format!("n{node} {how} commit index {commit}, but its log ends at index {last}");

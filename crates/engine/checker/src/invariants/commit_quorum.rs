@@ -14,7 +14,7 @@
 use squall_system::{NodeId, NodeSet, Note, Role};
 
 use crate::configuration::node_list;
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -39,9 +39,9 @@ impl CommitQuorum {
     /// Checks a Raft event, which the node's replica must already reflect.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replicas: &PerNode<Replica>,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let who = &replicas[event.node];
         let index = match *event.note {
@@ -57,7 +57,7 @@ impl CommitQuorum {
             return;
         }
         self.committed = index;
-        let Some(configuration) = who.configuration.filter(|_| who.tells_durable) else { return };
+        let Some(configuration) = who.configuration.filter(|_| who.reports_durable) else { return };
         let term = who.log.term_at(index);
         if let Some(term) = term.filter(|&term| who.role == Role::Leader && term < who.term) {
             findings.report(

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use squall_system::{EntryKind, NodeId, NodeSet, Note, Role};
 
 use crate::configuration::{Configuration, node_list};
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 
 invariant! {
@@ -63,14 +63,14 @@ impl ConfigSafety {
     /// Checks a Raft event, which `replica` must already reflect.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         match *event.note {
             Note::Append { index, term, kind: EntryKind::Conf, .. } if index > replica.commit => {
                 let leads = replica.role == Role::Leader && replica.term == term;
-                one_at_a_time(event, (index, leads), replica, findings);
+                check_one_change_at_a_time(event, (index, leads), replica, findings);
             }
             Note::Vote { term, candidate } => {
                 self.votes.entry((term, candidate)).or_default().push((event.node, event.seq));
@@ -87,7 +87,7 @@ impl ConfigSafety {
 
     /// Checks a committed configuration against the one known for its index or, if it is new,
     /// against its predecessor.
-    fn entered(&mut self, event: NodeNote<'_>, new: Configuration, findings: &mut Findings) {
+    fn entered(&mut self, event: NodeEvent<'_>, new: Configuration, findings: &mut ViolationLog) {
         let new_event = (event.node, event.seq);
         if let Some((old, first)) = self.known.get_mut(&new.index) {
             if *old == new {
@@ -106,7 +106,11 @@ impl ConfigSafety {
         let last =
             self.known.last_key_value().expect("the initial configuration is always present");
         let (_, (old, first)) = last;
-        let wrong = if new.index < old.index { Some(Kind::OutOfOrder) } else { misstep(old, &new) };
+        let wrong = if new.index < old.index {
+            Some(Kind::OutOfOrder)
+        } else {
+            unsafe_transition(old, &new)
+        };
         if let Some(kind) = wrong {
             let message = format!(
                 "n{} adopted the configuration at index {} ({new}), which cannot safely follow \
@@ -120,7 +124,13 @@ impl ConfigSafety {
     }
 
     /// Checks that a new leader received votes from a quorum.
-    fn elected(&self, event: NodeNote<'_>, term: u64, replica: &Replica, findings: &mut Findings) {
+    fn elected(
+        &self,
+        event: NodeEvent<'_>,
+        term: u64,
+        replica: &Replica,
+        findings: &mut ViolationLog,
+    ) {
         let Some(configuration) = &replica.configuration else { return };
         let given = self.votes.get(&(term, event.node)).map_or(&[][..], Vec::as_slice);
         let votes: NodeSet = given.iter().map(|(node, _)| *node).collect();
@@ -139,11 +149,11 @@ impl ConfigSafety {
 }
 
 /// Checks that a leader appending a membership change has no earlier uncommitted one in its log.
-fn one_at_a_time(
-    event: NodeNote<'_>,
+fn check_one_change_at_a_time(
+    event: NodeEvent<'_>,
     (index, leads): (u64, bool),
     replica: &Replica,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let first = replica.log.first_change_after(replica.commit).filter(|_| leads);
     let Some((other, seq)) = first.filter(|(other, _)| *other < index) else { return };
@@ -157,7 +167,7 @@ fn one_at_a_time(
 }
 
 /// Returns the kind of violation if going directly from `old` to `new` is unsafe.
-fn misstep(old: &Configuration, new: &Configuration) -> Option<Kind> {
+fn unsafe_transition(old: &Configuration, new: &Configuration) -> Option<Kind> {
     let differ = old.voters.difference(new.voters).union(new.voters.difference(old.voters));
     match (old.outgoing.is_empty(), new.outgoing.is_empty()) {
         (true, true) => (differ.len() > 1).then_some(Kind::Jumped),

@@ -2,7 +2,7 @@
 
 use squall_system::NodeSet;
 
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -20,7 +20,7 @@ pub(crate) fn compare(
     seq: u64,
     members: NodeSet,
     replicas: &PerNode<Replica>,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let mut reported: Vec<(u64, u64, u64)> = members
         .iter()

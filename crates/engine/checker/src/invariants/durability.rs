@@ -17,8 +17,8 @@ use squall_trace::Autopsy;
 
 use crate::committed::{Committed, CommittedEntry};
 use crate::configuration::{Configuration, node_list};
-use crate::findings::Findings;
-use crate::states::States;
+use crate::findings::ViolationLog;
+use crate::states::StateDigests;
 
 invariant! {
     /// acknowledged writes survive a power failure at the end of the run
@@ -33,7 +33,7 @@ invariant! {
 }
 
 /// The maximum number of lost operations that a violation lists.
-const OPS_MAX: usize = 8;
+const MAX_LISTED_OPS: usize = 8;
 
 /// Collects the state recovered from each disk.
 #[derive(Debug, Default)]
@@ -44,9 +44,9 @@ pub(crate) struct Durability {
     /// acknowledged before it.
     settled: Option<u64>,
     /// The highest index of any acknowledged write that was pruned from the history.
-    folded_writes: u64,
+    pruned_writes: u64,
     /// The highest index whose committed entry may have been pruned.
-    folded_log: u64,
+    pruned_log: u64,
 }
 
 impl Durability {
@@ -61,15 +61,15 @@ impl Durability {
     }
 
     /// Records that the operations in `decided` are being pruned from the history.
-    pub(crate) fn fold_writes(&mut self, decided: &History) {
+    pub(crate) fn prune_writes(&mut self, decided: &History) {
         assert!(self.settled.is_none(), "pruning is only allowed during the fault phase");
         let indexes = decided.operations.iter().filter_map(acknowledged_at);
-        self.folded_writes = indexes.fold(self.folded_writes, u64::max);
+        self.pruned_writes = indexes.fold(self.pruned_writes, u64::max);
     }
 
     /// Records that committed entries up to `index` may have been pruned.
-    pub(crate) fn fold_log(&mut self, index: u64) {
-        self.folded_log = self.folded_log.max(index);
+    pub(crate) fn prune_log(&mut self, index: u64) {
+        self.pruned_log = self.pruned_log.max(index);
     }
 
     /// Returns `true` if the disks are certain to hold every write whose operation or log entry was
@@ -77,27 +77,27 @@ impl Durability {
     ///
     /// It is no longer known which of the pruned indexes were acknowledged, so this requires all of
     /// them to be durable.
-    pub(crate) fn holds_folded(
+    pub(crate) fn holds_pruned(
         &self,
         configuration: &Configuration,
         committed: &Committed,
-        states: &States,
+        states: &StateDigests,
     ) -> bool {
-        if !self.can_judge(committed, states) {
+        if !self.can_check(committed, states) {
             return true;
         }
         let has_snapshot = |found: &Autopsy| {
             found.refused.is_none()
-                && found.first_index > self.folded_log
-                && is_in_snapshot(found, self.folded_log, states)
+                && found.first_index > self.pruned_log
+                && is_in_snapshot(found, self.pruned_log, states)
         };
         let holders = self.disks.iter().filter(|(_, (_, found))| has_snapshot(found));
-        let is_in_snapshots = configuration.keeps(holders.map(|(node, _)| *node).collect());
-        (1..=self.folded_writes.max(self.folded_log)).all(|index| {
-            if committed.entries.is_dropped(index) {
+        let is_in_snapshots = configuration.is_durable_on(holders.map(|(node, _)| *node).collect());
+        (1..=self.pruned_writes.max(self.pruned_log)).all(|index| {
+            if committed.entries.is_pruned(index) {
                 return is_in_snapshots;
             }
-            !self.is_of_another(0, index, committed, states)
+            !self.committed_too_late(0, index, committed, states)
                 && self.judge(index, configuration, committed, states).is_none()
         })
     }
@@ -109,19 +109,20 @@ impl Durability {
         history: &History,
         configuration: &Configuration,
         committed: &Committed,
-        states: &States,
-        findings: &mut Findings,
+        states: &StateDigests,
+        findings: &mut ViolationLog,
     ) {
-        if !self.can_judge(committed, states) {
+        if !self.can_check(committed, states) {
             return;
         }
         let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
-            if committed.entries.is_dropped(index) {
+            if committed.entries.is_pruned(index) {
                 continue; // Checked by `holds_pruned` instead.
             }
-            let found = if self.is_of_another(operation.returned_seq, index, committed, states) {
+            let found = if self.committed_too_late(operation.returned_seq, index, committed, states)
+            {
                 Some((Kind::AckedNotCommitted, never_committed(index)))
             } else {
                 self.judge(index, configuration, committed, states)
@@ -135,19 +136,19 @@ impl Durability {
         }
     }
 
-    fn can_judge(&self, committed: &Committed, states: &States) -> bool {
+    fn can_check(&self, committed: &Committed, states: &StateDigests) -> bool {
         !self.disks.is_empty() && (committed.last_index() > 0 || !states.is_empty())
     }
 
     /// Returns `true` if the entry at `index` can't belong to an operation that returned at
     /// `returned_seq`: the cluster converged after the operation returned, but the index was
     /// committed only after that.
-    fn is_of_another(
+    fn committed_too_late(
         &self,
         returned_seq: u64,
         index: u64,
         committed: &Committed,
-        states: &States,
+        states: &StateDigests,
     ) -> bool {
         let Some(settled) = self.settled else { return false };
         let known = [committed.at(index).map(|entry| entry.seq), states.reported_at(index)];
@@ -161,7 +162,7 @@ impl Durability {
         index: u64,
         configuration: &Configuration,
         committed: &Committed,
-        states: &States,
+        states: &StateDigests,
     ) -> Option<(Kind, String)> {
         let Some(entry) = committed.at(index) else {
             let unknown = index > committed.last_index() && states.digest_at(index).is_none();
@@ -170,12 +171,12 @@ impl Durability {
         let voters = configuration.voters.union(configuration.outgoing);
         let holders: NodeSet =
             voters.iter().filter(|&node| self.holds(node, entry, states)).collect();
-        if configuration.keeps(holders) {
+        if configuration.is_durable_on(holders) {
             return None;
         }
-        let refused: NodeSet = voters.iter().filter(|&node| self.refuses(node)).collect();
+        let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
         let place = format!("index {index} (term {})", entry.term);
-        if configuration.keeps(holders.union(refused)) {
+        if configuration.is_durable_on(holders.union(refused)) {
             let message = format!(
                 "{place}, but at the end it can be recovered on {}; recovery fails on {} \
                  ({configuration})",
@@ -190,11 +191,11 @@ impl Durability {
         Some((Kind::AckedWriteLost, message))
     }
 
-    fn refuses(&self, node: NodeId) -> bool {
+    fn failed_recovery(&self, node: NodeId) -> bool {
         self.disks.get(&node).is_some_and(|(_, found)| found.refused.is_some())
     }
 
-    fn holds(&self, node: NodeId, entry: CommittedEntry, states: &States) -> bool {
+    fn holds(&self, node: NodeId, entry: CommittedEntry, states: &StateDigests) -> bool {
         let Some((_, found)) = self.disks.get(&node) else { return false };
         if found.refused.is_some() {
             return false;
@@ -221,14 +222,14 @@ impl Durability {
         let message = format!("op {} ({name}) was acknowledged at {message}{more}", first.id);
         let disks: Vec<_> = self.disks.iter().map(|(node, (seq, _))| (*node, *seq)).collect();
         let found = Violation::new(kind, message).with_operations(&[first]).with_events(&disks);
-        let ops = operations.iter().take(OPS_MAX).map(|operation| operation.id);
+        let ops = operations.iter().take(MAX_LISTED_OPS).map(|operation| operation.id);
         Violation { ops: ops.collect(), ..found }
     }
 }
 
 /// Returns `true` if the disk has a snapshot that covers `index`, and its digest doesn't contradict
 /// any reported state.
-fn is_in_snapshot(found: &Autopsy, index: u64, states: &States) -> bool {
+fn is_in_snapshot(found: &Autopsy, index: u64, states: &StateDigests) -> bool {
     found.snapshot_index >= index
         && states
             .digest_at(found.snapshot_index)

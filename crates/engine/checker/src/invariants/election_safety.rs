@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use squall_system::MessageKind::{Other, PreVote, PreVoteResponse};
 use squall_system::{NodeId, Note, Role, Summary};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
-use crate::requests::FirstReport;
+use crate::requests::HighWaterMark;
 
 invariant! {
     /// each term has at most one leader, which is elected only once (Raft §5.2)
@@ -41,9 +41,9 @@ pub(crate) struct ElectionSafety {
 impl ElectionSafety {
     /// Returns the highest term that has had a leader, and the event in which that leader was
     /// elected.
-    pub(crate) fn highest(&self) -> FirstReport {
+    pub(crate) fn highest(&self) -> HighWaterMark {
         let highest = self.leaders.last_key_value();
-        highest.map_or(FirstReport::default(), |(&value, &(node, seq))| FirstReport {
+        highest.map_or(HighWaterMark::default(), |(&value, &(node, seq))| HighWaterMark {
             value,
             node,
             seq,
@@ -72,7 +72,7 @@ impl ElectionSafety {
     }
 
     /// Checks a role change.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>, findings: &mut Findings) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let Note::Role { role, term, .. } = *event.note else { return };
         let leads = if role == Role::Leader { term } else { 0 };
         let led = std::mem::replace(&mut self.leads[event.node], leads);

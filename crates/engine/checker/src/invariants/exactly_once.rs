@@ -19,7 +19,7 @@ use squall_history::violation::shown;
 use squall_history::{History, Operation, Outcome, Violation};
 use squall_system::{Change, Key, Output, Value};
 
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 
 invariant! {
     /// a request takes effect at most once, however often it is retried (thesis §6.3)
@@ -32,28 +32,28 @@ invariant! {
 }
 
 /// The maximum number of writes that one value is decomposed into.
-const PIECES_MAX: usize = 1_000;
+const MAX_WRITES_PER_VALUE: usize = 1_000;
 
 /// The puts, appends and reads of one key. The maps give the writer of each value, or `None` if
 /// several operations may have written it.
 #[derive(Default)]
 struct Writers<'a> {
-    whole: BTreeMap<&'a [u8], Option<&'a Operation>>,
-    pieces: BTreeMap<&'a [u8], Option<&'a Operation>>,
+    puts: BTreeMap<&'a [u8], Option<&'a Operation>>,
+    appends: BTreeMap<&'a [u8], Option<&'a Operation>>,
     /// The distinct lengths of appended values.
     lengths: BTreeSet<usize>,
     reads: Vec<(&'a Operation, &'a Value, u64)>,
 }
 
 /// Checks every read in `history` for writes that took effect twice.
-pub(crate) fn find(history: &History, findings: &mut Findings) {
+pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, Writers<'_>> = BTreeMap::new();
     for operation in &history.operations {
         keys.entry(operation.op.key()).or_default().take(operation);
     }
     if let Some(initial) = &history.initial {
         for writers in keys.values_mut() {
-            writers.whole.insert(initial, None);
+            writers.puts.insert(initial, None);
         }
     }
     for writers in keys.values() {
@@ -68,11 +68,11 @@ impl<'a> Writers<'a> {
         match (operation.op.change(), &operation.outcome) {
             (_, Outcome::Failed(_)) => {}
             (Change::Set(Some(value)), _) => {
-                let writer = self.whole.entry(value);
+                let writer = self.puts.entry(value);
                 writer.and_modify(|other| *other = None).or_insert(Some(operation));
             }
             (Change::Append(value), _) => {
-                let writer = self.pieces.entry(value);
+                let writer = self.appends.entry(value);
                 writer.and_modify(|other| *other = None).or_insert(Some(operation));
                 self.lengths.insert(value.len());
             }
@@ -85,8 +85,8 @@ impl<'a> Writers<'a> {
         }
     }
 
-    fn judge(&self, read: &Operation, value: &Value, index: u64, findings: &mut Findings) {
-        let Some(seen) = self.take_apart(value) else { return };
+    fn judge(&self, read: &Operation, value: &Value, index: u64, findings: &mut ViolationLog) {
+        let Some(seen) = self.decompose(value) else { return };
         let mut once = BTreeSet::new();
         for write in seen {
             if !once.insert(write.id) {
@@ -108,29 +108,29 @@ impl<'a> Writers<'a> {
 
     /// Returns the writes that produced `value`, newest first, or `None` if they can't be
     /// determined unambiguously.
-    fn take_apart(&self, value: &[u8]) -> Option<Vec<&'a Operation>> {
+    fn decompose(&self, value: &[u8]) -> Option<Vec<&'a Operation>> {
         let mut rest = value;
         let mut seen = Vec::new();
-        while seen.len() < PIECES_MAX {
+        while seen.len() < MAX_WRITES_PER_VALUE {
             // Before the first append, the key may have been absent or empty. Reads can't tell
             // which.
             if rest.is_empty() {
                 return Some(seen);
             }
-            let put = self.whole.get(rest).copied();
-            let mut pieces = self
+            let put = self.puts.get(rest).copied();
+            let mut appends = self
                 .lengths
                 .iter()
                 .filter(|&&length| length > 0 && length <= rest.len())
-                .filter_map(|length| self.pieces.get(&rest[rest.len() - length..]).copied());
-            match (put, pieces.next(), pieces.next()) {
+                .filter_map(|length| self.appends.get(&rest[rest.len() - length..]).copied());
+            match (put, appends.next(), appends.next()) {
                 (Some(Some(put)), None, _) => {
                     seen.push(put);
                     return Some(seen);
                 }
-                (None, Some(Some(piece)), None) => {
-                    seen.push(piece);
-                    rest = rest.strip_suffix(&piece.op.value()?[..])?;
+                (None, Some(Some(append)), None) => {
+                    seen.push(append);
+                    rest = rest.strip_suffix(&append.op.value()?[..])?;
                 }
                 _ => return None,
             }

@@ -2,7 +2,7 @@
 
 use squall_system::{Note, Role};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 
 invariant! {
@@ -14,7 +14,7 @@ invariant! {
 }
 
 /// Checks a truncation against the state of `replica` before the event.
-pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let Note::Truncate { from } = *event.note else { return };
     if replica.role == Role::Leader && from <= replica.log.last_index() {
         findings.report(

@@ -15,7 +15,7 @@ use squall_system::{NodeId, Note, Role};
 
 use super::log_matching::LogMatching;
 use crate::committed::{Committed, CommittedEntry};
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 
 invariant! {
@@ -59,10 +59,10 @@ impl LeaderCompleteness {
     /// event.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
         committed: &Committed,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let Note::Role { role: Role::Leader, term, .. } = *event.note else { return };
         let log = &replica.log;
@@ -92,7 +92,7 @@ impl LeaderCompleteness {
         term: u64,
         entry: CommittedEntry,
         logs: &LogMatching,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         // An entry can't be committed before its own term, even if the node's reported term lags
         // behind.
@@ -116,7 +116,7 @@ fn missing(
     election: &Election,
     entry: CommittedEntry,
     held: Option<u64>,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let instead = match held {
         Some(other) => format!("its entry at that index is from term {other}"),

@@ -6,9 +6,9 @@
 
 use squall_system::{Note, ReadPath};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
-use crate::requests::RequestAtNode;
+use crate::requests::ReceivedRequest;
 
 invariant! {
     /// a leader serves lease reads only while no newer leader exists (thesis §6.4.1)
@@ -21,15 +21,15 @@ invariant! {
 /// Checks a lease read. The lease must have been valid when the node received `request`, not
 /// necessarily when it responded.
 pub(crate) fn observe(
-    event: NodeNote<'_>,
-    request: RequestAtNode,
+    event: NodeEvent<'_>,
+    request: ReceivedRequest,
     replica: &Replica,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let Note::Read { path: ReadPath::Lease, .. } = *event.note else { return };
     let led = request.led;
     if led.value > replica.term {
-        findings.report_of(
+        findings.report_for_op(
             request.id,
             Kind::Deposed,
             &[(led.node, led.seq), (event.node, request.seq), (event.node, event.seq)],

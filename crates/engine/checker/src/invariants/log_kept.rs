@@ -9,7 +9,7 @@
 
 use squall_system::{NodeId, NodeSet, Note};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -49,9 +49,9 @@ impl LogKept {
     /// `replica` doesn't reflect it yet.
     pub(crate) fn recovered(
         &self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let (kept, seq) = self.kept[event.node];
         let held = replica.log.last_index();
@@ -72,17 +72,17 @@ impl LogKept {
     /// is `None` for the entry just before the start of the log, of which only the term is known.
     fn compare(
         &self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
         (index, term, digest): (u64, u64, Option<u64>),
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let (kept, seq) = self.kept[event.node];
         let is_replaced = index == self.replaced_at[event.node];
         if index > kept || is_replaced || self.damaged.contains(event.node) {
             return;
         }
-        let old = &replica.last_life;
+        let old = &replica.previous_log;
         let Some(old_term) = old.term_at(index) else { return };
         let old_digest = old.entry(index).map(|entry| entry.digest);
         let is_other = old_digest.zip(digest).is_some_and(|(old, new)| old != new);
@@ -102,15 +102,15 @@ impl LogKept {
     /// Checks a Raft event against the state of `replica` before the event.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let (kept, _) = self.kept[event.node];
         match *event.note {
             Note::Recovered { first_index, base_term, .. } if base_term != 0 => {
-                let front = (first_index.saturating_sub(1), base_term, None);
-                self.compare(event, replica, front, findings);
+                let predecessor = (first_index.saturating_sub(1), base_term, None);
+                self.compare(event, replica, predecessor, findings);
             }
             Note::Append { index, term, digest, .. } if replica.recovers => {
                 self.compare(event, replica, (index, term, Some(digest)), findings);

@@ -11,8 +11,8 @@
 
 use squall_system::{NodeId, Note};
 
-use crate::by_index::ByIndex;
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
+use crate::index_table::IndexTable;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -45,7 +45,7 @@ pub(crate) struct SeenEntry {
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
     /// The entries seen at each index, one per term. There is almost always just one.
-    pub(crate) entries: ByIndex<Vec<SeenEntry>>,
+    pub(crate) entries: IndexTable<Vec<SeenEntry>>,
     /// The state of each node at its most recent recovery. Anything beyond it may have been lost in
     /// the crash.
     recovered: PerNode<Recovered>,
@@ -78,16 +78,16 @@ impl LogMatching {
 
     /// Records that a node has recovered with `term`, and had persisted its log up to the index
     /// `durable`.
-    pub(crate) fn recovered(&mut self, event: NodeNote<'_>, term: u64, durable: u64) {
+    pub(crate) fn recovered(&mut self, event: NodeEvent<'_>, term: u64, durable: u64) {
         self.recovered[event.node] = Recovered { term, durable, seq: event.seq };
     }
 
     /// Checks an append against the state of `replica` before the event.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         match *event.note {
             Note::Append { index, term, digest, .. } if index > 0 => {
@@ -99,10 +99,10 @@ impl LogMatching {
 
     fn append(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
         (index, term, digest): (u64, u64, u64),
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let log = &replica.log;
         if index > log.last_index() + 1 {
@@ -129,7 +129,7 @@ impl LogMatching {
         self.compare(index, new, findings);
     }
 
-    fn compare(&mut self, index: u64, new: SeenEntry, findings: &mut Findings) {
+    fn compare(&mut self, index: u64, new: SeenEntry, findings: &mut ViolationLog) {
         let Some(known) = self.entries.slot(index) else { return };
         let Some(old) = known.iter_mut().find(|old| old.term == new.term) else {
             known.reserve_exact(1);
@@ -143,22 +143,26 @@ impl LogMatching {
             return;
         }
         old.is_shared |= old.node != new.node;
-        let front_differs = match (old.previous_term, new.previous_term) {
+        let predecessor_differs = match (old.previous_term, new.previous_term) {
             (Some(old), Some(new)) => old != new,
             _ => false,
         };
         old.previous_term = old.previous_term.or(new.previous_term);
-        if old.digest != new.digest || front_differs {
+        if old.digest != new.digest || predecessor_differs {
             let old = *old;
             let mut proof = vec![(old.node, old.seq), (new.node, new.seq)];
-            if front_differs {
+            if predecessor_differs {
                 let terms = [old.previous_term, new.previous_term];
-                let fronts = self.entries.get(index - 1).into_iter().flatten();
-                let fronts = fronts.filter(|front| terms.contains(&Some(front.term)));
-                proof.extend(fronts.map(|front| (front.node, front.seq)));
+                let predecessors = self.entries.get(index - 1).into_iter().flatten();
+                let predecessors =
+                    predecessors.filter(|predecessor| terms.contains(&Some(predecessor.term)));
+                proof.extend(predecessors.map(|predecessor| (predecessor.node, predecessor.seq)));
             }
-            let what =
-                if front_differs { "the preceding entries differ" } else { "its contents differ" };
+            let what = if predecessor_differs {
+                "the preceding entries differ"
+            } else {
+                "its contents differ"
+            };
             findings.report(
                 Kind::Diverged,
                 &proof,

@@ -16,13 +16,13 @@ use squall_history::{History, Operation, Outcome, Violation};
 use squall_system::{Change, Key, Op, Output, Value};
 
 use super::durability::Kind;
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 
-type OfKey<'a> = Vec<&'a Operation>;
+type KeyOperations<'a> = Vec<&'a Operation>;
 
 /// Reports the first key whose last acknowledged write is missing from its final value.
-pub(crate) fn find(history: &History, findings: &mut Findings) {
-    let mut keys: BTreeMap<&Key, OfKey<'_>> = BTreeMap::new();
+pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
+    let mut keys: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
         if !matches!(operation.outcome, Outcome::Failed(_)) {
             keys.entry(operation.op.key()).or_default().push(operation);
@@ -33,7 +33,7 @@ pub(crate) fn find(history: &History, findings: &mut Findings) {
     }
 }
 
-fn lost(operations: &OfKey<'_>) -> Option<Violation> {
+fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
     let write = operations.iter().filter(|o| sets(o)).max_by_key(|o| o.invoked_seq)?;
     let (read, value) = operations
         .iter()
@@ -52,7 +52,7 @@ fn lost(operations: &OfKey<'_>) -> Option<Violation> {
             (!removed).then(|| ("no value".to_owned(), None))
         }
         Some(value) => {
-            let writers: Vec<_> = others.filter(|o| may_make(&o.op, value)).collect();
+            let writers: Vec<_> = others.filter(|o| may_produce(&o.op, value)).collect();
             let made_here = written(&write.op) == Some(value);
             let one = writers.len() == 1 && is_earlier(writers[0]) && !made_here;
             let held = || format!("the older value {}", shown(value));
@@ -92,7 +92,7 @@ fn written(op: &Op) -> Option<&Value> {
 
 /// Returns `true` if `op` could leave the key with `value`. An append could if `value` ends with
 /// the appended bytes.
-fn may_make(op: &Op, value: &Value) -> bool {
+fn may_produce(op: &Op, value: &Value) -> bool {
     match op.change() {
         Change::Append(end) => value.ends_with(end),
         _ => written(op) == Some(value),
@@ -138,13 +138,13 @@ mod tests {
     }
 
     fn judge(operations: Vec<Operation>) -> Vec<Violation> {
-        let mut findings = Findings::default();
+        let mut findings = ViolationLog::default();
         find(&History { initial: None, operations }, &mut findings);
         findings.into_sorted()
     }
 
     #[test]
-    fn an_acknowledged_write_that_left_no_trace_is_found() {
+    fn lost_acknowledged_write_is_detected() {
         let found =
             judge(vec![put(1, "a", (0, 1)), put(2, "b", (2, 3)), read(3, Some("a"), (4, 5))]);
         assert_eq!(found[0].signature(), "durability/acked-write-lost");
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_overwritten_is_not_lost() {
+    fn possibly_overwritten_write_is_not_reported() {
         let overlap = vec![put(1, "a", (0, 3)), put(2, "b", (2, 4)), read(3, Some("a"), (5, 6))];
         assert_eq!(judge(overlap), []);
         let early = vec![put(1, "a", (0, 1)), put(2, "b", (2, 6)), read(3, Some("a"), (4, 5))];

@@ -12,7 +12,7 @@ macro_rules! invariant {
     (#[doc = $about:literal] $name:literal needs $($seen:ident),+ { $($kinds:tt)+ }) => {
         squall_history::check! { #[doc = $about] pub(crate) enum Kind: $name { $($kinds)+ } }
 
-        pub(crate) const NEEDS: &[crate::exercised::Seen] = &[$(crate::exercised::Seen::$seen),+];
+        pub(crate) const NEEDS: &[crate::exercised::Prerequisite] = &[$(crate::exercised::Prerequisite::$seen),+];
     };
 }
 
@@ -44,19 +44,19 @@ use squall_history::linearizability;
 use squall_history::violation::{Check, ViolationKind};
 use squall_system::DiskFault;
 
-use crate::exercised::Seen;
+use crate::exercised::Prerequisite;
 
 macro_rules! checks {
     ($($invariant:ident,)+) => {
         &[
-            (linearizability::Kind::CHECK, &[Seen::Write]),
+            (linearizability::Kind::CHECK, &[Prerequisite::Write]),
             $(($invariant::Kind::CHECK, $invariant::NEEDS),)+
         ]
     };
 }
 
 /// Every check, with the prerequisites that must occur for it to be exercised.
-pub(crate) const CHECKS: &[(Check, &[Seen])] = checks![
+pub(crate) const CHECKS: &[(Check, &[Prerequisite])] = checks![
     election_safety,
     leader_append_only,
     log_matching,
@@ -82,7 +82,7 @@ pub(crate) const CHECKS: &[(Check, &[Seen])] = checks![
 ];
 
 /// Returns `true` if a disk fault can destroy data that was already synced.
-pub(crate) fn takes_durable_data(what: DiskFault) -> bool {
+pub(crate) fn destroys_durable_data(what: DiskFault) -> bool {
     use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
     matches!(what, BitRot | Unreadable | Misdirect | LyingSync | Wipe | Restore)
 }

@@ -14,7 +14,7 @@
 use squall_history::violation::ViolationKind;
 use squall_system::{Nanos, NodeId, NodeSet, Note, Role};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
@@ -112,9 +112,9 @@ impl NoteOrder {
     #[inline]
     pub(crate) fn before(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         if let Some(suspect) = self.suspect {
             self.explain(suspect, event, findings);
@@ -138,7 +138,7 @@ impl NoteOrder {
                     self.report(event, newest, ("Truncate", "Append"), findings);
                 }
             }
-            note if !replica.recovered && replica.has_past && is_of_log(note) => {
+            note if !replica.recovered && replica.had_progress && modifies_log(note) => {
                 self.report(event, event.seq, ("Recovered", ANY_OTHER), findings);
             }
             _ => {}
@@ -148,8 +148,13 @@ impl NoteOrder {
     /// Runs after the other checks have seen `event`. `known` is the number of violations before
     /// it.
     #[inline]
-    pub(crate) fn after(&mut self, event: NodeNote<'_>, known: usize, findings: &mut Findings) {
-        let NodeNote { at, node, seq, note } = event;
+    pub(crate) fn after(
+        &mut self,
+        event: NodeEvent<'_>,
+        known: usize,
+        findings: &mut ViolationLog,
+    ) {
+        let NodeEvent { at, node, seq, note } = event;
         self.last = (at, seq);
         if let Note::Role { role: Role::Leader, .. } = note {
             self.led[node] = Some((at, seq));
@@ -171,7 +176,7 @@ impl NoteOrder {
     }
 
     /// Replaces the suspect's violations with an ordering error if `event` should have preceded it.
-    fn explain(&mut self, suspect: Suspect, event: NodeNote<'_>, findings: &mut Findings) {
+    fn explain(&mut self, suspect: Suspect, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         if event.at != suspect.at {
             self.suspect = None;
         } else if event.node == suspect.node
@@ -185,10 +190,10 @@ impl NoteOrder {
 
     fn report(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         early: u64,
         (first, then): (&str, &str),
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let node = event.node;
         if self.disordered.contains(node) {
@@ -206,7 +211,7 @@ impl NoteOrder {
 
 /// Returns `true` if the event modifies the log, in which case a restarted node must first have
 /// reported `Recovered`.
-fn is_of_log(note: &Note) -> bool {
+fn modifies_log(note: &Note) -> bool {
     matches!(note, Note::Append { .. } | Note::Truncate { .. } | Note::Compact { .. })
 }
 
@@ -215,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_declared_order_is_the_checked_one() {
+    fn declared_order_matches_checked_order() {
         let samples = crate::exercised::samples();
         let mut found: Vec<(&str, &str)> = Vec::new();
         for late in &samples {

@@ -9,8 +9,8 @@
 
 use squall_system::{Note, ReadPath};
 
-use crate::findings::{Findings, NodeNote};
-use crate::requests::RequestAtNode;
+use crate::findings::{NodeEvent, ViolationLog};
+use crate::requests::ReceivedRequest;
 
 invariant! {
     /// a read reflects all entries committed before it was received (thesis §6.4)
@@ -21,7 +21,7 @@ invariant! {
 }
 
 /// Checks a served read against the commit index at the time the node received `request`.
-pub(crate) fn observe(event: NodeNote<'_>, request: RequestAtNode, findings: &mut Findings) {
+pub(crate) fn observe(event: NodeEvent<'_>, request: ReceivedRequest, findings: &mut ViolationLog) {
     let Note::Read { path, index, .. } = *event.note else { return };
     let promises = match path {
         ReadPath::Log | ReadPath::ReadIndex | ReadPath::FollowerReadIndex | ReadPath::Lease => true,
@@ -29,7 +29,7 @@ pub(crate) fn observe(event: NodeNote<'_>, request: RequestAtNode, findings: &mu
     };
     let committed = request.committed;
     if promises && index < committed.value {
-        findings.report_of(
+        findings.report_for_op(
             request.id,
             Kind::Stale,
             &[(committed.node, committed.seq), (event.node, request.seq), (event.node, event.seq)],

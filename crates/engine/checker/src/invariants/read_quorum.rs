@@ -13,10 +13,10 @@ use squall_system::{NodeSet, Note, ReadPath, Role};
 use squall_trace::MessageId;
 
 use crate::configuration::node_list;
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
-use crate::requests::RequestAtNode;
+use crate::requests::ReceivedRequest;
 
 invariant! {
     /// a quorum confirms the leader before it serves a ReadIndex read (thesis §6.4)
@@ -31,15 +31,15 @@ invariant! {
 pub(crate) struct ReadQuorum {
     /// For each receiver and sender, the highest sequence number of a send whose message was
     /// delivered.
-    heard: PerNode<Heard>,
+    heard: PerNode<LastHeard>,
 }
 
 #[derive(Debug)]
-struct Heard([u64; 64]);
+struct LastHeard([u64; 64]);
 
-impl Default for Heard {
+impl Default for LastHeard {
     fn default() -> Self {
-        Heard([0; 64])
+        LastHeard([0; 64])
     }
 }
 
@@ -54,10 +54,10 @@ impl ReadQuorum {
     /// Checks that a quorum can have confirmed a read since the node received `request`.
     pub(crate) fn observe(
         &self,
-        event: NodeNote<'_>,
-        request: RequestAtNode,
+        event: NodeEvent<'_>,
+        request: ReceivedRequest,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let Note::Read { path: ReadPath::ReadIndex, .. } = *event.note else { return };
         let Some(configuration) = replica.configuration else { return };
@@ -70,7 +70,7 @@ impl ReadQuorum {
         let confirms = |id: &u64| *id == event.node || heard[*id as usize] > request.seq;
         let confirmed: NodeSet = voters.iter().filter(confirms).collect();
         if !configuration.has_quorum(confirmed) {
-            findings.report_of(
+            findings.report_for_op(
                 request.id,
                 Kind::Unconfirmed,
                 &[since, request.seq, event.seq].map(|seq| (event.node, seq)),

@@ -5,7 +5,7 @@
 
 use squall_system::Note;
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 use crate::states::Mismatch;
 
@@ -22,7 +22,7 @@ invariant! {
 }
 
 /// Reports a mismatch in which at least one of the two states comes from a snapshot.
-pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
+pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let holder = if new.is_snapshot { new } else { old };
     let other = if new.is_snapshot { old } else { new };
@@ -35,7 +35,7 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
 }
 
 /// Checks a snapshot or compaction against the state of `replica` before the event.
-pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let (kind, since, message) = match *event.note {
         Note::SnapshotTaken { index, .. } if index > replica.applied => {
             let applied = replica.applied;

@@ -3,7 +3,7 @@
 //! [`super::snapshot_prefix`] makes the same comparison for snapshots, and [`super::apply_order`]
 //! checks the order of applied entries.
 
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 use crate::states::Mismatch;
 
 invariant! {
@@ -15,7 +15,7 @@ invariant! {
 }
 
 /// Reports a mismatch between two states that were both reached by applying entries.
-pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
+pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let what = if mismatch.terms_differ() {
         format!(

@@ -4,7 +4,7 @@ use squall_history::Violation;
 use squall_system::{HaltReason, NodeId, NodeSet};
 use squall_trace::PanicInfo;
 
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 
 invariant! {
     /// no node panics, halts unexpectedly or refuses to start
@@ -17,7 +17,7 @@ invariant! {
 }
 
 /// Reports a panic, which is always a violation.
-pub(crate) fn panicked(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut Findings) {
+pub(crate) fn panicked(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut ViolationLog) {
     let message = format!("n{node} panicked{}: {}", panic.at_place(), panic.message);
     let found = Violation::new(Kind::Panic, message).with_place(&panic.place);
     findings.add(found.with_events(&[(node, seq)]));
@@ -43,7 +43,7 @@ impl Sut {
         node: NodeId,
         reason: HaltReason,
         detail: &str,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let is_finding = match reason {
             HaltReason::Corrupt | HaltReason::Inconsistent => !self.damaged.contains(node),

@@ -3,7 +3,7 @@
 
 use squall_system::{NodeId, Note};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 
 invariant! {
@@ -35,7 +35,7 @@ impl TermMonotonic {
     }
 
     /// Checks an event that carries the node's term.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>, findings: &mut Findings) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let place = event.node;
         let (term, bound, how) = match *event.note {
             Note::Recovered { term, .. } => (term, self.durable[place], "recovered"),

@@ -5,7 +5,7 @@
 
 use squall_system::{MessageKind, NodeId, Note, Summary};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 
 invariant! {
@@ -19,7 +19,7 @@ invariant! {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Ballot {
+struct VoteRecord {
     term: u64,
     candidate: NodeId,
     seq: u64,
@@ -29,15 +29,15 @@ struct Ballot {
 #[derive(Debug, Default)]
 pub(crate) struct VoteKept {
     /// The latest vote in the current incarnation, binding or not.
-    decided: PerNode<Ballot>,
+    decided: PerNode<VoteRecord>,
     /// The latest vote that was persisted or sent.
-    binding: PerNode<Ballot>,
+    binding: PerNode<VoteRecord>,
 }
 
 impl VoteKept {
     /// Forgets a restarting node's in-memory vote.
     pub(crate) fn start(&mut self, node: NodeId) {
-        self.decided[node] = Ballot::default();
+        self.decided[node] = VoteRecord::default();
     }
 
     /// Marks the node's vote as binding if this message reveals it, by requesting or granting a
@@ -51,21 +51,21 @@ impl VoteKept {
         let place = node;
         let decided = self.decided[place];
         if shows && decided.term == summary.term && decided.term > self.binding[place].term {
-            self.binding[place] = Ballot { seq, ..decided };
+            self.binding[place] = VoteRecord { seq, ..decided };
         }
     }
 
     /// Checks an event that carries the node's vote.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>, findings: &mut Findings) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let place = event.node;
         match *event.note {
             Note::Vote { term, candidate } => {
-                let new = Ballot { term, candidate, seq: event.seq };
+                let new = VoteRecord { term, candidate, seq: event.seq };
                 self.compare(event.node, new, findings);
                 self.decided[place] = new;
             }
             Note::Persisted { term, vote, .. } if vote != 0 => {
-                let new = Ballot { term, candidate: vote, seq: event.seq };
+                let new = VoteRecord { term, candidate: vote, seq: event.seq };
                 self.compare(event.node, new, findings);
                 if term > self.binding[place].term {
                     self.binding[place] = new;
@@ -76,7 +76,7 @@ impl VoteKept {
         }
     }
 
-    fn compare(&self, node: NodeId, new: Ballot, findings: &mut Findings) {
+    fn compare(&self, node: NodeId, new: VoteRecord, findings: &mut ViolationLog) {
         for old in [self.binding[node], self.decided[node]] {
             if old.term == new.term && old.candidate != 0 && old.candidate != new.candidate {
                 findings.report(
@@ -92,7 +92,13 @@ impl VoteKept {
         }
     }
 
-    fn recover(&mut self, event: NodeNote<'_>, term: u64, vote: NodeId, findings: &mut Findings) {
+    fn recover(
+        &mut self,
+        event: NodeEvent<'_>,
+        term: u64,
+        vote: NodeId,
+        findings: &mut ViolationLog,
+    ) {
         let old = self.binding[event.node];
         let forgotten = term < old.term || term == old.term && vote != old.candidate;
         if old.candidate != 0 && forgotten {
@@ -110,7 +116,7 @@ impl VoteKept {
             );
         }
         if vote != 0 && term > old.term {
-            self.binding[event.node] = Ballot { term, candidate: vote, seq: event.seq };
+            self.binding[event.node] = VoteRecord { term, candidate: vote, seq: event.seq };
         }
     }
 }

@@ -15,31 +15,36 @@ fn held(holders: &[u64]) -> Run {
 }
 
 #[test]
-fn what_is_committed_is_durable_on_a_majority() {
+fn committed_entry_must_be_durable_on_quorum() {
     let quorum = "commit-quorum/not-durable";
-    held(&[1, 2]).commit(1, 1).holds();
-    held(&[1]).commit(1, 1).breaks(quorum);
+    held(&[1, 2]).commit(1, 1).assert_ok();
+    held(&[1]).commit(1, 1).assert_violation(quorum);
     // An entry that is only in memory doesn't count.
-    held(&[1]).append(2, 1, 1).commit(1, 1).breaks(quorum);
+    held(&[1]).append(2, 1, 1).commit(1, 1).assert_violation(quorum);
     // The quorum doesn't have to include the leader.
-    held(&[2, 3]).append(1, 1, 1).sync(1, 0).commit(1, 1).holds();
+    held(&[2, 3]).append(1, 1, 1).sync(1, 0).commit(1, 1).assert_ok();
     // A crashed node still counts for the entries that it persisted, even while it is restarting.
-    held(&[1, 2]).crash(2).commit(1, 1).holds();
-    held(&[1, 2]).crash(2).start(2).commit(1, 1).holds();
-    held(&[1, 2]).crash(2).start(2).recover(2, 1, 0).commit(1, 1).breaks(quorum);
+    held(&[1, 2]).crash(2).commit(1, 1).assert_ok();
+    held(&[1, 2]).crash(2).start(2).commit(1, 1).assert_ok();
+    held(&[1, 2]).crash(2).start(2).recover(2, 1, 0).commit(1, 1).assert_violation(quorum);
 }
 
 #[test]
-fn a_follower_calls_nothing_committed_before_it_is() {
+fn follower_must_not_commit_before_quorum() {
     let mut run = held(&[1]);
     run.conf(2, 0, &[1, 2, 3], &[]).append(2, 1, 1).sync(2, 0);
-    run.commit(2, 1).breaks("commit-quorum/not-durable");
+    run.commit(2, 1).assert_violation("commit-quorum/not-durable");
     let mut run = held(&[1, 2]);
-    run.conf(3, 0, &[1, 2, 3], &[]).commit(1, 1).append(3, 1, 1).sync(3, 0).commit(3, 1).holds();
+    run.conf(3, 0, &[1, 2, 3], &[])
+        .commit(1, 1)
+        .append(3, 1, 1)
+        .sync(3, 0)
+        .commit(3, 1)
+        .assert_ok();
 }
 
 #[test]
-fn a_leader_counts_only_for_entries_of_its_own_term() {
+fn leader_counts_replicas_only_for_own_term() {
     let led_again = |last: u64| {
         let mut run = held(&[1, 2]);
         run.conf(2, 0, &[1, 2, 3], &[]).lead(2, 2);
@@ -49,14 +54,14 @@ fn a_leader_counts_only_for_entries_of_its_own_term() {
         run.commit(2, last);
         run
     };
-    led_again(2).holds();
-    led_again(1).breaks("commit-quorum/earlier-term");
+    led_again(2).assert_ok();
+    led_again(1).assert_violation("commit-quorum/earlier-term");
     // The rule doesn't apply to a node after it steps down.
-    held(&[1, 2]).commit(1, 1).follow(1, 2).holds();
+    held(&[1, 2]).commit(1, 1).follow(1, 2).assert_ok();
 }
 
 #[test]
-fn a_commit_that_was_found_on_the_disk_is_not_the_followers() {
+fn recovered_commit_is_not_blamed_on_follower() {
     // The leader was a quorum by itself. It persisted its commit index but crashed before reporting
     // it.
     let alone = |commit| {
@@ -66,12 +71,12 @@ fn a_commit_that_was_found_on_the_disk_is_not_the_followers() {
         run.conf(2, 1, &[1, 2], &[]).append(2, 1, 1).sync(2, 0).commit(2, 1);
         run
     };
-    alone(1).holds();
-    alone(0).breaks("commit-quorum/not-durable");
+    alone(1).assert_ok();
+    alone(0).assert_violation("commit-quorum/not-durable");
 }
 
 #[test]
-fn a_commit_that_was_found_counts_as_far_as_the_log_reaches() {
+fn recovered_commit_is_capped_at_end_of_log() {
     let found = |commit| {
         let mut run = held(&[1, 2]);
         run.append(1, 2, 1).sync(1, 2).crash(2).start(2);
@@ -80,12 +85,12 @@ fn a_commit_that_was_found_counts_as_far_as_the_log_reaches() {
         run
     };
     let quorum = "commit-quorum/not-durable";
-    found(1).breaks(quorum);
-    found(9).breaks_all(&["commit-monotonic/beyond-log", quorum]);
+    found(1).assert_violation(quorum);
+    found(9).assert_violations(&["commit-monotonic/beyond-log", quorum]);
 }
 
 #[test]
-fn what_a_node_cut_off_or_had_replaced_is_not_durable_there() {
+fn truncated_or_replaced_entries_are_not_durable() {
     let quorum = "commit-quorum/not-durable";
     let long = || {
         let mut run = held(&[1, 2]);
@@ -95,47 +100,47 @@ fn what_a_node_cut_off_or_had_replaced_is_not_durable_there() {
     };
     // n2 replaces its entries with the leader's, but only in memory.
     let cut = |run: &mut Run| {
-        run.say(2, Note::Truncate { from: 2 }).append(2, 2, 2).append(2, 3, 2);
+        run.report(2, Note::Truncate { from: 2 }).append(2, 2, 2).append(2, 3, 2);
     };
     let mut run = long();
     cut(&mut run);
-    run.commit(1, 3).breaks(quorum);
+    run.commit(1, 3).assert_violation(quorum);
     let mut run = long();
     cut(&mut run);
-    run.sync(2, 3).commit(1, 3).holds();
+    run.sync(2, 3).commit(1, 3).assert_ok();
     // A snapshot replaces n2's log, so n2 no longer has index 3.
     let mut run = long();
-    run.say(2, Note::SnapshotInstalled { index: 2, term: 2, digest: 7 });
-    run.commit(1, 3).breaks(quorum);
+    run.report(2, Note::SnapshotInstalled { index: 2, term: 2, digest: 7 });
+    run.commit(1, 3).assert_violation(quorum);
     // While n2 is restarting, its disk still has the entries from the old term.
-    long().crash(2).start(2).commit(1, 3).breaks(quorum);
+    long().crash(2).start(2).commit(1, 3).assert_violation(quorum);
 }
 
 #[test]
-fn what_is_committed_is_durable_on_both_halves() {
+fn joint_commit_needs_quorum_of_both_voter_sets() {
     let committed = |holders: &[u64]| {
         let mut run = held(holders);
         run.conf(1, 5, &[1, 4, 5], &[1, 2, 3]).commit(1, 1);
         run
     };
-    committed(&[1, 2, 4]).holds();
-    committed(&[1, 2]).breaks("commit-quorum/not-durable");
-    committed(&[1, 4, 5]).breaks("commit-quorum/not-durable");
+    committed(&[1, 2, 4]).assert_ok();
+    committed(&[1, 2]).assert_violation("commit-quorum/not-durable");
+    committed(&[1, 4, 5]).assert_violation("commit-quorum/not-durable");
 }
 
 #[test]
-fn an_entry_of_another_term_does_not_count() {
+fn entry_from_different_term_does_not_count() {
     let with = |term| {
         let mut run = held(&[1]);
         run.append(2, 1, term).sync(2, 1).commit(1, 1);
         run
     };
-    with(1).holds();
-    with(2).breaks("commit-quorum/not-durable");
+    with(1).assert_ok();
+    with(2).assert_violation("commit-quorum/not-durable");
 }
 
 #[test]
-fn a_system_that_never_tells_what_is_durable_is_not_judged_by_it() {
+fn system_without_persistence_reports_is_not_checked() {
     let mut run = Run::new();
-    run.conf(1, 0, &[1, 2, 3], &[]).lead(1, 1).append(1, 1, 1).commit(1, 1).holds();
+    run.conf(1, 0, &[1, 2, 3], &[]).lead(1, 1).append(1, 1, 1).commit(1, 1).assert_ok();
 }

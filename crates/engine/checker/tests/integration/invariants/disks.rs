@@ -24,41 +24,41 @@ fn three_entries(durable: u64) -> Run {
 }
 
 #[test]
-fn what_a_node_made_durable_is_there_when_it_starts_again() {
+fn persisted_entries_survive_restart() {
     let mut run = three_entries(3);
     restart(&mut run, 3);
-    run.holds();
+    run.assert_ok();
     let mut run = three_entries(3);
     restart(&mut run, 2);
-    run.breaks("log-kept/forgotten");
+    run.assert_violation("log-kept/forgotten");
     // Entries that were never persisted may be lost.
     let mut run = three_entries(2);
     restart(&mut run, 2);
     restart(&mut run, 2);
-    run.holds();
+    run.assert_ok();
     // Recovering an entry doesn't make it durable.
     let mut run = three_entries(2);
     restart(&mut run, 3);
     restart(&mut run, 2);
-    run.holds();
+    run.assert_ok();
     // A truncated suffix may be gone before its replacement is persisted.
     let mut run = three_entries(3);
-    run.say(1, Note::Truncate { from: 2 });
+    run.report(1, Note::Truncate { from: 2 });
     restart(&mut run, 1);
-    run.holds();
+    run.assert_ok();
     let mut run = three_entries(3);
-    run.say(1, Note::Truncate { from: 2 });
+    run.report(1, Note::Truncate { from: 2 });
     restart(&mut run, 0);
-    run.breaks("log-kept/forgotten");
+    run.assert_violation("log-kept/forgotten");
     // A snapshot replaced the whole log.
     let mut run = three_entries(3);
-    run.say(1, Note::SnapshotInstalled { index: 2, term: 1, digest: 5 });
+    run.report(1, Note::SnapshotInstalled { index: 2, term: 1, digest: 5 });
     restart(&mut run, 2);
-    run.holds();
+    run.assert_ok();
 }
 
 #[test]
-fn what_was_durable_comes_back_entry_by_entry() {
+fn recovered_entries_match_persisted_ones() {
     let changed = "log-kept/changed";
     // Restarts n1 with recovered entries that have the given terms.
     let recovers = |run: &mut Run, terms: &[u64]| {
@@ -71,7 +71,7 @@ fn what_was_durable_comes_back_entry_by_entry() {
     // The leader of term 2 replaced the last two entries.
     let replaced = |durable: u64| {
         let mut run = three_entries(3);
-        run.say(1, Note::Truncate { from: 2 }).append(1, 2, 2).append(1, 3, 2);
+        run.report(1, Note::Truncate { from: 2 }).append(1, 2, 2).append(1, 3, 2);
         if durable > 1 {
             run.sync(1, durable);
         }
@@ -79,40 +79,40 @@ fn what_was_durable_comes_back_entry_by_entry() {
     };
     let mut run = replaced(3);
     recovers(&mut run, &[1, 2, 2]);
-    run.holds();
+    run.assert_ok();
     let mut run = replaced(3);
     recovers(&mut run, &[1, 1, 1]);
-    run.breaks(changed);
+    run.assert_violation(changed);
     // The old suffix may reappear as long as the new one is not durable.
     let mut run = replaced(1);
     recovers(&mut run, &[1, 1, 1]);
-    run.holds();
+    run.assert_ok();
     let mut run = replaced(2);
     recovers(&mut run, &[1, 2]);
-    run.holds();
+    run.assert_ok();
     // An entry comes back with the same term but different content, which also violates log
     // matching.
     let mut run = three_entries(3);
     run.crash(1).start(1).recover(1, 1, 0).append_as(1, 1, 1, 7).append(1, 2, 1).append(1, 3, 1);
-    run.breaks_all(&["log-kept/changed", "log-matching/diverged"]);
+    run.assert_violations(&["log-kept/changed", "log-matching/diverged"]);
     // An interrupted recovery must not make the checker forget the durable entries.
     let mut run = replaced(3);
     run.crash(1).start(1).recover(1, 2, 0).append(1, 1, 1);
     recovers(&mut run, &[1, 1, 1]);
-    run.breaks(changed);
+    run.assert_violation(changed);
     // Power fails before an installed snapshot from a later term is durable. The old log may
     // reappear, but must still reach the snapshot's index.
     for (index, terms, is_right) in
         [(2, &[1, 1, 1][..], true), (3, &[1, 1, 1], true), (2, &[1], false)]
     {
         let mut run = three_entries(3);
-        run.say(1, Note::SnapshotInstalled { index, term: 2, digest: 5 });
+        run.report(1, Note::SnapshotInstalled { index, term: 2, digest: 5 });
         recovers(&mut run, terms);
-        if is_right { run.holds() } else { run.breaks("log-kept/forgotten") }
+        if is_right { run.assert_ok() } else { run.assert_violation("log-kept/forgotten") }
     }
     // The term of the entry just before the start of the log is checked too.
     let mut run = replaced(3);
-    let front = Note::Recovered {
+    let predecessor = Note::Recovered {
         term: 2,
         vote: 0,
         commit: 3,
@@ -121,30 +121,30 @@ fn what_was_durable_comes_back_entry_by_entry() {
         snapshot_index: 3,
         snapshot_digest: 5,
     };
-    run.crash(1).start(1).say(1, front).breaks(changed);
+    run.crash(1).start(1).report(1, predecessor).assert_violation(changed);
     // If that term came from an installed snapshot, it is checked only once the snapshot is
     // durable.
     for is_durable in [true, false] {
         let mut run = three_entries(3);
-        run.say(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 5 });
+        run.report(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 5 });
         if is_durable {
             run.sync(1, 3);
         }
-        run.crash(1).start(1).say(1, front);
-        if is_durable { run.breaks(changed) } else { run.holds() }
+        run.crash(1).start(1).report(1, predecessor);
+        if is_durable { run.assert_violation(changed) } else { run.assert_ok() }
     }
 }
 
 #[test]
-fn a_disk_that_lost_what_was_durable_is_not_asked() {
+fn node_with_damaged_disk_is_exempt() {
     let lost_by = |what| {
         let mut run = three_entries(3);
         run.event(Kind::DiskFault { node: 1, fault: 1, what, path: "wal".into(), bytes: 0 });
         restart(&mut run, 2);
         run
     };
-    lost_by(DiskFault::LyingSync).holds();
-    lost_by(DiskFault::Stall).breaks("log-kept/forgotten");
+    lost_by(DiskFault::LyingSync).assert_ok();
+    lost_by(DiskFault::Stall).assert_violation("log-kept/forgotten");
 }
 
 fn acknowledged(index: u64) -> History {
@@ -161,7 +161,7 @@ fn acknowledged(index: u64) -> History {
 }
 
 #[test]
-fn what_clients_saw_is_judged_with_the_rest() {
+fn verdict_includes_linearizability() {
     let mut history = acknowledged(0);
     let verdict = Run::new().judge.finish(&history, Limits::new(1000));
     assert_eq!(verdict, Verdict::Pass);
@@ -189,7 +189,7 @@ fn signature(run: Run, index: u64) -> Option<String> {
 }
 
 #[test]
-fn an_acknowledged_write_is_on_a_majority_of_disks() {
+fn acknowledged_write_must_be_on_quorum_of_disks() {
     let mut run = committed_run();
     run.autopsy(1, &[(1, 101)]).autopsy(2, &[(1, 101)]).autopsy(3, &[]);
     assert_eq!(run.judge.finish(&acknowledged(1), Limits::new(1000)), Verdict::Pass);
@@ -216,7 +216,7 @@ fn an_acknowledged_write_is_on_a_majority_of_disks() {
 }
 
 #[test]
-fn a_snapshot_holds_what_it_stands_for() {
+fn snapshot_with_correct_digest_covers_write() {
     let snapshot = |digest| {
         let mut run = committed_run();
         let found = Autopsy {
@@ -235,7 +235,7 @@ fn a_snapshot_holds_what_it_stands_for() {
 }
 
 #[test]
-fn a_disk_that_cannot_be_read_is_not_a_lost_write() {
+fn unreadable_disk_is_distinguished_from_lost_write() {
     let mut run = committed_run();
     let found = Box::new(Autopsy { refused: Some("damaged".into()), ..Autopsy::default() });
     run.autopsy(1, &[(1, 101)]).autopsy(3, &[]).event(Kind::Autopsy { node: 2, found });

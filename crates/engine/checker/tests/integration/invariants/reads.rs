@@ -15,64 +15,74 @@ fn committed() -> Run {
 }
 
 #[test]
-fn a_read_holds_what_was_committed_when_it_was_asked() {
+fn read_reflects_commits_before_its_request() {
     let stale = "read-freshness/stale";
     for path in [ReadPath::ReadIndex, ReadPath::FollowerReadIndex, ReadPath::Lease, ReadPath::Log] {
-        committed().ask(2, 1).answer(2, 1, path, 2).holds();
-        committed().ask(2, 1).answer(2, 1, path, 1).breaks(stale);
+        committed().request_read(2, 1).answer(2, 1, path, 2).assert_ok();
+        committed().request_read(2, 1).answer(2, 1, path, 1).assert_violation(stale);
     }
-    committed().ask(2, 1).answer(2, 1, ReadPath::Local, 1).holds();
-    committed().ask(2, 1).answer(2, 1, ReadPath::Session, 1).holds();
+    committed().request_read(2, 1).answer(2, 1, ReadPath::Local, 1).assert_ok();
+    committed().request_read(2, 1).answer(2, 1, ReadPath::Session, 1).assert_ok();
 }
 
 #[test]
-fn a_read_may_miss_what_is_committed_while_it_waits() {
+fn read_may_miss_commits_after_its_request() {
     let path = ReadPath::ReadIndex;
     let mut run = committed();
-    run.ask(2, 1).append(1, 3, 1).commit(1, 3).answer(2, 1, path, 2).holds();
+    run.request_read(2, 1).append(1, 3, 1).commit(1, 3).answer(2, 1, path, 2).assert_ok();
     // After a retry to the same node, the response may still be to the first request.
     let mut run = committed();
-    run.ask(2, 1).append(1, 3, 1).commit(1, 3).ask(2, 1).answer(2, 1, path, 2).holds();
+    run.request_read(2, 1)
+        .append(1, 3, 1)
+        .commit(1, 3)
+        .request_read(2, 1)
+        .answer(2, 1, path, 2)
+        .assert_ok();
     // A retry to a different node is measured from when that node received it.
     let mut run = committed();
-    run.ask(1, 1).append(1, 3, 1).commit(1, 3).ask(2, 1).answer(2, 1, path, 2);
-    run.breaks("read-freshness/stale");
+    run.request_read(1, 1).append(1, 3, 1).commit(1, 3).request_read(2, 1).answer(2, 1, path, 2);
+    run.assert_violation("read-freshness/stale");
     // The client's next operation is measured from its own request.
     let mut run = committed();
-    run.ask(2, 1).append(1, 3, 1).commit(1, 3).ask(2, 2).answer(2, 2, path, 2);
-    run.breaks("read-freshness/stale");
+    run.request_read(2, 1).append(1, 3, 1).commit(1, 3).request_read(2, 2).answer(2, 2, path, 2);
+    run.assert_violation("read-freshness/stale");
     // A late response to an abandoned operation is not checked.
     let mut run = committed();
-    run.ask(2, 1).append(1, 3, 1).commit(1, 3).ask(2, 2).answer(2, 1, path, 1).holds();
+    run.request_read(2, 1)
+        .append(1, 3, 1)
+        .commit(1, 3)
+        .request_read(2, 2)
+        .answer(2, 1, path, 1)
+        .assert_ok();
 }
 
 #[test]
-fn nobody_leads_a_later_term_while_a_leader_reads_by_its_lease() {
+fn lease_read_requires_no_newer_leader() {
     let read = |run: &mut Run| {
-        run.ask(1, 1).answer(1, 1, ReadPath::Lease, 2);
+        run.request_read(1, 1).answer(1, 1, ReadPath::Lease, 2);
     };
     let mut run = committed();
     read(&mut run);
-    run.lead(2, 2).holds();
+    run.lead(2, 2).assert_ok();
     let mut run = committed();
     read(run.lead(2, 2));
-    run.breaks("lease/deposed");
+    run.assert_violation("lease/deposed");
     // The lease only has to be valid when the request arrives, even if the response is delayed.
-    committed().ask(1, 1).lead(2, 2).answer(1, 1, ReadPath::Lease, 2).holds();
+    committed().request_read(1, 1).lead(2, 2).answer(1, 1, ReadPath::Lease, 2).assert_ok();
     // The lease check doesn't apply to ReadIndex reads.
-    committed().lead(2, 2).ask(1, 1).answer(1, 1, ReadPath::ReadIndex, 2).holds();
+    committed().lead(2, 2).request_read(1, 1).answer(1, 1, ReadPath::ReadIndex, 2).assert_ok();
     // n1 has been reelected in an even later term.
     let mut run = committed();
     read(run.lead(2, 2).lead(1, 3));
-    run.holds();
+    run.assert_ok();
     let other = Note::Role { role: squall_system::Role::Candidate, term: 2, leader: 0 };
     let mut run = committed();
-    read(run.say(2, other));
-    run.holds();
+    read(run.report(2, other));
+    run.assert_ok();
 }
 
 #[test]
-fn a_majority_confirms_a_leader_after_it_was_asked() {
+fn read_index_needs_quorum_after_request() {
     let unconfirmed = "read-quorum/unconfirmed";
     let path = ReadPath::ReadIndex;
     let leader = || {
@@ -80,26 +90,34 @@ fn a_majority_confirms_a_leader_after_it_was_asked() {
         run.conf(1, 1, &[1, 2, 3], &[]);
         run
     };
-    leader().ask(1, 1).beat(1, 2).answer(1, 1, path, 2).holds();
-    leader().ask(1, 1).answer(1, 1, path, 2).breaks(unconfirmed);
+    leader().request_read(1, 1).heartbeat_response(1, 2).answer(1, 1, path, 2).assert_ok();
+    leader().request_read(1, 1).answer(1, 1, path, 2).assert_violation(unconfirmed);
     // Messages from before the request, and messages from non-voters, don't count as confirmation.
-    leader().beat(1, 2).ask(1, 1).answer(1, 1, path, 2).breaks(unconfirmed);
-    leader().ask(1, 1).beat(1, 4).answer(1, 1, path, 2).breaks(unconfirmed);
+    leader()
+        .heartbeat_response(1, 2)
+        .request_read(1, 1)
+        .answer(1, 1, path, 2)
+        .assert_violation(unconfirmed);
+    leader()
+        .request_read(1, 1)
+        .heartbeat_response(1, 4)
+        .answer(1, 1, path, 2)
+        .assert_violation(unconfirmed);
     // Other read paths are not checked.
-    leader().ask(1, 1).answer(1, 1, ReadPath::Local, 2).holds();
-    leader().ask(1, 1).answer(1, 1, ReadPath::FollowerReadIndex, 2).holds();
+    leader().request_read(1, 1).answer(1, 1, ReadPath::Local, 2).assert_ok();
+    leader().request_read(1, 1).answer(1, 1, ReadPath::FollowerReadIndex, 2).assert_ok();
 }
 
 #[test]
-fn both_halves_of_a_joint_configuration_confirm_a_read() {
+fn joint_read_needs_quorum_of_both_voter_sets() {
     let path = ReadPath::ReadIndex;
     let joint = || {
         let mut run = committed();
-        run.conf(1, 2, &[1, 4, 5], &[1, 2, 3]).ask(1, 1).beat(1, 4);
+        run.conf(1, 2, &[1, 4, 5], &[1, 2, 3]).request_read(1, 1).heartbeat_response(1, 4);
         run
     };
-    joint().beat(1, 2).answer(1, 1, path, 2).holds();
-    joint().answer(1, 1, path, 2).breaks("read-quorum/unconfirmed");
+    joint().heartbeat_response(1, 2).answer(1, 1, path, 2).assert_ok();
+    joint().answer(1, 1, path, 2).assert_violation("read-quorum/unconfirmed");
     // The configuration changed during the read, so it is unclear which quorum applies.
-    joint().conf(1, 3, &[1, 4, 5], &[]).answer(1, 1, path, 2).holds();
+    joint().conf(1, 3, &[1, 4, 5], &[]).answer(1, 1, path, 2).assert_ok();
 }

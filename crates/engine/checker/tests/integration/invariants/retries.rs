@@ -62,7 +62,7 @@ impl HistoryScript {
 }
 
 #[test]
-fn a_write_is_not_seen_before_the_index_at_which_it_took_effect() {
+fn write_is_not_visible_before_its_index() {
     assert_eq!(HistoryScript::default().put("a", 3).read("a", 3).put("b", 4).found(), [""; 0]);
     assert_eq!(HistoryScript::default().read("a", 2).put("a", 3).found(), ["seen-before"]);
     assert_eq!(
@@ -82,7 +82,7 @@ fn a_write_is_not_seen_before_the_index_at_which_it_took_effect() {
 }
 
 #[test]
-fn what_was_appended_once_stands_in_a_value_once() {
+fn append_appears_in_value_at_most_once() {
     let mut twice = HistoryScript::default();
     twice.put("a", 1).append("1;", 0).append("2;", 3);
     assert_eq!(twice.read("a1;2;", 4).found(), [""; 0]);
@@ -103,7 +103,7 @@ fn what_was_appended_once_stands_in_a_value_once() {
 }
 
 #[test]
-fn an_append_to_an_absent_key_is_no_trace_of_an_empty_value() {
+fn append_to_absent_key_is_not_attributed_to_empty_put() {
     let mut history = HistoryScript::default();
     assert_eq!(history.append("1;", 2).read("1;", 3).put("", 4).found(), [""; 0]);
 }

@@ -36,7 +36,7 @@ impl Run {
         self
     }
 
-    pub(crate) fn say(&mut self, node: NodeId, note: Note) -> &mut Self {
+    pub(crate) fn report(&mut self, node: NodeId, note: Note) -> &mut Self {
         self.event(Kind::Note { node, note })
     }
 
@@ -50,11 +50,11 @@ impl Run {
     }
 
     pub(crate) fn lead(&mut self, node: NodeId, term: u64) -> &mut Self {
-        self.say(node, Note::Role { role: Role::Leader, term, leader: node })
+        self.report(node, Note::Role { role: Role::Leader, term, leader: node })
     }
 
     pub(crate) fn follow(&mut self, node: NodeId, term: u64) -> &mut Self {
-        self.say(node, Note::Role { role: Role::Follower, term, leader: 0 })
+        self.report(node, Note::Role { role: Role::Follower, term, leader: 0 })
     }
 
     pub(crate) fn append(&mut self, node: NodeId, index: u64, term: u64) -> &mut Self {
@@ -68,7 +68,7 @@ impl Run {
         term: u64,
         digest: u64,
     ) -> &mut Self {
-        self.say(node, Note::Append { index, term, kind: EntryKind::Command, digest })
+        self.report(node, Note::Append { index, term, kind: EntryKind::Command, digest })
     }
 
     pub(crate) fn conf(
@@ -79,7 +79,7 @@ impl Run {
         from: &[NodeId],
     ) -> &mut Self {
         let (voters, outgoing) = (set(to), set(from));
-        self.say(node, Note::Conf { index, voters, outgoing, learners: NodeSet::EMPTY })
+        self.report(node, Note::Conf { index, voters, outgoing, learners: NodeSet::EMPTY })
     }
 
     pub(crate) fn recover(&mut self, node: NodeId, term: u64, vote: NodeId) -> &mut Self {
@@ -93,7 +93,7 @@ impl Run {
         vote: NodeId,
         commit: u64,
     ) -> &mut Self {
-        self.say(
+        self.report(
             node,
             Note::Recovered {
                 term,
@@ -108,16 +108,16 @@ impl Run {
     }
 
     pub(crate) fn persist(&mut self, node: NodeId, term: u64, vote: NodeId) -> &mut Self {
-        self.say(node, Note::Persisted { term, vote, commit: 0, last_index: 0 })
+        self.report(node, Note::Persisted { term, vote, commit: 0, last_index: 0 })
     }
 
     /// Reports the node's log as durable up to `last_index`.
     pub(crate) fn sync(&mut self, node: NodeId, last_index: u64) -> &mut Self {
-        self.say(node, Note::Persisted { term: 1, vote: 0, commit: 0, last_index })
+        self.report(node, Note::Persisted { term: 1, vote: 0, commit: 0, last_index })
     }
 
     pub(crate) fn vote(&mut self, node: NodeId, term: u64, candidate: NodeId) -> &mut Self {
-        self.say(node, Note::Vote { term, candidate })
+        self.report(node, Note::Vote { term, candidate })
     }
 
     pub(crate) fn send_vote(&mut self, from: NodeId, to: NodeId, term: u64) -> &mut Self {
@@ -145,7 +145,7 @@ impl Run {
     }
 
     /// Sends a heartbeat response from `to` back to `from`, and delivers it immediately.
-    pub(crate) fn beat(&mut self, from: NodeId, to: NodeId) -> &mut Self {
+    pub(crate) fn heartbeat_response(&mut self, from: NodeId, to: NodeId) -> &mut Self {
         let kind = MessageKind::HeartbeatResponse;
         self.send(to, from, kind, 1);
         let message = MessageId { from: to, to: from, number: 1 };
@@ -153,11 +153,11 @@ impl Run {
     }
 
     pub(crate) fn commit(&mut self, node: NodeId, index: u64) -> &mut Self {
-        self.say(node, Note::Commit { index })
+        self.report(node, Note::Commit { index })
     }
 
     /// Delivers a request for operation `number` of client 1 to `node`.
-    pub(crate) fn ask(&mut self, node: NodeId, number: u64) -> &mut Self {
+    pub(crate) fn request_read(&mut self, node: NodeId, number: u64) -> &mut Self {
         self.event(Kind::Request { node, id: OpId { client: 1, number } })
     }
 
@@ -170,11 +170,11 @@ impl Run {
         index: u64,
     ) -> &mut Self {
         let request = 1 << 40 | number << 12 | 1;
-        self.say(node, Note::Read { request, path, index })
+        self.report(node, Note::Read { request, path, index })
     }
 
     pub(crate) fn apply(&mut self, node: NodeId, index: u64, term: u64, digest: u64) -> &mut Self {
-        self.say(node, Note::Apply { index, term, digest })
+        self.report(node, Note::Apply { index, term, digest })
     }
 
     pub(crate) fn autopsy(&mut self, node: NodeId, entries: &[(u64, u64)]) -> &mut Self {
@@ -183,11 +183,11 @@ impl Run {
         self.event(Kind::Autopsy { node, found })
     }
 
-    pub(crate) fn breaks(&self, signature: &str) {
-        self.breaks_all(&[signature]);
+    pub(crate) fn assert_violation(&self, signature: &str) {
+        self.assert_violations(&[signature]);
     }
 
-    pub(crate) fn breaks_all(&self, signatures: &[&str]) {
+    pub(crate) fn assert_violations(&self, signatures: &[&str]) {
         let found: Vec<String> = self.judge.violations().iter().map(|v| v.signature()).collect();
         assert_eq!(found, signatures);
     }
@@ -199,7 +199,7 @@ impl Run {
         (newest.nodes.clone(), newest.core.clone())
     }
 
-    pub(crate) fn holds(&self) {
+    pub(crate) fn assert_ok(&self) {
         assert_eq!(self.judge.violations(), []);
     }
 }

@@ -5,42 +5,42 @@ use squall_system::Note;
 use super::run::Run;
 
 #[test]
-fn an_index_is_applied_in_one_way() {
-    Run::new().apply(1, 1, 1, 10).apply(2, 1, 1, 10).apply(2, 2, 1, 20).holds();
+fn nodes_apply_same_entry_at_each_index() {
+    Run::new().apply(1, 1, 1, 10).apply(2, 1, 1, 10).apply(2, 2, 1, 20).assert_ok();
     let mismatch = "state-machine-safety/apply-mismatch";
-    Run::new().apply(1, 1, 1, 10).apply(2, 1, 2, 10).breaks(mismatch);
-    Run::new().apply(1, 1, 1, 10).apply(2, 1, 1, 11).breaks(mismatch);
+    Run::new().apply(1, 1, 1, 10).apply(2, 1, 2, 10).assert_violation(mismatch);
+    Run::new().apply(1, 1, 1, 10).apply(2, 1, 1, 11).assert_violation(mismatch);
 }
 
 #[test]
 fn entries_are_applied_in_order() {
-    Run::new().apply(1, 1, 1, 1).apply(1, 3, 1, 3).breaks("apply-order/gap");
-    Run::new().apply(1, 1, 1, 1).apply(1, 1, 1, 1).breaks("apply-order/again");
-    Run::new().apply(1, 1, 1, 1).crash(1).start(1).apply(1, 1, 1, 1).holds();
+    Run::new().apply(1, 1, 1, 1).apply(1, 3, 1, 3).assert_violation("apply-order/gap");
+    Run::new().apply(1, 1, 1, 1).apply(1, 1, 1, 1).assert_violation("apply-order/again");
+    Run::new().apply(1, 1, 1, 1).crash(1).start(1).apply(1, 1, 1, 1).assert_ok();
     let installed = |index| Note::SnapshotInstalled { index, term: 1, digest: 5 };
-    Run::new().say(1, installed(5)).apply(1, 6, 1, 6).holds();
-    Run::new().say(1, installed(5)).apply(1, 5, 1, 5).breaks("apply-order/again");
-    Run::new().say(1, installed(5)).apply(1, 7, 1, 5).breaks("apply-order/gap");
+    Run::new().report(1, installed(5)).apply(1, 6, 1, 6).assert_ok();
+    Run::new().report(1, installed(5)).apply(1, 5, 1, 5).assert_violation("apply-order/again");
+    Run::new().report(1, installed(5)).apply(1, 7, 1, 5).assert_violation("apply-order/gap");
 }
 
 #[test]
-fn what_is_applied_is_committed() {
+fn only_committed_entries_are_applied() {
     let committed = |index| {
         let mut run = Run::new();
         run.append(1, 1, 1).append(1, 2, 1).commit(1, index).apply(1, 1, 1, 1).apply(1, 2, 1, 2);
         run
     };
-    committed(2).holds();
-    committed(1).breaks("apply-order/uncommitted");
+    committed(2).assert_ok();
+    committed(1).assert_violation("apply-order/uncommitted");
     // A restart resets the commit index.
     let mut run = committed(2);
-    run.crash(1).start(1).apply(1, 1, 1, 1).breaks("apply-order/uncommitted");
+    run.crash(1).start(1).apply(1, 1, 1, 1).assert_violation("apply-order/uncommitted");
     // A system that doesn't report commits is not checked.
-    Run::new().append(1, 1, 1).apply(1, 1, 1, 1).holds();
+    Run::new().append(1, 1, 1).apply(1, 1, 1, 1).assert_ok();
 }
 
 #[test]
-fn a_snapshot_is_what_was_applied() {
+fn snapshot_matches_applied_state() {
     let differs = "snapshot-prefix/differs";
     let taken = |index, digest| Note::SnapshotTaken { index, term: 1, digest };
     let installed = |digest| Note::SnapshotInstalled { index: 1, term: 1, digest };
@@ -49,14 +49,14 @@ fn a_snapshot_is_what_was_applied() {
         run.apply(1, 1, 1, 10);
         run
     };
-    applied().say(1, taken(1, 10)).say(2, installed(10)).holds();
-    applied().say(1, taken(1, 11)).breaks(differs);
-    applied().say(2, installed(11)).breaks(differs);
+    applied().report(1, taken(1, 10)).report(2, installed(10)).assert_ok();
+    applied().report(1, taken(1, 11)).assert_violation(differs);
+    applied().report(2, installed(11)).assert_violation(differs);
     // The snapshot has the right digest but the wrong term.
     let other = Note::SnapshotInstalled { index: 1, term: 2, digest: 10 };
-    applied().say(2, other).breaks(differs);
+    applied().report(2, other).assert_violation(differs);
     // The snapshot is reported before the entry is applied.
-    Run::new().say(2, installed(11)).apply(1, 1, 1, 10).breaks(differs);
+    Run::new().report(2, installed(11)).apply(1, 1, 1, 10).assert_violation(differs);
     // The snapshot is recovered from disk.
     let recovered = |snapshot_digest| Note::Recovered {
         term: 1,
@@ -67,12 +67,12 @@ fn a_snapshot_is_what_was_applied() {
         snapshot_index: 1,
         snapshot_digest,
     };
-    applied().crash(2).start(2).say(2, recovered(10)).holds();
-    applied().crash(2).start(2).say(2, recovered(11)).breaks(differs);
+    applied().crash(2).start(2).report(2, recovered(10)).assert_ok();
+    applied().crash(2).start(2).report(2, recovered(11)).assert_violation(differs);
 }
 
 #[test]
-fn a_snapshot_holds_no_more_than_was_applied_and_no_less_than_was_compacted() {
+fn snapshot_index_is_between_compacted_and_applied() {
     let taken = |index| Note::SnapshotTaken { index, term: 1, digest: 20 };
     let compact = |first_index| Note::Compact { first_index };
     let applied = || {
@@ -81,8 +81,11 @@ fn a_snapshot_holds_no_more_than_was_applied_and_no_less_than_was_compacted() {
         run.apply(1, 1, 1, 10).apply(1, 2, 1, 20);
         run
     };
-    applied().say(1, taken(2)).say(1, compact(3)).holds();
-    applied().say(1, taken(3)).breaks("snapshot-prefix/ahead");
-    applied().say(1, taken(2)).say(1, compact(4)).breaks("snapshot-prefix/compacted-beyond");
-    applied().say(1, compact(2)).breaks("snapshot-prefix/compacted-beyond");
+    applied().report(1, taken(2)).report(1, compact(3)).assert_ok();
+    applied().report(1, taken(3)).assert_violation("snapshot-prefix/ahead");
+    applied()
+        .report(1, taken(2))
+        .report(1, compact(4))
+        .assert_violation("snapshot-prefix/compacted-beyond");
+    applied().report(1, compact(2)).assert_violation("snapshot-prefix/compacted-beyond");
 }

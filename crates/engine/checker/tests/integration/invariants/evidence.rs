@@ -6,7 +6,7 @@ use squall_trace::{Kind, PanicInfo, Phase};
 use super::run::Run;
 
 #[test]
-fn leaders_and_votes() {
+fn evidence_for_leaders_and_votes() {
     assert_eq!(Run::new().lead(1, 2).lead(3, 2).proof(), (vec![1, 3], vec![3, 4]));
     assert_eq!(Run::new().vote(1, 2, 3).vote(1, 2, 2).proof(), (vec![1], vec![3, 4]));
     assert_eq!(Run::new().follow(1, 3).follow(1, 2).proof(), (vec![1], vec![3, 4]));
@@ -20,20 +20,20 @@ fn leaders_and_votes() {
 }
 
 #[test]
-fn configurations() {
+fn evidence_for_configurations() {
     let proof = Run::new().conf(1, 0, &[1, 2, 3], &[]).conf(2, 5, &[1], &[]).proof();
     assert_eq!(proof, (vec![1, 2], vec![3, 4]));
     // The initial configuration was never reported, so there is no event to cite for it.
     assert_eq!(Run::new().conf(2, 5, &[1], &[]).proof(), (vec![2], vec![3]));
     let change = |index| Note::Append { index, term: 1, kind: EntryKind::Conf, digest: index };
-    let proof = Run::new().lead(1, 1).say(1, change(1)).say(1, change(2)).proof();
+    let proof = Run::new().lead(1, 1).report(1, change(1)).report(1, change(2)).proof();
     assert_eq!(proof, (vec![1], vec![3, 4, 5]));
 }
 
 #[test]
-fn logs() {
+fn evidence_for_logs() {
     let cut = Note::Truncate { from: 1 };
-    let proof = Run::new().lead(1, 2).append(1, 1, 2).say(1, cut).proof();
+    let proof = Run::new().lead(1, 2).append(1, 1, 2).report(1, cut).proof();
     assert_eq!(proof, (vec![1], vec![3, 4, 5]));
     let proof = Run::new().append(1, 1, 1).append_as(2, 1, 1, 7).proof();
     assert_eq!(proof, (vec![1, 2], vec![3, 4]));
@@ -50,7 +50,7 @@ fn logs() {
 }
 
 #[test]
-fn commits() {
+fn evidence_for_commits() {
     // The evidence is the configuration, the commit, and the start events of the nodes that have
     // persisted nothing.
     let mut run = Run::new();
@@ -62,13 +62,13 @@ fn commits() {
 }
 
 #[test]
-fn states() {
+fn evidence_for_states() {
     assert_eq!(Run::new().apply(1, 1, 1, 5).apply(1, 3, 1, 6).proof(), (vec![1], vec![3, 4]));
     let mut run = Run::new();
     run.append(1, 1, 1).append(1, 2, 1).commit(1, 1).apply(1, 1, 1, 5).apply(1, 2, 1, 6);
     assert_eq!(run.proof(), (vec![1], vec![5, 7]));
     let taken = Note::SnapshotTaken { index: 2, term: 1, digest: 6 };
-    assert_eq!(Run::new().apply(1, 1, 1, 5).say(1, taken).proof(), (vec![1], vec![3, 4]));
+    assert_eq!(Run::new().apply(1, 1, 1, 5).report(1, taken).proof(), (vec![1], vec![3, 4]));
     let mut run = Run::new();
     run.apply(1, 1, 1, 5).apply(2, 1, 1, 6);
     assert_eq!(run.proof(), (vec![1, 2], vec![3, 4]));
@@ -77,20 +77,20 @@ fn states() {
 }
 
 #[test]
-fn reads() {
+fn evidence_for_reads() {
     // The evidence is the earlier commit, the request, and the response.
     let mut run = Run::new();
-    run.commit(1, 1).ask(2, 7).answer(2, 7, ReadPath::ReadIndex, 0);
+    run.commit(1, 1).request_read(2, 7).answer(2, 7, ReadPath::ReadIndex, 0);
     assert_eq!(run.proof(), (vec![1, 2], vec![3, 4, 5]));
     let mut run = Run::new();
-    run.lead(1, 1).lead(2, 2).ask(1, 7).answer(1, 7, ReadPath::Lease, 0);
+    run.lead(1, 1).lead(2, 2).request_read(1, 7).answer(1, 7, ReadPath::Lease, 0);
     assert_eq!(run.proof(), (vec![1, 2], vec![4, 5, 6]));
     let ops: Vec<String> = run.judge.violations()[0].ops.iter().map(ToString::to_string).collect();
     assert_eq!(ops, ["c1.7"]);
 }
 
 #[test]
-fn ends() {
+fn evidence_for_panics() {
     let panic = PanicInfo { place: "log.rs:7".into(), message: "out of range".into() };
     let proof = Run::new().event(Kind::Panic { node: 2, panic: Box::new(panic) }).proof();
     assert_eq!(proof, (vec![2], vec![3]));

@@ -5,7 +5,7 @@ use squall_trace::{Event, Kind};
 
 use crate::invariants::run::Run;
 
-const DEFECT: &str = "adapter/note-order";
+const OUT_OF_ORDER: &str = "adapter/note-order";
 
 const LEADS: Note = Note::Role { role: Role::Leader, term: 2, leader: 1 };
 const FOLLOWS: Note = Note::Role { role: Role::Follower, term: 1, leader: 2 };
@@ -44,7 +44,7 @@ fn found(turns: &[&[Note]]) -> Vec<String> {
 }
 
 #[test]
-fn a_wrong_order_within_a_turn_is_the_adapters() {
+fn misordered_events_are_blamed_on_adapter() {
     let log: &[Note] = &[FOLLOWS, append(1, 1), append(2, 1)];
     let committed = Note::Commit { index: 2 };
     let cases: [(&str, &[Note], &[Note]); 9] = [
@@ -71,7 +71,7 @@ fn a_wrong_order_within_a_turn_is_the_adapters() {
         ),
     ];
     for (name, before, reversed) in cases {
-        assert_eq!(found(&[before, reversed]), [DEFECT], "{name}");
+        assert_eq!(found(&[before, reversed]), [OUT_OF_ORDER], "{name}");
         let right: Vec<Note> = reversed.iter().rev().copied().collect();
         assert_eq!(found(&[before, &right]), [""; 0], "{name}, in order");
     }
@@ -79,7 +79,7 @@ fn a_wrong_order_within_a_turn_is_the_adapters() {
 
 /// Events at different virtual times can't be an ordering error, so the original violation stands.
 #[test]
-fn what_comes_later_explains_nothing() {
+fn later_event_does_not_excuse_violation() {
     let log: &[Note] = &[FOLLOWS, append(1, 1), append(2, 1)];
     let cut = found(&[log, &[LEADS], &[Note::Truncate { from: 2 }]]);
     assert_eq!(cut, ["leader-append-only/truncated"]);
@@ -88,12 +88,18 @@ fn what_comes_later_explains_nothing() {
 }
 
 #[test]
-fn what_was_recovered_comes_first() {
+fn recovered_event_must_come_first() {
     let mut run = Run::new();
-    run.recover(1, 1, 0).append(1, 1, 1).crash(1).start(1).recover(1, 1, 0).append(1, 1, 1).holds();
-    run.crash(1).start(1).append(1, 2, 1).breaks(DEFECT);
+    run.recover(1, 1, 0)
+        .append(1, 1, 1)
+        .crash(1)
+        .start(1)
+        .recover(1, 1, 0)
+        .append(1, 1, 1)
+        .assert_ok();
+    run.crash(1).start(1).append(1, 2, 1).assert_violation(OUT_OF_ORDER);
     // Later violations by the same node are discarded.
-    run.commit(1, 9).breaks(DEFECT);
+    run.commit(1, 9).assert_violation(OUT_OF_ORDER);
     let mut run = Run::new();
-    run.append(1, 1, 1).recover(1, 1, 0).breaks(DEFECT);
+    run.append(1, 1, 1).recover(1, 1, 0).assert_violation(OUT_OF_ORDER);
 }

@@ -38,13 +38,13 @@ impl Script {
         self
     }
 
-    pub(crate) fn say(self, node: NodeId, note: Note) -> Script {
+    pub(crate) fn report(self, node: NodeId, note: Note) -> Script {
         self.event(Kind::Note { node, note })
     }
 
     pub(crate) fn role(self, node: NodeId, role: Role, term: u64) -> Script {
         let leader = if role == Role::Leader { node } else { 0 };
-        self.say(node, Note::Role { role, term, leader })
+        self.report(node, Note::Role { role, term, leader })
     }
 
     pub(crate) fn follow(self, node: NodeId, term: u64) -> Script {
@@ -52,8 +52,8 @@ impl Script {
     }
 
     /// Makes the node a follower of `leader`.
-    pub(crate) fn obey(self, node: NodeId, term: u64, leader: NodeId) -> Script {
-        self.say(node, Note::Role { role: Role::Follower, term, leader })
+    pub(crate) fn follow_leader(self, node: NodeId, term: u64, leader: NodeId) -> Script {
+        self.report(node, Note::Role { role: Role::Follower, term, leader })
     }
 
     pub(crate) fn campaign(self, node: NodeId, term: u64) -> Script {
@@ -69,23 +69,23 @@ impl Script {
     }
 
     pub(crate) fn entry(self, node: NodeId, index: u64, kind: EntryKind) -> Script {
-        self.say(node, Note::Append { index, term: 1, kind, digest: index })
+        self.report(node, Note::Append { index, term: 1, kind, digest: index })
     }
 
     pub(crate) fn truncate(self, node: NodeId, from: u64) -> Script {
-        self.say(node, Note::Truncate { from })
+        self.report(node, Note::Truncate { from })
     }
 
     pub(crate) fn commit(self, node: NodeId, index: u64) -> Script {
-        self.say(node, Note::Commit { index })
+        self.report(node, Note::Commit { index })
     }
 
     pub(crate) fn vote(self, node: NodeId, term: u64) -> Script {
-        self.say(node, Note::Vote { term, candidate: node })
+        self.report(node, Note::Vote { term, candidate: node })
     }
 
     pub(crate) fn persist(self, node: NodeId, last_index: u64) -> Script {
-        self.say(node, Note::Persisted { term: 1, vote: 0, commit: 0, last_index })
+        self.report(node, Note::Persisted { term: 1, vote: 0, commit: 0, last_index })
     }
 
     pub(crate) fn conf(
@@ -95,7 +95,7 @@ impl Script {
         [voters, outgoing, learners]: [&[NodeId]; 3],
     ) -> Script {
         let [voters, outgoing, learners] = [set(voters), set(outgoing), set(learners)];
-        self.say(node, Note::Conf { index, voters, outgoing, learners })
+        self.report(node, Note::Conf { index, voters, outgoing, learners })
     }
 
     pub(crate) fn crash(self, node: NodeId) -> Script {
@@ -128,7 +128,7 @@ impl Script {
             snapshot_index: snapshot,
             snapshot_digest: 0,
         };
-        let script = self.event(Kind::Start { node, incarnation: 1 }).say(node, recovered);
+        let script = self.event(Kind::Start { node, incarnation: 1 }).report(node, recovered);
         let script = (snapshot + 1..=last).fold(script, |script, index| script.append(node, index));
         script.follow(node, term)
     }
@@ -156,11 +156,11 @@ impl Script {
     }
 
     pub(crate) fn send_snapshot(self, node: NodeId, to: NodeId) -> Script {
-        self.say(node, Note::SnapshotSent { to, index: 9 })
+        self.report(node, Note::SnapshotSent { to, index: 9 })
     }
 
     pub(crate) fn install(self, node: NodeId, index: u64) -> Script {
-        self.say(node, Note::SnapshotInstalled { index, term: 1, digest: 0 })
+        self.report(node, Note::SnapshotInstalled { index, term: 1, digest: 0 })
     }
 
     pub(crate) fn receive(self, from: NodeId, to: NodeId, kind: MessageKind) -> Script {
@@ -192,7 +192,7 @@ impl Script {
 
     pub(crate) fn serve(self, node: NodeId, number: u64, path: ReadPath) -> Script {
         let request: RequestId = 1 << 40 | number << 12 | 1;
-        self.say(node, Note::Read { request, path, index: 1 })
+        self.report(node, Note::Read { request, path, index: 1 })
     }
 
     pub(crate) fn answer(self, number: u64, path: ReadPath) -> Script {
@@ -201,6 +201,6 @@ impl Script {
     }
 
     pub(crate) fn propose(self, node: NodeId, forwarded: bool) -> Script {
-        self.say(node, Note::Proposed { request: 1, forwarded })
+        self.report(node, Note::Proposed { request: 1, forwarded })
     }
 }

@@ -2,15 +2,15 @@
 
 use squall_trace::Situation as S;
 
-use crate::situations::Row;
+use crate::coverage::Case;
 
-pub(crate) const ROWS: &[Row] = &[
+pub(crate) const CASES: &[Case] = &[
     (S::QuorumDown, |run| run.crash(1).crash(3), |run| run.crash(1).restart(1, 1, 0, 0).crash(3)),
     (S::AllDown, |run| run.crash(1).crash(2).crash(3), |run| run.crash(1).crash(3).crash(4)),
     (
         S::CrashBeforeRejoining,
         |run| run.crash(1).restart(1, 1, 0, 0).crash(1),
-        |run| run.crash(1).restart(1, 1, 0, 0).obey(1, 1, 2).crash(1),
+        |run| run.crash(1).restart(1, 1, 0, 0).follow_leader(1, 1, 2).crash(1),
     ),
     (S::WriteTorn, |run| run.crash_as(1, "", 9, 1), |run| run.crash_as(1, "", 9, 0)),
     (S::UnsyncedLost, |run| run.crash_as(1, "", 9, 0), |run| run.crash_as(1, "append", 0, 0)),

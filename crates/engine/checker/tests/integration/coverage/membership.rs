@@ -3,9 +3,9 @@
 use squall_system::{EntryKind, Note};
 use squall_trace::Situation as S;
 
-use crate::situations::Row;
+use crate::coverage::Case;
 
-pub(crate) const ROWS: &[Row] = &[
+pub(crate) const CASES: &[Case] = &[
     (
         S::JointEntered,
         // Two nodes report the configuration, but it counts only once.
@@ -64,12 +64,12 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     (
         S::TransferCompleted,
-        |run| run.say(1, Note::TransferEnded { to: 2, moved: true }),
-        |run| run.say(1, Note::Transfer { to: 2 }).lead(2, 2),
+        |run| run.report(1, Note::TransferEnded { to: 2, moved: true }),
+        |run| run.report(1, Note::Transfer { to: 2 }).lead(2, 2),
     ),
     (
         S::TransferFailed,
-        |run| run.say(1, Note::TransferEnded { to: 2, moved: false }),
-        |run| run.say(1, Note::TransferEnded { to: 2, moved: true }),
+        |run| run.report(1, Note::TransferEnded { to: 2, moved: false }),
+        |run| run.report(1, Note::TransferEnded { to: 2, moved: true }),
     ),
 ];

@@ -3,9 +3,9 @@
 use squall_system::EntryKind;
 use squall_trace::Situation as S;
 
-use crate::situations::Row;
+use crate::coverage::Case;
 
-pub(crate) const ROWS: &[Row] = &[
+pub(crate) const CASES: &[Case] = &[
     (S::TailTruncated, |run| run.append(1, 1).truncate(1, 1), |run| run.append(1, 1).append(1, 2)),
     (
         S::RestartedTailTruncated,

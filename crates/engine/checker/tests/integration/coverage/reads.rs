@@ -4,9 +4,9 @@ use squall_system::MessageKind::{Append, Propose};
 use squall_system::{Note, Op, ReadPath};
 use squall_trace::Situation as S;
 
-use crate::situations::Row;
+use crate::coverage::Case;
 
-pub(crate) const ROWS: &[Row] = &[
+pub(crate) const CASES: &[Case] = &[
     (
         S::ReadAcrossLeaders,
         |run| run.follow(2, 1).get(1).take(2, 1).follow(2, 2).serve(2, 1, ReadPath::ReadIndex),
@@ -33,7 +33,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     (
         S::LeaseRefused,
-        |run| run.say(1, Note::LeaseRefused { request: 1 }),
+        |run| run.report(1, Note::LeaseRefused { request: 1 }),
         |run| run.serve(1, 1, ReadPath::Lease),
     ),
     (S::ForwardDoubled, |run| run.double(Propose), |run| run.double(Append)),

@@ -2,39 +2,44 @@
 
 mod crashes;
 mod elections;
+mod faults;
 mod log;
 mod membership;
 mod reads;
 mod script;
 mod snapshots;
-mod world;
 
 use script::Script;
 use squall_trace::{Kind, Phase, Situation};
 
 /// A coverage point, a script that reaches it exactly once, and a similar script that doesn't reach
 /// it.
-pub(crate) type Row = (Situation, fn(Script) -> Script, fn(Script) -> Script);
+pub(crate) type Case = (Situation, fn(Script) -> Script, fn(Script) -> Script);
 
 #[test]
-fn every_situation_is_told_from_what_is_nearly_it() {
+fn every_coverage_point_is_distinguished_from_near_miss() {
     let tables = [
-        elections::ROWS,
-        log::ROWS,
-        crashes::ROWS,
-        snapshots::ROWS,
-        reads::ROWS,
-        membership::ROWS,
-        world::ROWS,
+        elections::CASES,
+        log::CASES,
+        crashes::CASES,
+        snapshots::CASES,
+        reads::CASES,
+        membership::CASES,
+        faults::CASES,
     ];
     let mut shown = Vec::new();
-    for (situation, comes, nearly) in tables.concat() {
+    for (situation, reaching, near_miss) in tables.concat() {
         let hits = |play: fn(Script) -> Script| {
             let reached = play(Script::new()).reached();
             reached.iter().find(|seen| seen.situation == situation).map_or(0, |seen| seen.hits)
         };
-        assert_eq!(hits(comes), 1, "{} should be reached once", situation.name());
-        assert_eq!(hits(nearly), 0, "{} should not be reached by the near miss", situation.name());
+        assert_eq!(hits(reaching), 1, "{} should be reached once", situation.name());
+        assert_eq!(
+            hits(near_miss),
+            0,
+            "{} should not be reached by the near miss",
+            situation.name()
+        );
         shown.push(situation);
     }
     shown.sort();
@@ -42,7 +47,7 @@ fn every_situation_is_told_from_what_is_nearly_it() {
 }
 
 #[test]
-fn the_faults_that_were_on_are_told() {
+fn hits_record_active_faults() {
     let faults = |script: Script| script.reached()[0].faults.clone();
     let send = |script: Script| script.send_snapshot(1, 2);
     assert_eq!(faults(send(Script::new())), ["none"]);
@@ -55,7 +60,7 @@ fn the_faults_that_were_on_are_told() {
 }
 
 #[test]
-fn a_crash_is_on_until_its_node_has_recovered() {
+fn crash_is_active_until_node_recovers() {
     let send = |script: Script| {
         let reached = script.send_snapshot(1, 2).reached();
         let sent = reached.iter().find(|seen| seen.situation == Situation::SnapshotSent);

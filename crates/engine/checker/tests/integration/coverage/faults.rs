@@ -4,11 +4,15 @@ use squall_system::{DiskError, EffectKind, HaltReason, MessageKind, Note};
 use squall_trace::Situation as S;
 use squall_trace::{DropReason, Kind};
 
-use crate::situations::Row;
-use crate::situations::script::Script;
+use crate::coverage::Case;
+use crate::coverage::script::Script;
 
-pub(crate) const ROWS: &[Row] = &[
-    (S::TornTailCut, |run| run.say(1, Note::TailCut { bytes: 3 }), |run| run.restart(1, 1, 0, 2)),
+pub(crate) const CASES: &[Case] = &[
+    (
+        S::TornTailCut,
+        |run| run.report(1, Note::TailCut { bytes: 3 }),
+        |run| run.restart(1, 1, 0, 2),
+    ),
     (
         S::HaltedByDisk,
         |run| run.halt(1, HaltReason::DiskFailed),

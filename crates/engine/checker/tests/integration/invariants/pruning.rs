@@ -22,8 +22,8 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
         }
         for node in nodes {
             run.commit(node, index).apply(node, index, 1, index);
-            run.say(node, Note::SnapshotTaken { index, term: 1, digest: index });
-            run.say(node, Note::Compact { first_index: index + 1 });
+            run.report(node, Note::SnapshotTaken { index, term: 1, digest: index });
+            run.report(node, Note::Compact { first_index: index + 1 });
         }
         let put = Op::Put { key: "x".into(), value: index.to_string().into() };
         let seen = Output::Value(put.value().cloned());
@@ -44,7 +44,7 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
 
 /// Finishes the run with `found` on the disks of n1 and n2. Returns the reason for an unknown
 /// verdict, or an empty string for a pass.
-fn doubt((mut run, history): (Run, HistoryBuilder), found: &Autopsy) -> String {
+fn unknown_reason((mut run, history): (Run, HistoryBuilder), found: &Autopsy) -> String {
     for node in 1..=2 {
         run.event(Kind::Autopsy { node, found: Box::new(found.clone()) });
     }
@@ -65,30 +65,30 @@ fn snapshot() -> Autopsy {
 }
 
 #[test]
-fn a_node_that_is_far_behind_is_still_compared() {
-    let goes_on = |digest| {
+fn lagging_node_is_still_checked_after_pruning() {
+    let append_on_lagging_node = |digest| {
         let mut long = long_run(500);
         long.0.append_as(3, 1001, 1, digest);
-        doubt(long, &snapshot())
+        unknown_reason(long, &snapshot())
     };
-    assert_eq!(goes_on(100_101), "");
-    assert!(goes_on(7).contains("log-matching/diverged"));
+    assert_eq!(append_on_lagging_node(100_101), "");
+    assert!(append_on_lagging_node(7).contains("log-matching/diverged"));
 }
 
 #[test]
-fn a_report_of_a_dropped_index_is_not_passed_over() {
+fn report_of_pruned_index_prevents_pass() {
     let mut long = long_run(500);
-    long.0.say(3, Note::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
-    assert!(doubt(long, &snapshot()).contains("a pruned log index"));
+    long.0.report(3, Note::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
+    assert!(unknown_reason(long, &snapshot()).contains("a pruned log index"));
 }
 
 #[test]
-fn dropped_operations_took_effect_once() {
-    assert!(doubt(long_run(501), &snapshot()).contains("exactly-once/seen-before"));
+fn pruned_operations_are_checked_for_duplicates() {
+    assert!(unknown_reason(long_run(501), &snapshot()).contains("exactly-once/seen-before"));
 }
 
 #[test]
-fn dropped_writes_must_be_on_the_disks() {
+fn pruned_writes_must_be_durable() {
     // The snapshot is old and the log starts well after it, which leaves a gap among the pruned
     // indexes.
     let entries = (4000..=LAST).map(|index| (1, index * 100 + 1)).collect();
@@ -99,5 +99,5 @@ fn dropped_writes_must_be_on_the_disks() {
         snapshot_digest: 1256,
         ..snapshot()
     };
-    assert!(doubt(long_run(500), &gap).contains("pruned writes may be missing"));
+    assert!(unknown_reason(long_run(500), &gap).contains("pruned writes may be missing"));
 }

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 /// The log indexes that must survive pruning.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Needed {
+pub(crate) struct RetainedIndexes {
     /// Every index greater than this one is retained.
     pub(crate) base: u64,
     /// Additional ranges to retain, which cover the logs of lagging nodes.
@@ -19,7 +19,7 @@ pub(crate) struct Needed {
 /// A map from log index (starting at 1) to `T`. Recent indexes are stored densely, and older ones
 /// that survived pruning are stored sparsely.
 #[derive(Debug, Default)]
-pub(crate) struct ByIndex<T> {
+pub(crate) struct IndexTable<T> {
     /// The highest index that may have been pruned.
     base: u64,
     /// The values for `base + 1` and later indexes.
@@ -29,7 +29,7 @@ pub(crate) struct ByIndex<T> {
     missed: Cell<bool>,
 }
 
-impl<T: Default> ByIndex<T> {
+impl<T: Default> IndexTable<T> {
     /// Returns the highest index that has ever had a value.
     pub(crate) fn last_index(&self) -> u64 {
         self.base + self.recent.len() as u64
@@ -44,7 +44,7 @@ impl<T: Default> ByIndex<T> {
     #[inline]
     pub(crate) fn get(&self, index: u64) -> Option<&T> {
         if index <= self.base {
-            self.note_use(index);
+            self.record_miss(index);
             return self.old.get(&index);
         }
         self.recent.get(usize::try_from(index - self.base - 1).ok()?)
@@ -55,7 +55,7 @@ impl<T: Default> ByIndex<T> {
     #[inline]
     pub(crate) fn slot(&mut self, index: u64) -> Option<&mut T> {
         if index <= self.base {
-            self.note_use(index);
+            self.record_miss(index);
             return self.old.get_mut(&index);
         }
         let place = usize::try_from(index - self.base - 1).expect("log indexes fit in usize");
@@ -67,30 +67,30 @@ impl<T: Default> ByIndex<T> {
 
     /// Returns `true` if the value at `index` has been pruned. Unlike a lookup, this doesn't count
     /// as a miss.
-    pub(crate) fn is_dropped(&self, index: u64) -> bool {
+    pub(crate) fn is_pruned(&self, index: u64) -> bool {
         (1..=self.base).contains(&index) && !self.old.contains_key(&index)
     }
 
     #[cold]
-    fn note_use(&self, index: u64) {
-        self.missed.set(self.missed.get() || self.is_dropped(index));
+    fn record_miss(&self, index: u64) {
+        self.missed.set(self.missed.get() || self.is_pruned(index));
     }
 }
 
 /// The operations of an [`IndexTable`] that don't depend on its value type.
-pub(crate) trait Table {
-    /// Discards every value whose index is not in `retained`.
-    fn fold(&mut self, needed: &Needed);
+pub(crate) trait Prunable {
+    /// Discards every value whose index is not in `needed`.
+    fn prune(&mut self, needed: &RetainedIndexes);
 
     /// Returns `true` if a pruned value was ever looked up.
-    fn has_missed(&self) -> bool;
+    fn had_miss(&self) -> bool;
 
     /// Returns the number of values in the table.
     fn retained(&self) -> usize;
 }
 
-impl<T: Default> Table for ByIndex<T> {
-    fn fold(&mut self, needed: &Needed) {
+impl<T: Default> Prunable for IndexTable<T> {
+    fn prune(&mut self, needed: &RetainedIndexes) {
         let is_needed = |index: &u64| {
             *index > needed.base || needed.ranges.iter().any(|range| range.contains(index))
         };
@@ -102,7 +102,7 @@ impl<T: Default> Table for ByIndex<T> {
         self.base += count as u64;
     }
 
-    fn has_missed(&self) -> bool {
+    fn had_miss(&self) -> bool {
         self.missed.get()
     }
 

@@ -4,9 +4,9 @@ use squall_system::MessageKind::{Append, Snapshot};
 use squall_trace::DropReason;
 use squall_trace::Situation as S;
 
-use crate::situations::Row;
+use crate::coverage::Case;
 
-pub(crate) const ROWS: &[Row] = &[
+pub(crate) const CASES: &[Case] = &[
     (S::SnapshotSent, |run| run.send_snapshot(1, 2), |run| run.receive(1, 2, Snapshot)),
     (
         S::SnapshotLost,

@@ -3,9 +3,9 @@
 use squall_system::Role;
 use squall_trace::Situation as S;
 
-use crate::situations::Row;
+use crate::coverage::Case;
 
-pub(crate) const ROWS: &[Row] = &[
+pub(crate) const CASES: &[Case] = &[
     (
         S::TwoCandidatesOneTerm,
         |run| run.campaign(1, 1).campaign(2, 1),
