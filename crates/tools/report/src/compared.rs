@@ -1,4 +1,4 @@
-//! How do two runs look side by side? The page of the first one, with the second one in it.
+//! The summary shown in a report that compares two runs.
 
 use serde_json::{Value, json};
 use squall_trace::text;
@@ -6,18 +6,18 @@ use squall_trace::text;
 use crate::diff::{diff, render};
 use crate::subject::Subject;
 
-/// Lines for what follows from the first difference.
+/// The maximum number of differing outcomes to list.
 const LINES_MAX: usize = 40;
 
-/// What the page says of both runs: their names, where they part, and what follows.
+/// The text of a report that compares two runs.
 pub(crate) struct Compared {
-    /// `same` or `differ`.
+    /// Either `same` or `differ`.
     pub(crate) verdict: &'static str,
-    /// How both ended.
+    /// The signature or verdict of each run.
     pub(crate) signature: String,
-    /// What they have in common, and the first event of each that is not.
+    /// A description of the common prefix and the first differing events.
     pub(crate) sentence: String,
-    /// The same with what follows, for the script.
+    /// The time of the divergence and the full text diff, for the report's script.
     pub(crate) about: Value,
 }
 

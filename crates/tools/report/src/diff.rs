@@ -1,8 +1,9 @@
-//! What is the first difference of two runs, and what follows from it?
+//! Finds where two runs diverge, and summarizes the consequences.
 //!
-//! Runs of one seed are equal up to an event, and then they are not: the order of events is total,
-//! so that event is found by comparing them one by one. What follows is listed by names that mean
-//! the same in both runs: operations, and who led in which term.
+//! Runs with the same seed share a prefix of identical events, so a pairwise comparison finds the
+//! first difference. After that, sequence numbers no longer correspond. The rest is therefore
+//! compared through identifiers that are stable across runs: operation IDs, the leader of each
+//! term, and violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,29 +12,29 @@ use squall_history::OpId;
 use squall_system::{Nanos, NodeId, Note, Role};
 use squall_trace::{Event, Kind, text};
 
-/// What two runs have in common, and what they do not.
+/// The differences between two runs. Arrays hold one value for each run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference<'a> {
-    /// So many events at the beginning are equal.
+    /// The number of events in the common prefix.
     pub same: usize,
-    /// The first event of each run that is not; `None` if that run is over.
+    /// The first event of each run after the common prefix, or `None` if that run has ended.
     pub first: [Option<&'a Event>; 2],
-    /// What ended differently, in the order of time: its name, and how it ended in each run; `None` where
-    /// the run does not know it.
+    /// The operations, elections and violations that differ, in time order. Each has a label and
+    /// its outcome in each run, or `None` if it doesn't occur there.
     pub then: Vec<(String, [Option<String>; 2])>,
-    /// Numbers that differ: how many events of each kind.
+    /// The event kinds whose counts differ, with the count in each run.
     pub totals: Vec<(String, [u64; 2])>,
 }
 
 impl Difference<'_> {
-    /// Whether the runs are one and the same.
+    /// Returns `true` if the two runs have identical events.
     #[must_use]
     pub fn is_none(&self) -> bool {
         self.first == [None, None]
     }
 }
 
-/// Compares two runs, given all their events in order.
+/// Compares the events of two runs.
 #[must_use]
 pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> Difference<'a> {
     let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
@@ -59,7 +60,7 @@ pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> Difference<'a> {
     }
 }
 
-/// What means the same in two runs.
+/// Identifies something that can be compared across runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Name {
     Operation(OpId),
@@ -78,7 +79,7 @@ impl std::fmt::Display for Name {
     }
 }
 
-/// How each name ended, and when.
+/// Returns the time and outcome of every operation, election and violation in a run.
 fn ends(events: &[Event]) -> BTreeMap<Name, (Nanos, String)> {
     let mut ends = BTreeMap::new();
     let mut violations = 0;
@@ -115,7 +116,7 @@ fn totals(a: &[Event], b: &[Event]) -> Vec<(String, [u64; 2])> {
     both.filter(|(_, [a, b])| a != b).collect()
 }
 
-/// The difference as text, with at most so many lines for what follows.
+/// Formats a diff as text, listing at most `lines_max` differing outcomes.
 #[must_use]
 pub fn render(found: &Difference<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> String {
     let mut out = String::new();

@@ -1,7 +1,9 @@
-//! What does the script of the page get? One JSON document: what the page says of it in words, its
-//! events as lines of a trace have them, the text of each for people, and the states of the nodes.
+//! Builds the JSON document that is embedded in an HTML report.
 //!
-//! `page/run.js` reads it. The two are always of the same version, so there is no schema.
+//! The document has four members: `about` (metadata, the violation and its explanation), `events`
+//! (encoded as in a trace), `texts` (the text form of each event) and `states` (the changes in each
+//! node's state). The script that reads it is always embedded in the same file, so the format needs
+//! no schema or version.
 
 use serde_json::{Value, json};
 use squall_system::Nanos;
@@ -15,7 +17,8 @@ use crate::states::States;
 use crate::subject::Subject;
 use crate::why::{Reason, Target, why};
 
-/// The document of two runs: that of the first, with the second one in it.
+/// Returns the document for a comparison: that of `a`, with the document of `b` nested under
+/// `other`.
 pub(crate) fn comparison(a: &Subject, b: &Subject, compared: Compared) -> String {
     let moment = moment(a);
     let mut about_both = about(a, moment);
@@ -28,13 +31,13 @@ pub(crate) fn comparison(a: &Subject, b: &Subject, compared: Compared) -> String
     format!("{{{first},\n\"other\":{second}}}")
 }
 
-/// The document of a run.
+/// Returns the document for a single run.
 pub(crate) fn document(subject: &Subject) -> String {
     let moment = moment(subject);
     format!("{{{}}}", run(subject, moment, about(subject, moment)))
 }
 
-/// The members of the document of a run. `about` is what the page says beside the picture.
+/// Returns the members of a run's document, without the enclosing braces.
 fn run(subject: &Subject, moment: Nanos, mut about: Value) -> String {
     let last = subject.events.partition_point(|event| event.at <= moment).saturating_sub(1);
     let elided = elide(&subject.events, last, EVENTS_MAX, &subject.commands.inspect);
@@ -58,12 +61,12 @@ fn run(subject: &Subject, moment: Nanos, mut about: Value) -> String {
     format!("\"about\":{about},\"states\":{states},\n\"texts\":[{texts}],\n\"events\":[{lines}]")
 }
 
-/// Subject and event, as `text::event_line` writes them after the time.
+/// Returns the text form of an event without its timestamp.
 fn people_read(event: &Event) -> String {
     format!("{:<3} {}", text::who(&event.kind), text::what(&event.kind))
 }
 
-/// What the page says beside the picture.
+/// Returns the metadata for the report's header and side panel.
 fn about(subject: &Subject, moment: Nanos) -> Value {
     let header = subject.header.as_ref();
     let first = subject.violations.first();
@@ -100,7 +103,7 @@ fn about(subject: &Subject, moment: Nanos) -> Value {
     })
 }
 
-/// The explanation of the violation, as a tree; null without one.
+/// Returns the explanation of the first violation, or null if there is none.
 fn explanation(subject: &Subject) -> Value {
     let found = why(&subject.events, &Target::Violation(None)).ok();
     found
@@ -121,7 +124,8 @@ fn tree(reasons: &[Reason]) -> Value {
     reasons.iter().map(reason).collect()
 }
 
-/// When the run went wrong: the proof is complete, and all of its events have happened.
+/// Returns the time at which the evidence for the first violation was complete, or the end of the
+/// run if there is no violation.
 fn moment(subject: &Subject) -> Nanos {
     let end = subject.events.last().map_or(0, |event| event.at);
     let Some(found) = subject.violations.first() else { return end };
@@ -130,7 +134,7 @@ fn moment(subject: &Subject) -> Nanos {
     last.map_or(found.at, |place| subject.events[place].at.max(found.at))
 }
 
-/// The clients that asked for something, by their numbers.
+/// Returns the names of the clients that invoked an operation, in numerical order.
 fn clients(events: &[Event]) -> Vec<String> {
     let ids = events.iter().filter_map(|event| match &event.kind {
         Kind::Invoke { id, .. } => Some(id.client),

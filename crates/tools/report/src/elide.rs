@@ -1,22 +1,25 @@
-//! Which events of a long run does the page have? All that are rare, and of the many small ones those
-//! around the violation. The end is never cut off.
+//! Limits the number of events in an HTML report.
+//!
+//! Rare events, such as elections, faults and client operations, are kept for the whole run.
+//! Frequent ones, such as messages and disk writes, are kept only in a window around the violation.
 
 use squall_system::Note;
 use squall_trace::text::time;
 use squall_trace::{Event, Kind};
 
-/// How many events a page has at most.
+/// The maximum number of events that an HTML report contains.
 pub const EVENTS_MAX: usize = 200_000;
 
-/// What is left out of a page.
+/// The selection of events for a report.
 pub(crate) struct Elided {
-    /// Whether each event stays.
+    /// Whether each event is kept.
     pub(crate) stays: Vec<bool>,
-    /// What is missing, in one sentence; empty if nothing is.
+    /// A notice that describes the omitted events, or an empty string if there are none.
     pub(crate) banner: String,
 }
 
-/// Chooses at most `most` events. `moment` is the place of the event at which the run went wrong.
+/// Selects at most `limit` events. `focus` is the index of the event at which the run failed, and
+/// `inspect` is a command that prints all events.
 pub(crate) fn elide(events: &[Event], moment: usize, most: usize, inspect: &str) -> Elided {
     if events.len() <= most {
         return Elided { stays: vec![true; events.len()], banner: String::new() };
@@ -24,13 +27,13 @@ pub(crate) fn elide(events: &[Event], moment: usize, most: usize, inspect: &str)
     let mut stays: Vec<bool> = events.iter().map(|event| !is_frequent(&event.kind)).collect();
     let rare = stays.iter().filter(|stays| **stays).count();
     if rare > most {
-        // Even these are too many: the later ones.
+        // Even the rare events exceed the limit, so drop the earliest ones.
         stays.iter_mut().filter(|stays| **stays).take(rare - most).for_each(|stays| *stays = false);
     }
     let frequent: Vec<usize> =
         (0..events.len()).filter(|at| is_frequent(&events[*at].kind)).collect();
     let room = most.saturating_sub(rare).min(frequent.len());
-    // Of five that stay, four are before the moment.
+    // Put four fifths of the window before the violation.
     let before = frequent.partition_point(|at| *at <= moment);
     let first = before.saturating_sub(room / 5 * 4).min(frequent.len() - room);
     let window = &frequent[first..first + room];
@@ -50,7 +53,7 @@ pub(crate) fn elide(events: &[Event], moment: usize, most: usize, inspect: &str)
     Elided { stays, banner }
 }
 
-/// What happens all the time.
+/// Returns `true` for routine events, which make up most of a long run.
 fn is_frequent(kind: &Kind) -> bool {
     match kind {
         Kind::Note { note, .. } => !matches!(
@@ -78,7 +81,7 @@ mod tests {
     use super::*;
     use squall_trace::Phase;
 
-    /// A run in which every tenth event is rare.
+    /// Returns a run in which every tenth event is rare.
     fn events(count: u64) -> Vec<Event> {
         let kind = |seq: u64| match seq % 10 {
             0 => Kind::Phase { name: Phase::Storm },

@@ -1,45 +1,50 @@
-//! When was a failure decided? Its probability over time, as a terminal and a page show it.
+//! The probability of a failure over the course of a run, as measured by `squall explore`.
+//!
+//! Exploration replays a failing run up to some time, continues it many times with different random
+//! choices, and counts how many of these branches still fail. A sharp rise in that fraction shows
+//! when the failure became inevitable.
 
 use serde_json::{Value, json};
 use squall_system::Nanos;
 
-/// What the branches of a run show of its failure.
+/// The failure probability of a run as a function of the time at which it branches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explored {
-    /// The probability, seen from each moment, in the order of time.
+    /// The measured points, in time order.
     pub moments: Vec<Moment>,
-    /// Where it changed much.
+    /// The intervals in which the probability changes sharply.
     pub jumps: Vec<Jump>,
-    /// The probability if only one part of the random numbers changes: the name of the part, and
-    /// parts per hundred.
+    /// The name of each source of randomness, and the percentage of runs that still fail when only
+    /// that source is changed.
     pub parts: Vec<(&'static str, u64)>,
 }
 
-/// How many of the runs that branch off at a moment fail, in parts per hundred.
+/// The failure rate among the runs that branch at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// The moment.
+    /// The virtual time at which the runs branch, in nanoseconds.
     pub at: Nanos,
-    /// The share that failed.
+    /// The percentage of branches that failed.
     pub percent: u64,
-    /// The bounds of the interval of 95 %.
+    /// The 95% confidence interval for `percent`.
     pub interval: (u64, u64),
 }
 
-/// Two neighbouring moments between which something decided.
+/// A sharp change in failure probability between two adjacent points.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jump {
-    /// The moment before.
+    /// The point before the change.
     pub from: Moment,
-    /// The moment after.
+    /// The point after the change.
     pub to: Moment,
-    /// The last event between them that may have decided; `None` if nothing but heartbeats happened.
+    /// The sequence number of the last significant event between the two points, or `None` if there
+    /// were only heartbeats.
     pub seq: Option<u64>,
-    /// What happened, in words.
+    /// A description of what happened between the two points.
     pub text: String,
 }
 
-/// As the script of the page takes it.
+/// Converts a curve to the JSON that the report's script expects.
 pub(crate) fn document(explored: &Explored) -> Value {
     let moments = explored.moments.iter().map(|moment| {
         let (low, high) = moment.interval;

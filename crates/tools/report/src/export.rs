@@ -1,8 +1,9 @@
-//! A run as the files of other tools.
+//! Exports a run for other visualization tools.
 //!
-//! * [`shiviz`]: a space-time diagram with vector clocks.
-//! * [`perfetto`]: a timeline of roles, messages, operations and faults.
-//! * [`mermaid`]: a sequence diagram of the last moments, for an issue or a pull request.
+//! * [`shiviz`] writes a log with vector clocks, for a space-time diagram.
+//! * [`perfetto`] writes a timeline of roles, messages, operations and faults.
+//! * [`mermaid`] writes a sequence diagram of the events before a violation, for an issue or a pull
+//!   request.
 
 pub mod mermaid;
 pub mod perfetto;
@@ -11,14 +12,15 @@ pub mod shiviz;
 use squall_system::MessageKind;
 use squall_trace::{Event, Kind};
 
-/// What happens all the time: ticks, heartbeats and the work of disks.
+/// Returns `true` for timers, heartbeats and disk operations, which would clutter a diagram.
 fn is_routine(event: &Event) -> bool {
     let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
     matches!(event.kind, Kind::Timer { .. } | Kind::Disk { .. })
         || event.kind.about().message_kind.is_some_and(|kind| beat.contains(&kind))
 }
 
-/// Where an event happens: at a node, at a client, or in the world (`nemesis`).
+/// Returns the participant at which an event occurs: a node, a client, or `nemesis` for
+/// cluster-wide events.
 fn host(kind: &Kind) -> String {
     let about = kind.about();
     match (kind, about.message, about.node, about.op) {

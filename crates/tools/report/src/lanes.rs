@@ -1,34 +1,38 @@
-//! What did the nodes do, side by side? A run as text: time runs down, and each node has a lane.
+//! Draws a run as text, with time running down and one column (lane) per node.
 //!
-//! | In a lane | |
+//! | Symbol | Meaning |
 //! |---|---|
-//! | `L2` | leads term 2 |
-//! | `?3` | asks for votes in term 3 |
-//! | `\|` | follows |
-//! | `:` | learns, without a vote |
-//! | `x` | does not run |
-//! | `o--->`, `o--x` | a message that arrives, one that is lost |
+//! | `L2` | leader in term 2 |
+//! | `?3` | candidate or pre-candidate in term 3 |
+//! | `\|` | follower |
+//! | `:` | learner |
+//! | `x` | down |
+//! | `o--->` | a message that is delivered |
+//! | `o--x` | a message that is dropped |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_system::{NodeId, Note, Role};
 use squall_trace::{Event, Kind, MessageId, Query, text};
 
-/// How many rows are drawn, if nobody asks for more.
+/// The default limit on the number of rows.
 pub const ROWS_MAX: usize = 60;
 
-/// How wide a lane is, of a few nodes and of many.
+/// The width of a lane in small and in large clusters.
 const LANE_WIDTHS: [usize; 2] = [7, 5];
-/// Nodes whose lanes are wide.
+/// The largest cluster that gets wide lanes.
 const FEW: usize = 5;
-/// How wide a row is.
+/// The target width of a row, in characters.
 const ROW_WIDTH: usize = 80;
-/// How wide the words beside the lanes are at least.
+/// The minimum width of the event description.
 const WHAT_WIDTH_MIN: usize = 24;
 
-/// The lanes of all nodes, with a row for each event that the query wants; without one, for each that
-/// changes what a node is. The events that prove the first violation are marked by `!`, and of more than
-/// `rows_max` rows those before the last of them are drawn.
+/// Draws one row for each event that matches `query`. Without a query, draws role changes, crashes,
+/// faults and other significant events.
+///
+/// Events that are evidence for the first violation are marked with `!`. If there are more than
+/// `rows_max` rows, the output is limited to those that lead up to the violation and a few after
+/// it.
 #[must_use]
 pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String {
     let core = core(events);
@@ -57,7 +61,7 @@ pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String
     out
 }
 
-/// The events that prove the violation that was proven first.
+/// Returns the evidence of the violation whose evidence was complete first.
 fn core(events: &[Event]) -> Vec<u64> {
     let found = events.iter().filter_map(|event| match &event.kind {
         Kind::Violation { found } if !found.core.is_empty() => Some(&found.core),
@@ -66,7 +70,7 @@ fn core(events: &[Event]) -> Vec<u64> {
     found.min_by_key(|core| core.last().copied()).cloned().unwrap_or_default()
 }
 
-/// Whether an event changes the role of a node, or whether it runs.
+/// Returns `true` if an event is significant enough to be drawn by default.
 fn matters(kind: &Kind) -> bool {
     match kind {
         Kind::Note { note, .. } => matches!(
@@ -90,7 +94,7 @@ fn matters(kind: &Kind) -> bool {
     }
 }
 
-/// The content of each lane, and the fate of each message.
+/// The current symbol in each lane, and the set of messages that are dropped at some point.
 struct Lanes {
     states: BTreeMap<NodeId, String>,
     lost: BTreeSet<MessageId>,
@@ -134,7 +138,7 @@ impl Lanes {
         self.states.insert(*node, state);
     }
 
-    /// How wide a lane is.
+    /// Returns the width of each lane, in characters.
     fn width(&self) -> usize {
         LANE_WIDTHS[usize::from(self.states.len() > FEW)]
     }
@@ -145,7 +149,7 @@ impl Lanes {
         format!("{:>9} {}\n", "", names.collect::<String>()).trim_end().to_owned() + "\n"
     }
 
-    /// The column in the middle of a node's lane.
+    /// Returns the column at the center of a node's lane.
     fn column(&self, node: NodeId) -> Option<usize> {
         let lane = self.states.keys().position(|other| *other == node)?;
         Some(lane * self.width() + (self.width() - 1) / 2)
@@ -170,13 +174,13 @@ impl Lanes {
         format!("{row}{words}\n")
     }
 
-    /// Draws a message over the lanes that it passes.
+    /// Draws the arrow for a message across the lanes between its sender and receiver.
     fn arrow(&self, message: MessageId, lanes: &mut [char]) {
         let (Some(from), Some(to)) = (self.column(message.from), self.column(message.to)) else {
             return;
         };
         let is_lost = self.lost.contains(&message);
-        // A lost message gets half of the way.
+        // A dropped message stops halfway.
         let end = if is_lost { (from + to) / 2 } else { to };
         for place in from.min(end)..=from.max(end) {
             if let Some(cell) = lanes.get_mut(place) {

@@ -1,19 +1,17 @@
-//! What does a person see of a run? One page, and the reason in words.
+//! Presents a run to people: as an interactive HTML report, as text, or in the formats of other
+//! tools.
 //!
-//! * [`diff`]: where two runs part; [`compared`]: the same as a page.
-//! * [`explored`]: when a failure was decided.
-//! * [`export`]: the same run for other tools.
-//! * [`subject`]: a trace or a history, as a page needs it.
-//! * [`lanes`]: the nodes side by side, as text.
-//! * [`why`]: why a run failed: a sentence, and the events that show it.
-//! * [`page`]: the file: markup, style and script from `page/`, and the run in it.
-//! * [`document`](mod@document), [`states`], [`proof`], [`elide`], [`pack`]: what the script gets
-//!   of the run.
+//! * [`write_report`] turns a [`ReportInput`], built from a trace or an imported history, into a
+//!   single self-contained HTML file. The file embeds the events and a script that draws them, and
+//!   makes no network requests.
+//! * [`why`] explains a violation with a summary and the events that led to it.
+//! * [`diff`] finds the point at which two runs diverge, and [`write_comparison`] shows both in one
+//!   report.
+//! * [`lanes`] draws a timeline in the terminal, with one column per node.
+//! * [`export`] writes a run for ShiViz, Perfetto or Mermaid.
 //!
-//! **Invariant:** no network, no script of others, no file: a report is made of a trace or a history
-//! alone, and is written to an `io::Write`.
-//!
-//! **Not done here:** drawing. That is the script's, in the browser.
+//! Everything here is computed from recorded events alone. The crate doesn't run simulations or
+//! open files.
 
 mod compared;
 pub mod diff;

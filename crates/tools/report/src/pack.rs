@@ -1,15 +1,17 @@
-//! How does a run fit into a page? As gzip, which browsers unpack, in base64, which no byte of a run
-//! can break out of.
+//! Encodes the data in an HTML report.
+//!
+//! The data is compressed with gzip, which browsers can decompress natively, and then encoded as
+//! base64, so that no value from a run can be interpreted as markup.
 
 use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// The digits of base64 (*RFC 4648 §4*).
+/// The base64 alphabet (RFC 4648 §4).
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// A text as gzip in base64. The same text gives the same bytes.
+/// Compresses `text` with gzip and encodes it as base64. The output is deterministic.
 pub(crate) fn pack(text: &str) -> String {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(text.as_bytes()).expect("a Vec takes everything");

@@ -1,5 +1,8 @@
-//! How does the file come about? Markup, style and script are files of `page/`; the run is put into
-//! the places that they leave.
+//! Writes HTML reports.
+//!
+//! A report is an HTML template with the style sheet, the script and the run's data inlined. The
+//! data is compressed with gzip, which browsers can decompress natively, and encoded as base64, so
+//! that no value from a run can be interpreted as markup.
 
 use std::io::{self, Write};
 
@@ -11,12 +14,13 @@ use crate::document::{comparison, document};
 use crate::pack::pack;
 use crate::subject::Subject;
 
-/// The markup. `{name}` is a place that is filled.
+/// The HTML template, in which `{name}` is a placeholder.
 const MARKUP: &str = include_str!("../page/page.html");
 
 const STYLE: &str = include_str!("../page/page.css");
 
-/// The script, in the order in which it is read: each file needs only those before it to begin.
+/// The script files, which are concatenated into one module. The top-level code of each file may
+/// use only the files before it.
 const SCRIPT: [&str; 19] = [
     include_str!("../page/words.js"),
     include_str!("../page/run.js"),
@@ -39,33 +43,35 @@ const SCRIPT: [&str; 19] = [
     include_str!("../page/main.js"),
 ];
 
-/// Writes the page of a run or a history: one file that needs nothing but a browser, and forbids it
-/// the network.
+/// Writes the HTML report for a run or a history.
+///
+/// The report is a single self-contained file. Its content security policy blocks all network
+/// access.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write_page(subject: &Subject, out: &mut dyn Write) -> io::Result<()> {
     let title = format!("{} {}: {}", subject.verdict, subject.name, subject.sentence);
     write(&title, &document(subject), out)
 }
 
-/// Writes a page with two runs, one below the other: what they have in common, and where they part.
+/// Writes an HTML report that shows two runs, one above the other, and marks where they diverge.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write_comparison(a: &Subject, b: &Subject, out: &mut dyn Write) -> io::Result<()> {
     let compared = Compared::of(a, b);
     let title = format!("{} and {}: {}", a.name, b.name, compared.sentence);
     write(&title, &comparison(a, b, compared), out)
 }
 
-/// Fills the places of the markup.
+/// Fills in the template and writes it to `out`.
 fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
     let data = pack(document);
-    // Only a script that names this number may run. It depends on the content of the run, so no
-    // value in the run can contain it.
+    // The content security policy allows only scripts with this nonce. It is a hash of the run's
+    // data, which keeps the output deterministic and means that no value in the run can contain it.
     let nonce = hash_text(Digest::new().bytes(data.as_bytes()).finish());
     let mut rest = MARKUP;
     while let Some((before, behind)) = rest.split_once('{') {
@@ -84,7 +90,7 @@ fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(rest.as_bytes())
 }
 
-/// A text that markup does not take for markup.
+/// Escapes `text` for use as HTML text content.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

@@ -1,15 +1,18 @@
-//! Why can no order of the operations explain the answers? What the page draws of it: the minimal
-//! part of the history, and one order of it that explains all answers but the last.
+//! The counterexample for a linearizability violation.
 
 use serde_json::{Value, json};
 use squall_history::linearizability::{Explained, Limits, explain};
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_trace::Event;
 
-/// How many configurations are tried. The verdict is known: this is only to show it.
+/// The search budget for the counterexample. The verdict is already known, so giving up only omits
+/// a drawing.
 const CONFIGURATIONS_MAX: u64 = 2_000_000;
 
-/// The proof of a violation of linearizability; null for any other, or if it takes too long.
+/// Returns the counterexample for a linearizability violation: a minimal sub-history, and a
+/// linearization of all of its responses but the last.
+///
+/// Returns null for other violations, or if the search exceeds its budget.
 pub(crate) fn proof(events: &[Event], violation: &Violation) -> Value {
     if violation.check != "linearizable" {
         return Value::Null;
@@ -30,7 +33,7 @@ pub(crate) fn proof(events: &[Event], violation: &Violation) -> Value {
     })
 }
 
-/// The operations on the key that some operations are about.
+/// Returns the history of the key that the first of `ops` accesses.
 fn of_key(events: &[Event], ops: &[OpId]) -> History {
     let mut builder = HistoryBuilder::new();
     events.iter().for_each(|event| squall_trace::recorded::observe(&mut builder, event));

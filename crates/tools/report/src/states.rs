@@ -1,5 +1,4 @@
-//! What was each node at each moment? For the page, as changes: so its script need not know what
-//! events mean.
+//! The changes in each node's state.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +6,14 @@ use serde_json::{Map, Value, json};
 use squall_system::NodeId;
 use squall_trace::{Event, NodeState, StateTable};
 
-/// Of how many terms the page knows where they begin in a log: it draws the end of the log.
+/// The number of most recent terms to include for each log. The report draws only the end of a log.
 const TERMS_MAX: usize = 8;
 
-/// The fields of a state, as the page reads them.
+/// A node's state, as the JSON fields that the script reads.
 type Fields = Map<String, Value>;
 
-/// The changes of the state of each node.
+/// Records each node's state as a list of changes, so that the report's script doesn't have to
+/// interpret events.
 #[derive(Default)]
 pub(crate) struct States {
     table: StateTable,
@@ -22,8 +22,8 @@ pub(crate) struct States {
 }
 
 impl States {
-    /// Takes in the next event. `place` is where it is among the events of the page, or, if it is
-    /// left out there, where the last one before it is.
+    /// Processes the next event. `index` is its position among the report's events or, if it is
+    /// omitted from the report, the position of the last event before it.
     pub(crate) fn observe(&mut self, event: &Event, place: usize) {
         self.table.observe(event);
         let Some(node) = event.kind.about().node else { return };
@@ -39,8 +39,8 @@ impl States {
         }
     }
 
-    /// The changes of each node: the place of an event, and the fields that have other values
-    /// after it.
+    /// Returns a list for each node, in which each item is an event index and the fields that
+    /// changed at that event.
     pub(crate) fn finish(self) -> Value {
         let named = self.changes.into_iter().map(|(node, list)| (format!("n{node}"), list.into()));
         Value::Object(named.collect())

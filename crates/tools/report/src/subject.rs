@@ -1,4 +1,4 @@
-//! What is a page about? A run that was traced, or a history that others recorded.
+//! The input to an HTML report: a trace or an imported history.
 
 use squall_history::foreign::Foreign;
 use squall_history::linearizability::Explained;
@@ -9,42 +9,42 @@ use squall_trace::{Event, Header, Kind, Recording};
 
 use crate::explored::Explored;
 
-/// Commands that the page names, for people to copy.
+/// Shell commands that a report shows for the reader to copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Commands {
-    /// Makes the run again; empty if there is no way.
+    /// A command that reproduces the run, or an empty string if there is none.
     pub reproduce: String,
-    /// Prints all events of the run.
+    /// A command that prints all events of the run.
     pub inspect: String,
 }
 
-/// A run or a history, and what was found in it.
+/// A run or a history, together with its verdict, in the form that a report needs.
 #[derive(Clone, Debug)]
 pub struct Subject {
-    /// The name of the scenario or of the file.
+    /// The name of the scenario, or of the history file.
     pub name: String,
-    /// `pass`, `fail` or `unknown`.
+    /// The verdict: `pass`, `fail` or `unknown`.
     pub verdict: String,
-    /// What was found, or why there is no verdict; empty if it passed.
+    /// The reason for a failing or unknown verdict. Empty for a pass.
     pub sentence: String,
-    /// The broken promises, the first one first.
+    /// The violations. The report focuses on the first one.
     pub violations: Vec<Violation>,
-    /// The first line of the trace, if there is one.
+    /// The trace header, or `None` for a history.
     pub header: Option<Header>,
-    /// The hash of the run, if it has one.
+    /// The run hash, or `None` for a history or a truncated trace.
     pub hash: Option<u64>,
-    /// The events, in their order.
+    /// The events, in order.
     pub events: Vec<Event>,
-    /// Whether the events have times; if not, a time is the number of an event.
+    /// Whether the events have real timestamps. If not, times only encode their order.
     pub is_timed: bool,
-    /// When the failure was decided, if that was explored.
+    /// The failure probability curve, if the run was explored.
     pub explored: Option<Explored>,
-    /// For people to copy.
+    /// The commands to show in the report.
     pub commands: Commands,
 }
 
 impl Subject {
-    /// A run that was traced.
+    /// Creates the input for a report on a recorded trace.
     #[must_use]
     pub fn of_trace(recording: Recording, commands: Commands) -> Subject {
         let Recording { header, events, footer } = recording;
@@ -71,7 +71,8 @@ impl Subject {
         }
     }
 
-    /// A history without nodes: the operations alone.
+    /// Creates the input for a report on an imported history, which has client operations but no
+    /// nodes.
     #[must_use]
     pub fn of_history(name: &str, found: &Foreign, explained: &Explained) -> Subject {
         let (verdict, sentence, violations) = match explained {
@@ -98,12 +99,13 @@ impl Subject {
     }
 }
 
-/// A time as it is drawn. Without times, events are a millisecond apart.
+/// Converts a history timestamp to the time at which it is drawn. In a history without timestamps,
+/// events are drawn one millisecond apart.
 fn moment(at: Nanos) -> Nanos {
     if at & UNTIMED == 0 { at } else { (at ^ UNTIMED) * 1_000_000 }
 }
 
-/// The events that a history is made of, in their order.
+/// Converts a history to invocation and completion events, in order.
 fn events_of(found: &Foreign) -> Vec<Event> {
     let mut events = Vec::new();
     let mut add = |seq: u64, at: Nanos, kind: Kind| {

@@ -1,5 +1,5 @@
-//! A sequence diagram of the moments before a violation, in Mermaid's language. Hosts of code draw it in
-//! issues and pull requests.
+//! Exports the events before a violation as a Mermaid sequence diagram, which GitHub and GitLab
+//! render in issues and pull requests.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -9,17 +9,18 @@ use squall_trace::{Event, Kind, text};
 
 use super::{host, is_routine};
 
-/// A diagram with more arrows and notes is not read.
+/// The maximum number of arrows and notes. Larger diagrams are unreadable.
 const LINES_MAX: usize = 40;
 
-/// Letters of one line.
+/// The maximum length of a label, in characters.
 const TEXT_MAX: usize = 70;
 
-/// Writes the last lines up to the first violation; of a run without one, up to its end.
+/// Writes a diagram of the last events up to the first violation, or up to the end of the run if
+/// there is none.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     let is_violation = |event: &Event| matches!(event.kind, Kind::Violation { .. });
     let end = events.iter().position(is_violation).map_or(events.len(), |at| at + 1);
@@ -39,7 +40,7 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     let last = hosts.last().map_or("nemesis", |host| host.as_str());
     let first = hosts.first().map_or("nemesis", |host| host.as_str());
     for (hosts, line) in &lines {
-        // What concerns everybody is written across.
+        // A cluster-wide event spans all participants.
         let over =
             if hosts.is_empty() { format!("Note over {first},{last}: ") } else { String::new() };
         writeln!(out, "    {over}{line}")?;
@@ -47,7 +48,7 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// An event as a line, with the participants that it names.
+/// Returns the participants and the diagram line for an event, or `None` if it isn't shown.
 fn line(event: &Event) -> Option<(Vec<String>, String)> {
     let what = plain(&format!("{} {}", text::time(event.at), text::what(&event.kind)));
     match &event.kind {
@@ -89,7 +90,7 @@ fn line(event: &Event) -> Option<(Vec<String>, String)> {
     }
 }
 
-/// Signs that mean something to Mermaid are replaced, and long texts are cut.
+/// Replaces characters that are special in Mermaid, and truncates long labels.
 fn plain(text: &str) -> String {
     let sign = |c: char| match c {
         ';' => ',',

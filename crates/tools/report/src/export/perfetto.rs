@@ -1,7 +1,8 @@
-//! A timeline for Perfetto and `chrome://tracing`: JSON in the trace event format.
+//! Exports a run in the Trace Event Format, for Perfetto and `chrome://tracing`.
 //!
-//! Each node has a track with its roles and one with its messages, which are joined by arrows.
-//! Operations and faults overlap, so they are asynchronous. Terms and indexes are counters.
+//! Each node has one track for its role and one for its messages, with flow arrows from sender to
+//! receiver. Operations and faults can overlap, so they are written as async events. Terms, commit
+//! indexes and applied indexes are counters.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -12,14 +13,14 @@ use squall_trace::{Event, Kind, MessageId, text};
 
 use super::is_routine;
 
-/// The process of everything: tools group tracks by process.
+/// The process ID of all tracks. Viewers group tracks by process.
 const CLUSTER: u64 = 1;
 
-/// Writes the events.
+/// Writes `events` as a JSON trace.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     let mut timeline = Timeline { out, is_first: true, roles: BTreeMap::new() };
     write!(timeline.out, "{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[")?;
@@ -51,12 +52,12 @@ fn message_track(node: NodeId) -> u64 {
 struct Timeline<'a> {
     out: &'a mut dyn Write,
     is_first: bool,
-    /// What each node is, and since when.
+    /// The start time and label of each node's current role slice.
     roles: BTreeMap<NodeId, (Nanos, String)>,
 }
 
 impl Timeline<'_> {
-    /// One entry. Times are microseconds, with three digits after the point.
+    /// Writes one trace event. The timestamp is in microseconds, with three decimals.
     fn put(&mut self, at: Nanos, phase: &str, mut fields: Value) -> io::Result<()> {
         fields["ph"] = phase.into();
         fields["pid"] = CLUSTER.into();
@@ -113,7 +114,7 @@ impl Timeline<'_> {
 
     fn end_role(&mut self, node: NodeId, at: Nanos) -> io::Result<()> {
         let Some((since, name)) = self.roles.remove(&node) else { return Ok(()) };
-        // Microseconds, rounded up: a slice of no length is not drawn.
+        // Round up to a whole microsecond, because viewers don't draw empty slices.
         let lasts = (at - since).div_ceil(1_000).max(1);
         self.put(since, "X", json!({ "name": name, "tid": role_track(node), "dur": lasts }))
     }
@@ -127,7 +128,7 @@ impl Timeline<'_> {
         self.put(at, "i", json!({ "name": text::what(kind), "tid": track, "s": scope }))
     }
 
-    /// A message at one of its ends: a slice of a microsecond, which the arrow is bound to.
+    /// Writes one end of a message: a 1 µs slice, and the flow event that binds an arrow to it.
     fn message(
         &mut self,
         at: Nanos,
@@ -152,7 +153,7 @@ impl Timeline<'_> {
         id: String,
         event: &Event,
     ) -> io::Result<()> {
-        // Both ends need one name.
+        // Viewers pair the two ends of an async event by name, so the description goes into `args`.
         let args = json!({ "what": text::what(&event.kind) });
         self.put(at, end, json!({ "name": id, "cat": category, "id": id, "tid": 0, "args": args }))
     }

@@ -1,8 +1,8 @@
-//! A log for ShiViz: each event with the vector clock of its host.
+//! Exports a run as a ShiViz log, in which each event carries its host's vector clock.
 //!
-//! The parser that ShiViz proposes by itself reads it: `(?<event>.*)\n(?<host>\S*) (?<clock>{.*})`.
-//! ShiViz draws about five thousand events in a few seconds, and needs a minute for twenty thousand, so
-//! ticks, heartbeats and the work of disks are left out.
+//! The output matches ShiViz's default parser, `(?<event>.*)\n(?<host>\S*) (?<clock>{.*})`. Timers,
+//! heartbeats and disk operations are omitted, because ShiViz draws 5,000 events in a few seconds
+//! but takes a minute for 20,000.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -12,14 +12,14 @@ use squall_trace::{Event, text};
 
 use super::{host, is_routine};
 
-/// How many events of each host are known.
+/// A vector clock: the number of known events from each host.
 type Clock = BTreeMap<String, u64>;
 
-/// Writes the events.
+/// Writes `events` as a ShiViz log.
 ///
 /// # Errors
 ///
-/// What `out` errs with.
+/// Returns any I/O error from `out`.
 pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     let mut hosts: BTreeMap<String, Rc<Clock>> = BTreeMap::new();
     let mut known: Vec<Rc<Clock>> = Vec::with_capacity(events.len());

@@ -1,4 +1,4 @@
-//! What other tools rely on in the files that are written for them.
+//! Tests for the properties of exported files that other tools depend on.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use squall_trace::{Event, Kind, MessageId};
 
 use super::{mermaid, perfetto, shiviz};
 
-/// A client asks n1, which asks n2, and answers; one message is lost.
+/// Returns a run in which n1 replicates a client's write to n2 and then responds. One message is
+/// dropped.
 fn events() -> Vec<Event> {
     let id = OpId { client: 2, number: 1 };
     let message = |number| MessageId { from: 1, to: 2, number };
@@ -67,7 +68,7 @@ fn clocks_count_their_host_and_know_their_causes() {
     for pair in lines.chunks(2) {
         let (host, clock) = pair[1].split_once(' ').expect("a host and a clock");
         let clock: BTreeMap<String, u64> = serde_json::from_str(clock).expect("JSON");
-        // ShiViz refuses a host whose clock leaves a number out.
+        // ShiViz rejects a log in which a host's own counter skips a value.
         let count = own.entry(host.to_owned()).or_default();
         *count += 1;
         assert_eq!(clock[host], *count, "{text}");

@@ -18,7 +18,7 @@ pub(crate) struct Read<'a> {
     pub(crate) node: NodeId,
     op: OpId,
     path: ReadPath,
-    /// The applied index that the answer reflects.
+    /// The applied index at which the read was served.
     index: u64,
     /// Where the node took the request.
     taken: &'a Event,

@@ -1,6 +1,8 @@
-//! What does a real browser make of a page? Skipped, with a printed reason, where there is none.
+//! Tests that open HTML reports in headless Chromium. They are ignored by default; run them with
+//! `cargo test -p squall-report -- --ignored`.
 //!
-//! No picture is compared with another one: fonts differ from machine to machine.
+//! The tests inspect the DOM and the script's state instead of comparing screenshots, because fonts
+//! differ between machines.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
@@ -16,14 +18,14 @@ use squall_report::{Commands, Subject, write_comparison, write_page};
 use squall_system::Op;
 use squall_trace::{Event, Kind, Query, Recording, StateTable};
 
-/// A trace that is kept with the sources.
+/// Loads one of the repository's golden traces.
 fn golden(name: &str) -> Recording {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces/golden").join(name);
     let file = File::open(path).expect("the trace is there");
     squall_trace::reader(file).and_then(squall_trace::Reader::read_all).expect("it is a trace")
 }
 
-/// Writes the page of a subject for a test.
+/// Writes the report for `subject` to a temporary file and returns its path.
 fn write(subject: &Subject, name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.html"));
     let mut file = File::create(&path).expect("a file is made");
@@ -31,7 +33,7 @@ fn write(subject: &Subject, name: &str) -> PathBuf {
     path
 }
 
-/// A run with a stale read.
+/// Returns a run that fails with a stale read.
 fn failing() -> Subject {
     Subject::of_trace(golden("raftexample-stale-read.jsonl.zst"), Commands::default())
 }
@@ -51,7 +53,7 @@ fn the_page_agrees_with_the_program() {
     assert_eq!(browser.requests.len(), 1, "{:?}", browser.requests);
 }
 
-/// The state at 50 moments is that of the program.
+/// Checks that the report's node states match [`StateTable`] at 50 points in the run.
 fn states_agree(browser: &mut Browser, events: &[Event]) {
     let mut table = StateTable::new();
     let mut rest = events.iter().peekable();
@@ -79,7 +81,7 @@ fn states_agree(browser: &mut Browser, events: &[Event]) {
     }
 }
 
-/// A search finds as many events as `squall inspect`.
+/// Checks that the report's search matches as many events as [`Query`].
 fn searches_agree(browser: &mut Browser, events: &[Event]) {
     let queries = [
         "",
@@ -209,7 +211,7 @@ fn the_curve_leads_to_its_jumps() {
 fn two_runs_are_drawn_in_one_view() {
     let Some(mut browser) = Browser::start("two") else { return };
     let (a, mut b) = (failing(), failing());
-    // From here on the second run has lost an event.
+    // Make the second run diverge by removing one event.
     let lost = b.events.remove(150);
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("two.html");
     write_comparison(&a, &b, &mut File::create(&path).expect("a file is made")).expect("written");
@@ -225,7 +227,7 @@ fn two_runs_are_drawn_in_one_view() {
     assert_eq!(browser.complaints, [""; 0]);
 }
 
-/// Measured and printed: a busy machine must not fail a test.
+/// Prints the load time instead of asserting on it, so that a busy machine can't fail the test.
 #[test]
 fn long_runs_are_ready_soon() {
     let Some(mut browser) = Browser::start("long") else { return };
@@ -241,7 +243,7 @@ fn long_runs_are_ready_soon() {
     assert_eq!(browser.complaints, [""; 0]);
 }
 
-/// The events of a run again and again, one after another.
+/// Repeats `events` back to back until there are `count` of them.
 fn long_run(events: &[Event], count: usize) -> Vec<Event> {
     let end = events.last().map_or(0, |event| event.at);
     let repeated = (0..).flat_map(|round: u64| events.iter().map(move |event| (round, event)));

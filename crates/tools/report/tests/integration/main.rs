@@ -1,4 +1,4 @@
-//! Integration tests of `squall-report`, linked as one binary to keep builds short.
+//! Integration tests for `squall-report`, linked into one binary to keep build times short.
 
 mod browser;
 mod why;

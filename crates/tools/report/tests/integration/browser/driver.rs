@@ -1,5 +1,5 @@
-//! How is a real browser asked what a page does? By its own debugging protocol (*Chrome DevTools
-//! Protocol*), over two pipes: no port, no driver, no library.
+//! A minimal client for the Chrome DevTools Protocol. It talks to Chromium over two pipes, so it
+//! needs no port, WebDriver or library.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-/// The names under which Chromium is installed.
+/// The executable names to look for in `PATH`.
 const NAMES: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
-/// How long a page may take to be ready. A busy machine is no error.
+/// The time to wait for a report to load. It is generous, to allow for busy machines.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A browser without a window, with one page.
+/// A headless browser with a single tab.
 pub(crate) struct Browser {
     process: Child,
     input: ChildStdin,
@@ -22,18 +22,18 @@ pub(crate) struct Browser {
     profile: PathBuf,
     session: Option<String>,
     calls: u64,
-    /// What the page or the browser complained of.
+    /// The exceptions, console messages and browser log entries so far.
     pub(crate) complaints: Vec<String>,
-    /// The addresses that were asked for.
+    /// The URLs that were requested since the last call to `open`.
     pub(crate) requests: Vec<String>,
 }
 
 impl Browser {
-    /// Starts one; `None`, with a printed reason, if there is none on this machine.
+    /// Starts a browser with a profile directory named after `test`.
     ///
     /// # Panics
     ///
-    /// If there is none and `SQUALL_REQUIRE_BROWSER` is set.
+    /// Panics if Chromium is not installed.
     pub(crate) fn start(test: &str) -> Option<Browser> {
         let paths = std::env::var_os("PATH").unwrap_or_default();
         let mut programs = std::env::split_paths(&paths)
@@ -44,7 +44,8 @@ impl Browser {
             return None;
         };
         let profile = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("browser-{test}"));
-        // The browser reads from 3 and writes to 4; a process can only be given 0 and 1.
+        // Chromium reads from file descriptor 3 and writes to 4. `Command` can only set up 0 to 2,
+        // so a shell redirects them.
         let script = "exec \"$0\" \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1";
         let mut process = Command::new("sh")
             .args(["-c", script])
@@ -86,8 +87,7 @@ impl Browser {
         }
     }
 
-    /// Opens a file, waits until it says that it is ready, and gives the time that its script took,
-    /// in milliseconds.
+    /// Opens a report and waits until it is ready. Returns its load time in milliseconds.
     pub(crate) fn open(&mut self, page: &Path, hash: &str) -> u64 {
         self.call("Page.navigate", json!({"url": "about:blank"}));
         self.requests.clear();
@@ -104,7 +104,7 @@ impl Browser {
         }
     }
 
-    /// The value of an expression in the page; of a promise, its result.
+    /// Evaluates a JavaScript expression in the tab, awaiting it if it is a promise.
     pub(crate) fn evaluate(&mut self, expression: &str) -> Value {
         let wanted = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
         let mut answer = self.call("Runtime.evaluate", wanted);
@@ -112,7 +112,7 @@ impl Browser {
         answer["result"]["value"].take()
     }
 
-    /// Presses a key.
+    /// Presses and releases a key.
     pub(crate) fn press(&mut self, key: &str) {
         let text = if key.chars().count() == 1 { key } else { "" };
         let down = json!({"type": "keyDown", "key": key, "text": text});
@@ -120,7 +120,7 @@ impl Browser {
         self.call("Input.dispatchKeyEvent", json!({"type": "keyUp", "key": key}));
     }
 
-    /// Calls a method of the protocol.
+    /// Calls a protocol method and returns its result.
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
         self.calls += 1;
         let mut message = json!({"id": self.calls, "method": method, "params": params});
@@ -141,7 +141,7 @@ impl Browser {
         }
     }
 
-    /// Remembers what the browser reports by itself.
+    /// Records errors and network requests from a protocol event.
     fn note(&mut self, message: &Value) {
         let params = &message["params"];
         match message["method"].as_str() {
