@@ -5,17 +5,29 @@
 //! node's state). The script that reads it is always embedded in the same file, so the format needs
 //! no schema or version.
 
-use serde_json::{Value, json};
-use squall_system::Nanos;
-use squall_trace::{Event, Kind, hash_text, text, write_line};
+use std::collections::BTreeMap;
 
-use crate::compared::Compared;
+use serde_json::{Map, Value, json};
+use squall_history::linearizability::{Explained, Limits, explain};
+use squall_history::{History, HistoryBuilder, OpId, Violation};
+use squall_system::{Nanos, NodeId};
+use squall_trace::{Event, Kind, NodeState, StateTable, hash_text, text, write_line};
+
+use crate::diff::{diff, render};
 use crate::elide::{EVENTS_MAX, elide};
 use crate::explored;
-use crate::proof::proof;
-use crate::states::States;
 use crate::subject::Subject;
 use crate::why::{Reason, Target, why};
+
+/// The maximum number of differing outcomes to list.
+const LINES_MAX: usize = 40;
+
+/// The search budget for the counterexample. The verdict is already known, so giving up only omits
+/// a drawing.
+const CONFIGURATIONS_MAX: u64 = 2_000_000;
+
+/// The number of most recent terms to include for each log. The report draws only the end of a log.
+const TERMS_MAX: usize = 8;
 
 /// Returns the document for a comparison: that of `a`, with the document of `b` nested under
 /// `other`.
@@ -142,4 +154,145 @@ fn clients(events: &[Event]) -> Vec<String> {
     });
     let ids: std::collections::BTreeSet<u64> = ids.collect();
     ids.into_iter().map(|id| format!("c{id}")).collect()
+}
+
+/// The text of a report that compares two runs.
+pub(crate) struct Compared {
+    /// Either `same` or `differ`.
+    pub(crate) verdict: &'static str,
+    /// The signature or verdict of each run.
+    pub(crate) signature: String,
+    /// A description of the common prefix and the first differing events.
+    pub(crate) sentence: String,
+    /// The time of the divergence and the full text diff, for the report's script.
+    pub(crate) about: Value,
+}
+
+impl Compared {
+    pub(crate) fn of(a: &Subject, b: &Subject) -> Compared {
+        let found = diff(&a.events, &b.events);
+        let end = |subject: &Subject| match subject.violations.first() {
+            Some(violation) => violation.signature(),
+            None => subject.verdict.clone(),
+        };
+        let first = |position: usize| match found.first[position] {
+            Some(event) => format!("{} {}", text::who(&event.kind), text::what(&event.kind)),
+            None => "the run is over".to_owned(),
+        };
+        let at = found.first.iter().flatten().map(|event| event.at).min();
+        let sentence = match at {
+            None => "Both runs have the same events.".to_owned(),
+            Some(at) => format!(
+                "Equal for {} events, until {}. Then in A: {}. In B: {}.",
+                found.same,
+                text::time(at),
+                first(0),
+                first(1)
+            ),
+        };
+        let end_of_all = a.events.last().map_or(0, |event| event.at);
+        Compared {
+            verdict: if found.is_none() { "same" } else { "differ" },
+            signature: format!("A: {}  B: {}", end(a), end(b)),
+            about: json!({
+                "at": at.unwrap_or(end_of_all),
+                "text": render(&found, [&a.events, &b.events], LINES_MAX),
+            }),
+            sentence,
+        }
+    }
+}
+
+/// Returns the counterexample for a linearizability violation: a minimal sub-history, and a
+/// linearization of all of its responses but the last.
+///
+/// Returns null for other violations, or if the search exceeds its budget.
+pub(crate) fn proof(events: &[Event], violation: &Violation) -> Value {
+    if violation.check != "linearizable" {
+        return Value::Null;
+    }
+    let history = of_key(events, &violation.ops);
+    let Explained::No(proof) = explain(&history, Limits::new(CONFIGURATIONS_MAX), &mut |_, _| true)
+    else {
+        return Value::Null;
+    };
+    let held = |held: &Option<Vec<u8>>| held.as_deref().map(squall_trace::text::bytes);
+    let order = proof.order.iter().map(|placed| json!([placed.id.to_string(), held(&placed.held)]));
+    json!({
+        "part": proof.part.iter().map(OpId::to_string).collect::<Vec<_>>(),
+        "next": proof.next.to_string(),
+        "explained": proof.explained,
+        "answers": proof.answers,
+        "order": order.collect::<Vec<_>>(),
+    })
+}
+
+/// Returns the history of the key that the first of `ops` accesses.
+fn of_key(events: &[Event], ops: &[OpId]) -> History {
+    let mut builder = HistoryBuilder::new();
+    events.iter().for_each(|event| squall_trace::recorded::observe(&mut builder, event));
+    let key = ops.first().and_then(|id| builder.find(*id)).map(|found| found.op.key().clone());
+    let mut history = builder.finish();
+    history.operations.retain(|operation| Some(operation.op.key()) == key.as_ref());
+    history
+}
+
+/// A node's state, as the JSON fields that the script reads.
+type Fields = Map<String, Value>;
+
+/// Records each node's state as a list of changes, so that the report's script doesn't have to
+/// interpret events.
+#[derive(Default)]
+pub(crate) struct States {
+    table: StateTable,
+    last: BTreeMap<NodeId, Fields>,
+    changes: BTreeMap<NodeId, Vec<Value>>,
+}
+
+impl States {
+    /// Processes the next event. `index` is its position among the report's events or, if it is
+    /// omitted from the report, the position of the last event before it.
+    pub(crate) fn observe(&mut self, event: &Event, place: usize) {
+        self.table.observe(event);
+        let Some(node) = event.kind.about().node else { return };
+        let Some(state) = self.table.node(node) else { return };
+        let now = fields(state);
+        let before = self.last.entry(node).or_default();
+        let is_new = |(key, value): &(&String, &Value)| before.get(*key) != Some(*value);
+        let change: Fields =
+            now.iter().filter(is_new).map(|(key, value)| (key.clone(), value.clone())).collect();
+        if !change.is_empty() {
+            self.changes.entry(node).or_default().push(json!([place, change]));
+            *before = now;
+        }
+    }
+
+    /// Returns a list for each node, in which each item is an event index and the fields that
+    /// changed at that event.
+    pub(crate) fn finish(self) -> Value {
+        let named = self.changes.into_iter().map(|(node, list)| (format!("n{node}"), list.into()));
+        Value::Object(named.collect())
+    }
+}
+
+fn fields(state: &NodeState) -> Fields {
+    let fields = json!({
+        "up": state.up,
+        "inc": state.incarnation,
+        "down": state.down,
+        "role": state.role.name(),
+        "term": state.term,
+        "leader": state.leader,
+        "commit": state.commit,
+        "applied": state.applied,
+        "last": state.last(),
+        "terms": state.terms[state.terms.len().saturating_sub(TERMS_MAX)..],
+        "synced": state.synced,
+        "snapshot": state.snapshot_index,
+        "error": state.disk_error.map(|error| error.name()),
+    });
+    match fields {
+        Value::Object(fields) => fields,
+        _ => unreachable!("an object was written"),
+    }
 }

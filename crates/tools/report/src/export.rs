@@ -37,4 +37,124 @@ fn host(kind: &Kind) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde_json::Value;
+    use squall_history::{OpId, Outcome};
+    use squall_system::{MessageKind, Note, Op, Output, ReadPath, Role, Summary};
+    use squall_trace::{Event, Kind, MessageId};
+
+    use super::{mermaid, perfetto, shiviz};
+
+    /// Returns a run in which n1 replicates a client's write to n2 and then responds. One message is
+    /// dropped.
+    fn events() -> Vec<Event> {
+        let id = OpId { client: 2, number: 1 };
+        let message = |number| MessageId { from: 1, to: 2, number };
+        let append = MessageKind::Append;
+        let leads =
+            |node| Kind::Note { node, note: Note::Role { role: Role::Leader, term: 1, leader: 1 } };
+        let outcome = Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 };
+        let summary = Summary {
+            kind: append,
+            reject: false,
+            entries: 1,
+            bytes: 60,
+            term: 1,
+            index: 0,
+            log_term: 0,
+            commit: 0,
+        };
+        let why = squall_trace::DropReason::Loss;
+        let kinds = [
+            (leads(1), None),
+            (
+                Kind::Invoke {
+                    id,
+                    op: Box::new(Op::Put { key: "x;#".into(), value: "1\n".into() }),
+                },
+                None,
+            ),
+            (Kind::Attempt { id, to: 1, attempt: 1 }, Some(1)),
+            (Kind::Request { node: 1, id }, Some(2)),
+            (Kind::Send { message: message(1), summary }, Some(3)),
+            (Kind::Send { message: message(2), summary }, Some(3)),
+            (Kind::Drop { message: message(2), kind: append, why, fault: 0 }, Some(5)),
+            (Kind::Receive { message: message(1), kind: append }, Some(4)),
+            (Kind::Return { id, outcome: Box::new(outcome), node: 1 }, Some(7)),
+        ];
+        let event = |(seq, (kind, cause)): (u64, (Kind, Option<u64>))| Event {
+            seq,
+            at: seq * 1_000_500,
+            cause: cause.unwrap_or(Event::NO_CAUSE),
+            kind,
+        };
+        (0..).zip(kinds).map(event).collect()
+    }
+
+    fn text(write: fn(&[Event], &mut dyn std::io::Write) -> std::io::Result<()>) -> String {
+        let mut out = Vec::new();
+        write(&events(), &mut out).expect("a Vec takes everything");
+        String::from_utf8(out).expect("UTF-8")
+    }
+
+    #[test]
+    fn clocks_count_their_host_and_know_their_causes() {
+        let text = text(shiviz::write);
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines.len(), 2 * 9, "{text}");
+        let mut own: BTreeMap<String, u64> = BTreeMap::new();
+        let mut clocks = Vec::new();
+        for pair in lines.chunks(2) {
+            let (host, clock) = pair[1].split_once(' ').expect("a host and a clock");
+            let clock: BTreeMap<String, u64> = serde_json::from_str(clock).expect("JSON");
+            // ShiViz rejects a log in which a host's own counter skips a value.
+            let count = own.entry(host.to_owned()).or_default();
+            *count += 1;
+            assert_eq!(clock[host], *count, "{text}");
+            clocks.push(clock);
+        }
+        let (send, receive) = (&clocks[4], &clocks[7]);
+        assert!(send.iter().all(|(host, count)| receive[host] >= *count), "{text}");
+        assert_eq!(receive["c2"], 2, "the receiver knows what the client did: {text}");
+    }
+
+    #[test]
+    fn arrows_have_two_ends_and_slices_to_stand_on() {
+        let document: Value = serde_json::from_str(&text(perfetto::write)).expect("JSON");
+        let entries = document["traceEvents"].as_array().expect("a list");
+        let of =
+            |phase: &str| entries.iter().filter(|entry| entry["ph"] == phase).collect::<Vec<_>>();
+        let [begins, ends] = [of("s"), of("f")];
+        assert_eq!((begins.len(), ends.len()), (2, 1), "{document}");
+        assert_eq!(begins[0]["id"], ends[0]["id"]);
+        for arrow in begins.iter().chain(&ends) {
+            let holds =
+                |slice: &&&Value| slice["tid"] == arrow["tid"] && slice["ts"] == arrow["ts"];
+            assert!(of("X").iter().any(|slice| holds(&slice)), "{arrow}");
+        }
+        assert_eq!((of("b").len(), of("e").len()), (1, 1), "the operation begins and ends");
+        let role = of("X").into_iter().find(|slice| slice["name"] == "leader T1").expect("a role");
+        assert_eq!(role["dur"], 8_004);
+    }
+
+    #[test]
+    fn a_diagram_names_its_participants_and_has_no_sign_of_its_own_language() {
+        let text = text(mermaid::write);
+        let mut lines = text.lines();
+        assert_eq!(lines.next(), Some("sequenceDiagram"));
+        for line in [
+            "participant c2",
+            "participant n1",
+            "participant n2",
+            "c2->>n1: ",
+            "n1->>n2: ",
+            "n1-xn2: ",
+            "n1-->>c2: ",
+        ] {
+            assert!(text.contains(line), "{line}: {text}");
+        }
+        assert!(!text.contains(';') && !text.contains('#'), "{text}");
+    }
+}

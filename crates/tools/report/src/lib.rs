@@ -13,17 +13,13 @@
 //! Everything here is computed from recorded events alone. The crate doesn't run simulations or
 //! open files.
 
-mod compared;
 pub mod diff;
 mod document;
 mod elide;
 pub mod explored;
 pub mod export;
 pub mod lanes;
-mod pack;
 mod page;
-mod proof;
-mod states;
 pub mod subject;
 pub mod why;
 

@@ -4,14 +4,16 @@
 //! data is compressed with gzip, which browsers can decompress natively, and encoded as base64, so
 //! that no value from a run can be interpreted as markup.
 
-use std::io::{self, Write};
+use std::io;
+use std::io::{Write, Write as _};
 
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use squall_system::Digest;
 use squall_trace::hash_text;
 
-use crate::compared::Compared;
+use crate::document::Compared;
 use crate::document::{comparison, document};
-use crate::pack::pack;
 use crate::subject::Subject;
 
 /// The HTML template, in which `{name}` is a placeholder.
@@ -42,6 +44,9 @@ const SCRIPT: [&str; 19] = [
     include_str!("../page/keys.js"),
     include_str!("../page/main.js"),
 ];
+
+/// The base64 alphabet (RFC 4648 §4).
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Writes the HTML report for a run or a history.
 ///
@@ -95,6 +100,26 @@ fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
+/// Compresses `text` with gzip and encodes it as base64. The output is deterministic.
+pub(crate) fn pack(text: &str) -> String {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(text.as_bytes()).expect("a Vec takes everything");
+    base64(&encoder.finish().expect("a Vec takes everything"))
+}
+
+fn base64(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
+    for chunk in bytes.chunks(3) {
+        let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
+        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
+        for digit in 0..4 {
+            let place = (bits >> (18 - 6 * digit) & 63) as usize;
+            text.push(if digit <= chunk.len() { char::from(DIGITS[place]) } else { '=' });
+        }
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -104,5 +129,21 @@ mod tests {
         let bytes =
             MARKUP.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
         assert!(bytes < 120_000, "markup, style and script have {bytes} bytes");
+    }
+
+    #[test]
+    fn base64_is_that_of_the_rfc() {
+        let pairs = [
+            ("", ""),
+            ("f", "Zg=="),
+            ("fo", "Zm8="),
+            ("foo", "Zm9v"),
+            ("foob", "Zm9vYg=="),
+            ("fooba", "Zm9vYmE="),
+            ("foobar", "Zm9vYmFy"),
+        ];
+        for (text, expected) in pairs {
+            assert_eq!(base64(text.as_bytes()), expected);
+        }
     }
 }
