@@ -1,30 +1,31 @@
-//! The members of the cluster, and which of them decide (*thesis §4.1-4.3*).
+//! Cluster configurations and their quorums (thesis §4.1-4.3).
 
-use std::fmt::{self, Display, Formatter};
+use std::fmt;
+use std::fmt::{Display, Formatter};
 
-use squall_system::{NodeSet, Note};
+use squall_system::{NodeId, NodeSet, Note};
 
-use crate::findings::NodeNote;
+use crate::findings::NodeEvent;
+use crate::per_node::PerNode;
+use crate::replica::Replica;
 
-/// The cluster as it was founded.
+/// The members of the cluster at the start of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Founding {
-    /// The founding voters.
+    /// The initial voters.
     pub voters: NodeSet,
-    /// The founding members without a vote.
+    /// The initial learners, which replicate the log but don't vote.
     pub learners: NodeSet,
 }
 
-/// A configuration, and the index of the entry that made it.
+/// A cluster configuration, with the index of the log entry that created it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Configuration {
-    /// The index of the entry; 0 for the founding configuration.
+    /// The index of the configuration entry, or 0 for the initial configuration.
     pub(crate) index: u64,
-    /// Its voters.
     pub(crate) voters: NodeSet,
-    /// The voters of the configuration being left.
+    /// The voters of the old configuration during joint consensus, and otherwise empty.
     pub(crate) outgoing: NodeSet,
-    /// Its learners.
     pub(crate) learners: NodeSet,
 }
 
@@ -36,45 +37,105 @@ impl From<Founding> for Configuration {
 }
 
 impl Configuration {
-    /// Takes in a note: the configuration of the highest entry is in force.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
+    /// Adopts the configuration that `event` reports if it has a higher index than this one.
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
         let Note::Conf { index, voters, outgoing, learners } = *event.note else { return };
         if index > self.index {
             *self = Configuration { index, voters, outgoing, learners };
         }
     }
 
-    /// Everyone in it.
+    /// Returns all voters, outgoing voters and learners.
     pub(crate) fn members(&self) -> NodeSet {
         self.voters.union(self.outgoing).union(self.learners)
     }
 
-    /// Whether an entry that exactly `holders` hold will survive.
+    /// Returns `true` if an entry that is stored on exactly the nodes in `holders` is safe from
+    /// being lost.
     ///
-    /// In the founding configuration that takes a majority. After a change it takes that the
-    /// others are no majority: an entry may have been committed by the smaller cluster before.
-    pub(crate) fn keeps(&self, holders: NodeSet) -> bool {
+    /// In the initial configuration, that requires a majority. After a membership change, it is
+    /// enough that the other voters can't form a majority, because the entry may have been
+    /// committed by an earlier, smaller configuration.
+    pub(crate) fn is_durable_on(&self, holders: NodeSet) -> bool {
         [self.voters, self.outgoing].into_iter().all(|voters| {
             let others = voters.difference(holders);
             voters.has_majority_in(holders) || self.index > 0 && others.len() < voters.majority()
         })
     }
 
-    /// Whether `some` can decide here: a majority of the voters, and of those being left.
-    pub(crate) fn has_quorum(&self, some: NodeSet) -> bool {
-        self.voters.has_majority_in(some) && self.outgoing.has_majority_in(some)
+    /// Returns `true` if `nodes` includes a majority of the voters and, in a joint configuration, a
+    /// majority of the outgoing voters.
+    pub(crate) fn has_quorum(&self, nodes: NodeSet) -> bool {
+        self.voters.has_majority_in(nodes) && self.outgoing.has_majority_in(nodes)
     }
 }
 
 impl Display for Configuration {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.voters)?;
+        write!(f, "voters: {}", node_list(self.voters))?;
         if !self.outgoing.is_empty() {
-            write!(f, " from {}", self.outgoing)?;
+            write!(f, "; outgoing voters: {}", node_list(self.outgoing))?;
         }
         if !self.learners.is_empty() {
-            write!(f, " with learners {}", self.learners)?;
+            write!(f, "; learners: {}", node_list(self.learners))?;
         }
         Ok(())
     }
+}
+
+/// Formats `nodes` as `n1, n2` for a violation message.
+pub(crate) fn node_list(nodes: NodeSet) -> String {
+    if nodes.is_empty() {
+        return "no node".to_owned();
+    }
+    nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Holds back reported configurations until they are committed.
+///
+/// A node may adopt a configuration as soon as it appends the entry, as in the paper (Raft §6).
+/// That configuration determines the node's own quorums immediately, but a new leader can still
+/// overwrite it. Checks that compare configurations across nodes must therefore wait for the
+/// commit.
+#[derive(Debug, Default)]
+pub(crate) struct PendingConfigs(PerNode<Vec<(u64, Note)>>);
+
+impl PendingConfigs {
+    /// Forgets a restarting node's pending configurations. It will report them again.
+    pub(crate) fn start(&mut self, node: NodeId) {
+        self.0[node].clear();
+    }
+
+    /// Processes a Raft event, which `replica` must already reflect. Returns the configuration
+    /// events that are now committed, with their sequence numbers.
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, replica: &Replica) -> Vec<(u64, Note)> {
+        let waiting = &mut self.0[event.node];
+        match *event.note {
+            Note::Conf { index, .. } => {
+                let is_open = index > replica.commit && replica.log.entry(index).is_some();
+                if is_open {
+                    waiting.push((event.seq, *event.note));
+                    return Vec::new();
+                }
+                // This configuration is committed, so all earlier ones are too.
+                let before = waiting.extract_if(.., |(_, note)| self::index(note) < index);
+                return before.chain([(event.seq, *event.note)]).collect();
+            }
+            Note::Truncate { from } => waiting.retain(|(_, note)| index(note) < from),
+            // The discarded log may have contained configurations that were never committed.
+            Note::SnapshotInstalled { .. } => waiting.clear(),
+            Note::Commit { index: commit } => {
+                return waiting.extract_if(.., |(_, note)| index(note) <= commit).collect();
+            }
+            _ => {}
+        }
+        Vec::new()
+    }
+}
+
+fn index(note: &Note) -> u64 {
+    let Note::Conf { index, .. } = *note else {
+        unreachable!("only configuration events are queued")
+    };
+    index
 }

@@ -1,10 +1,11 @@
-//! Which checks had something to judge?
+//! Tracks which checks had anything to examine in a run.
 //!
-//! A check that is never fed finds nothing, and that proves nothing: a system without a log passes
-//! every check of logs. So each check names what it must have seen, and a run counts what it saw.
+//! A check that receives no relevant events passes vacuously. For example, a system that never
+//! reports its log passes every check on logs. To make this visible, each check declares its
+//! prerequisites, and it counts as *exercised* only if all of them occurred.
 //!
-//! This is about what a check looks at, not about how hard it was tried: for that there are
-//! [`crate::Situations`].
+//! This says whether a check ran, not how thoroughly the system was tested. For that, see
+//! [`crate::CoverageTracker`].
 
 use squall_history::{History, Outcome};
 use squall_system::{EntryKind, NodeSet, Note, ReadPath, Role};
@@ -12,97 +13,99 @@ use squall_trace::{Event, Kind, Phase};
 
 use crate::invariants::CHECKS;
 
-/// Something that checks look at.
+/// Something that must occur in a run for a check to be exercised. The discriminants are bit flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-pub(crate) enum Seen {
-    /// A node starts.
+pub(crate) enum Prerequisite {
+    /// A node starts for the first time.
     Start = 1,
-    /// A node starts again.
+    /// A node restarts.
     Restart = 1 << 1,
     /// A node becomes leader.
     Leader = 1 << 2,
-    /// A node reports its term: with a role, a vote, or what it made durable.
+    /// A node reports its term as part of a role change, a vote or its persisted state.
     Term = 1 << 3,
     /// A node grants a vote.
     Vote = 1 << 4,
-    /// An entry is appended.
+    /// A node appends an entry.
     Append = 1 << 5,
-    /// An entry is called committed.
+    /// A node advances its commit index.
     Commit = 1 << 6,
-    /// An entry is applied.
+    /// A node applies an entry.
     Apply = 1 << 7,
-    /// A snapshot is taken or installed.
+    /// A node takes or installs a snapshot.
     Snapshot = 1 << 8,
-    /// A change of members comes into force.
+    /// A membership change takes effect.
     Change = 1 << 9,
-    /// A node answers a read.
+    /// A node serves a read.
     Read = 1 << 10,
-    /// A leader answers a read by its lease.
+    /// A leader serves a read under its lease.
     LeaseRead = 1 << 11,
-    /// A client tries an operation again.
+    /// A client retries an operation.
     Retry = 1 << 12,
-    /// A node reports what is durable.
+    /// A node reports its persisted state.
     Durable = 1 << 13,
-    /// An operation of a client that is no read succeeds.
+    /// A client write succeeds.
     Write = 1 << 14,
-    /// A change or transfer is called done.
+    /// A membership change or leadership transfer succeeds.
     AdminDone = 1 << 15,
-    /// All is healed, and clients read every key.
+    /// The run reaches the final reads, after all faults have been healed.
     End = 1 << 16,
-    /// A node reports anything of itself.
+    /// A node reports any Raft event.
     Note = 1 << 17,
-    /// A node reports the configuration that it is in.
+    /// A node reports its configuration.
     Members = 1 << 18,
-    /// A leader answers a read by a read index.
+    /// A leader serves a read with the ReadIndex protocol.
     IndexRead = 1 << 19,
 }
 
-use Seen::{
+use Prerequisite::{
     AdminDone, Append, Apply, Change, Commit, Durable, End, IndexRead, Leader, LeaseRead, Members,
     Read, Restart, Retry, Snapshot, Start, Term, Vote, Write,
 };
 
-impl Seen {
-    /// What must happen in a run, as a part of a sentence.
+impl Prerequisite {
+    /// Returns a noun phrase for this prerequisite, for use in `squall explain`.
     const fn about(self) -> &'static str {
         match self {
-            Start => "a node that starts",
-            Restart => "a node that starts again",
-            Leader => "a node that becomes leader",
-            Term => "a node that reports its term",
-            Vote => "a vote that a node grants",
-            Append => "an entry that a node appends",
-            Commit => "an entry that a node reports as committed",
-            Apply => "an entry that a node applies",
-            Snapshot => "a snapshot that a node takes or installs",
-            Change => "a change of members that takes effect",
-            Read => "a read that a node answers",
-            IndexRead => "a read that a leader answers by a read index",
-            LeaseRead => "a read that a leader answers by its lease",
-            Retry => "a request that a client sends again",
-            Durable => "a node that reports what is durable",
-            Seen::Note => "a node that reports anything of itself",
-            Members => "a node that reports the members that it knows",
-            Write => "a write that succeeds",
-            AdminDone => "a change of members or a transfer of leadership that succeeds",
-            End => "the final reads, after all faults are healed",
+            Start => "a node start",
+            Restart => "a node restart",
+            Leader => "an elected leader",
+            Term => "a reported term",
+            Vote => "a granted vote",
+            Append => "an appended entry",
+            Commit => "a committed entry",
+            Apply => "an applied entry",
+            Snapshot => "a snapshot",
+            Change => "a completed membership change",
+            Read => "a served read",
+            IndexRead => "a ReadIndex read",
+            LeaseRead => "a lease read",
+            Retry => "a client retry",
+            Durable => "a report of persisted state",
+            Prerequisite::Note => "a Raft event of any kind",
+            Members => "a reported configuration",
+            Write => "a successful write",
+            AdminDone => "a successful membership change or leadership transfer",
+            End => "the final reads at the end of the run",
         }
     }
 }
 
-/// What a run must contain so that a check is exercised, such as `an entry that a node appends and a
-/// node that starts again`; `None` if it is none of [`crate::checks`].
+/// Describes what must occur in a run for `check` to be exercised, for example "a served read and a
+/// committed entry".
+///
+/// Returns `None` if `check` is not the name of one of [`crate::checks`].
 #[must_use]
 pub fn needs(check: &str) -> Option<String> {
     let (_, needs) = CHECKS.iter().find(|(known, _)| known.name == check)?;
     Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
 }
 
-/// What a note shows, as bits.
+/// Returns the prerequisites that a Raft event satisfies, as a bit mask.
 #[inline]
-fn shown_by(note: &Note) -> u32 {
-    let shown: &[Seen] = match note {
+fn satisfied_by(note: &Note) -> u32 {
+    let shown: &[Prerequisite] = match note {
         Note::Role { role: Role::Leader, .. } => &[Term, Leader],
         Note::Role { .. } => &[Term],
         Note::Vote { .. } => &[Term, Vote],
@@ -118,10 +121,11 @@ fn shown_by(note: &Note) -> u32 {
         Note::Read { .. } => &[Read],
         _ => &[],
     };
-    shown.iter().fold(Seen::Note as u32, |sum, seen| sum | *seen as u32)
+    shown.iter().fold(Prerequisite::Note as u32, |sum, seen| sum | *seen as u32)
 }
 
-/// Notes of every kind, as telling as they can be; a kind that can show several things is there for each.
+/// Returns sample Raft events of every kind, chosen so that together they satisfy every
+/// prerequisite that their kind can.
 pub(crate) fn samples() -> Vec<Note> {
     let voters = NodeSet::first(3);
     let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);
@@ -157,12 +161,13 @@ pub(crate) fn samples() -> Vec<Note> {
     ]
 }
 
-/// The checks that each kind of note feeds, by the name of its event. A check may need several kinds.
+/// Returns the name of each kind of Raft event, with the checks that depend on it. A check may
+/// appear under several kinds.
 pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
     let mut kinds: Vec<(&'static str, u32)> = Vec::new();
     for note in samples() {
-        // What every note shows tells no kind from another.
-        let shown = shown_by(&note) & !(Seen::Note as u32);
+        // Ignore the prerequisite that every Raft event satisfies.
+        let shown = satisfied_by(&note) & !(Prerequisite::Note as u32);
         let name = Kind::Note { node: 1, note }.name();
         match kinds.last_mut().filter(|(last, _)| *last == name) {
             Some((_, of_kind)) => *of_kind |= shown,
@@ -170,22 +175,25 @@ pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)>
         }
     }
     kinds.into_iter().map(|(name, shown)| {
-        let is_fed = |needs: &&[Seen]| needs.iter().any(|need| shown & *need as u32 != 0);
+        let is_fed = |needs: &&[Prerequisite]| needs.iter().any(|need| shown & *need as u32 != 0);
         let fed = CHECKS.iter().filter(|(_, needs)| is_fed(needs)).map(|(check, _)| check.name);
         (name, fed.collect())
     })
 }
 
-/// What was seen.
+/// Records which checks were exercised in a run.
+///
+/// Call [`observe`](Self::observe) for every event, and then [`finish`](Self::finish) with the
+/// client history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exercised {
     seen: u32,
-    /// Nodes that have started.
+    /// A bit set of the nodes that have started at least once.
     started: u64,
 }
 
 impl Exercised {
-    /// Takes in one event.
+    /// Records the prerequisites that `event` satisfies.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
@@ -203,7 +211,8 @@ impl Exercised {
         }
     }
 
-    /// Takes in what the clients saw, at the end.
+    /// Records the prerequisites that the client history satisfies. Call this at the end of the
+    /// run.
     pub fn close(&mut self, history: &History) {
         let mut done = history
             .operations
@@ -216,32 +225,32 @@ impl Exercised {
 
     #[inline]
     fn note(&mut self, note: &Note) {
-        self.seen |= shown_by(note);
+        self.seen |= satisfied_by(note);
     }
 
-    fn saw(&mut self, what: Seen) {
+    fn saw(&mut self, what: Prerequisite) {
         self.seen |= what as u32;
     }
 
-    /// Whether a check had something to judge.
+    /// Returns `true` if all prerequisites of `check` occurred.
     ///
     /// # Panics
     ///
-    /// If it is none of [`crate::checks`].
+    /// Panics if `check` is not the name of one of [`crate::checks`].
     #[must_use]
     pub fn has_fed(&self, check: &str) -> bool {
-        let (_, is_fed) = self.each().find(|(name, _)| *name == check).expect("a check");
+        let (_, is_fed) = self.each().find(|(name, _)| *name == check).expect("the check exists");
         is_fed
     }
 
-    /// Every check, and whether it had something to judge.
+    /// Returns the name of every check and whether it was exercised.
     pub fn each(self) -> impl Iterator<Item = (&'static str, bool)> {
-        let has_seen = move |need: &Seen| self.seen & *need as u32 != 0;
+        let has_seen = move |need: &Prerequisite| self.seen & *need as u32 != 0;
         CHECKS.iter().map(move |(check, needs)| (check.name, needs.iter().all(has_seen)))
     }
 
-    /// Whether nothing was seen that could have broken a promise: nodes started, one was perhaps
-    /// called leader, and reads of an empty store were answered.
+    /// Returns `true` if the run did nothing that could have violated a guarantee: at most, nodes
+    /// started, reported a leader and served reads from an empty store.
     #[must_use]
     pub fn is_vacuous(&self) -> bool {
         let idle = [
@@ -255,7 +264,7 @@ impl Exercised {
             Leader,
             Term,
             Durable,
-            Seen::Note,
+            Prerequisite::Note,
             Members,
         ];
         self.seen & !idle.iter().fold(0, |sum, seen| sum | *seen as u32) == 0
@@ -263,4 +272,92 @@ impl Exercised {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use squall_history::{OpId, Operation};
+    use squall_system::{Op, Output};
+
+    use super::*;
+
+    #[test]
+    fn every_raft_event_kind_lists_its_checks() {
+        let fed: Vec<_> = fed_by_notes().collect();
+        let kinds: Vec<_> = Kind::all().map(|(name, _)| name).collect();
+        let notes = kinds.iter().filter(|name| name.starts_with("raft."));
+        assert!(notes.eq(fed.iter().map(|(name, _)| name)), "{fed:?}");
+        let of =
+            |name| &fed.iter().find(|(known, _)| *known == name).expect("the event kind exists").1;
+        assert_eq!(of("raft.vote"), &["term-monotonic", "vote-kept"]);
+        assert!(of("raft.persisted").contains(&"commit-quorum"));
+        assert!(of("raft.tail-cut").is_empty());
+    }
+
+    #[test]
+    fn prerequisites_are_described() {
+        let of_log_kept = "an appended entry and a report of persisted state and a node restart";
+        assert_eq!(needs("log-kept").as_deref(), Some(of_log_kept));
+        assert_eq!(needs("taste"), None);
+        let nothing = Exercised::default();
+        assert!(nothing.is_vacuous());
+        assert!(nothing.each().all(|(_, fed)| !fed));
+    }
+
+    fn event(kind: Kind) -> Event {
+        Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind }
+    }
+
+    #[test]
+    fn check_is_exercised_only_with_all_prerequisites() {
+        let mut seen = Exercised::default();
+        let start = || event(Kind::Start { node: 3, incarnation: 0 });
+        seen.observe(&start());
+        let fed = |seen: Exercised| -> Vec<_> {
+            seen.each().filter_map(|(check, fed)| fed.then_some(check)).collect()
+        };
+        assert_eq!(fed(seen), ["sut"]);
+        assert!(seen.is_vacuous());
+        seen.observe(&start());
+        assert!(!seen.has_fed("log-kept"), "no entry was appended");
+        let note = |note| event(Kind::Note { node: 3, note });
+        seen.observe(&note(Note::Role { role: Role::Leader, term: 1, leader: 3 }));
+        assert!(seen.has_fed("election-safety") && seen.has_fed("term-monotonic"));
+        assert!(!seen.has_fed("leader-completeness"), "no entry was committed");
+        assert!(seen.is_vacuous(), "electing a leader is not enough");
+        seen.observe(&note(Note::Commit { index: 1 }));
+        assert!(seen.has_fed("commit-monotonic") && !seen.has_fed("commit-quorum"));
+        assert!(!seen.is_vacuous());
+    }
+
+    #[test]
+    fn failed_operations_do_not_exercise_checks() {
+        let id = OpId { client: 1, number: 1 };
+        let write = |outcome| Operation {
+            id,
+            op: Op::Delete { key: "k".into() },
+            invoked_seq: 1,
+            invoked_at: 1,
+            returned_seq: 2,
+            returned_at: 2,
+            outcome,
+        };
+        let is_fed = |outcome| {
+            let mut seen = Exercised::default();
+            seen.close(&History { initial: None, operations: vec![write(outcome)] });
+            seen.has_fed("linearizable")
+        };
+        assert!(
+            !is_fed(Outcome::Failed("not-leader".into()))
+                && !is_fed(Outcome::Unknown("timeout".into()))
+        );
+        assert!(is_fed(Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 }));
+        let mut seen = Exercised::default();
+        seen.saw(Write);
+        seen.observe(&event(Kind::Attempt { id, to: 1, attempt: 1 }));
+        assert!(!seen.has_fed("exactly-once"), "no request was retried");
+        seen.observe(&event(Kind::Attempt { id, to: 1, attempt: 2 }));
+        assert!(seen.has_fed("exactly-once"));
+        seen.observe(&event(Kind::AdminFailed { id, error: "gave up".into() }));
+        assert!(!seen.has_fed("admin-answers"));
+        seen.observe(&event(Kind::AdminDone { id }));
+        assert!(seen.has_fed("admin-answers"));
+    }
+}

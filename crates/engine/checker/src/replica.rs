@@ -1,26 +1,31 @@
-//! What a node has reported of itself, folded: its log, term, role, and whether it runs.
+//! The checker's model of a node: its log, term, role and other state, reconstructed from its Raft
+//! events.
+//!
+//! All invariants share this model, so that subtle updates, such as a snapshot replacing the whole
+//! log, are implemented only once.
 
-use squall_system::{NodeId, NodeSet, Note, Role, View};
+use std::collections::VecDeque;
+
+use squall_system::{EntryKind, NodeId, NodeSet, Note, Role, View};
 
 use crate::configuration::Configuration;
-use crate::findings::NodeNote;
-use crate::log_view::LogView;
+use crate::findings::NodeEvent;
 
-/// The events since which a node has the role, the indexes and the configuration that it has: its
-/// start, or those that reported them.
+/// The sequence number of the event that last set each part of a node's state, or of its start
+/// event if none has. Violations cite these as evidence.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Events {
+pub(crate) struct LastChanged {
     pub(crate) role: u64,
     pub(crate) commit: u64,
     pub(crate) applied: u64,
     pub(crate) snapshot: u64,
     pub(crate) configuration: u64,
-    /// `None` if it never started.
+    /// `None` if the node has never started.
     pub(crate) durable: Option<u64>,
 }
 
-impl Events {
-    fn observe(&mut self, event: NodeNote<'_>, recovers: bool) {
+impl LastChanged {
+    fn observe(&mut self, event: NodeEvent<'_>, recovers: bool) {
         let seq = event.seq;
         match event.note {
             Note::Recovered { .. } | Note::SnapshotInstalled { .. } => {
@@ -39,61 +44,58 @@ impl Events {
     }
 }
 
-/// What a node has reported of itself.
+/// The state of one node, according to its Raft events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Replica {
-    /// Its log, in memory.
+    /// The in-memory log.
     pub(crate) log: LogView,
-    /// Its log when its last life ended, from a start until it has recovered.
-    pub(crate) last_life: LogView,
-    /// Its term.
+    /// The log of the previous incarnation. It is kept from a restart until recovery is complete.
+    pub(crate) previous_log: LogView,
     pub(crate) term: u64,
-    /// The candidate that it voted for in that term; 0 for none.
+    /// The candidate that the node voted for in `term`, or 0.
     vote: NodeId,
-    /// The leader that it knows; 0 for none.
+    /// The leader that the node knows of, or 0.
     leader: NodeId,
-    /// Its role.
     pub(crate) role: Role,
-    /// Whether it runs.
+    /// Whether the node is running.
     pub(crate) live: bool,
-    /// The last index that it applied, or that its snapshot holds.
+    /// The last index that was applied or restored from a snapshot.
     pub(crate) applied: u64,
-    /// The hash of its state there; 0 if it never reported one.
+    /// The digest of the state machine at `applied`, or 0 if none was reported.
     pub(crate) state: u64,
-    /// Its commit index.
     pub(crate) commit: u64,
-    /// The last index that its newest snapshot holds.
+    /// The last index included in the node's latest snapshot.
     pub(crate) snapshot: u64,
-    /// The configuration that it is in; `None` until it reports one in this life.
+    /// The node's configuration, or `None` until it reports one in this incarnation.
     pub(crate) configuration: Option<Configuration>,
-    /// The last index of its log that is durable, of the log as it is: what was cut off or
-    /// replaced by a snapshot does not count, though the disk may still hold it. Outlives the
-    /// process.
+    /// The last index of the current log that is durable. Entries that were truncated or replaced
+    /// by a snapshot don't count, even if they are still on disk. The value survives a crash.
     pub(crate) durable: u64,
-    /// Whether it ever reported an entry, what is durable, and what is committed.
-    pub(crate) tells_log: bool,
-    pub(crate) tells_durable: bool,
-    pub(crate) tells_commit: bool,
-    /// Whether it still reports what it recovered.
+    /// Whether the node has ever reported an append. The next two fields are the same for persisted
+    /// state and commits.
+    pub(crate) reports_log: bool,
+    pub(crate) reports_durable: bool,
+    pub(crate) reports_commit: bool,
+    /// Whether the node is still reporting the entries that it recovered.
     pub(crate) recovers: bool,
-    /// Whether it has reported that, in this life.
+    /// Whether the node has reported `Recovered` in this incarnation.
     pub(crate) recovered: bool,
-    /// Whether it reported how far it was in an earlier life.
-    pub(crate) has_past: bool,
-    /// Since when it is as it is.
-    pub(crate) since: Events,
+    /// Whether the node had any log entries, commits or applied state in an earlier incarnation.
+    pub(crate) had_progress: bool,
+    /// The events that established the current state.
+    pub(crate) since: LastChanged,
 }
 
 impl Replica {
-    /// The node starts in the event `seq`: nothing is known of it until it has recovered.
+    /// Begins a new incarnation at the event `seq`, discarding all volatile state.
     pub(crate) fn start(&mut self, seq: u64) {
-        // A recovery that was cut short reported only a part of the log.
+        // An interrupted recovery reported only part of the log, so keep the log from before it.
         let is_whole = !self.recovers && !self.log.is_blank();
-        let old = if is_whole { &mut self.log } else { &mut self.last_life };
+        let old = if is_whole { &mut self.log } else { &mut self.previous_log };
         let durable = self.since.durable.or(Some(seq));
         *self = Replica {
             live: true,
-            since: Events {
+            since: LastChanged {
                 role: seq,
                 commit: seq,
                 applied: seq,
@@ -101,29 +103,29 @@ impl Replica {
                 configuration: seq,
                 durable,
             },
-            last_life: std::mem::take(old),
+            previous_log: std::mem::take(old),
             log: LogView::new(seq),
             durable: self.durable,
-            has_past: self.has_past || self.has_progress(),
-            tells_log: self.tells_log,
-            tells_durable: self.tells_durable,
-            tells_commit: self.tells_commit,
+            had_progress: self.had_progress || self.has_progress(),
+            reports_log: self.reports_log,
+            reports_durable: self.reports_durable,
+            reports_commit: self.reports_commit,
             ..Replica::default()
         };
     }
 
-    /// Whether it has reported how far it is, in this life.
+    /// Returns `true` if the node has reported any log entries, commits or applied state in this
+    /// incarnation.
     pub(crate) fn has_progress(&self) -> bool {
         !self.log.is_blank() || self.commit > 0 || self.applied > 0
     }
 
-    /// The node is no more.
+    /// Marks the node as down.
     pub(crate) fn stop(&mut self) {
         self.live = false;
     }
 
-    /// The node's view of itself, as far as its notes report it. The hash of its state is 0 if it
-    /// never reported one.
+    /// Returns the node's status. The state digest is 0 if the node has never reported one.
     pub(crate) fn view(&self) -> View {
         let (voters, outgoing, learners) = match self.configuration {
             Some(configuration) => {
@@ -147,29 +149,29 @@ impl Replica {
         }
     }
 
-    /// The log that its disk holds up to [`Replica::durable`]: while it is down, that of its last
-    /// life.
+    /// Returns the log that is on disk up to [`Replica::durable`]. Between a restart and recovery,
+    /// this is the log of the previous incarnation.
     pub(crate) fn log_on_disk(&self) -> &LogView {
-        if self.log.is_blank() { &self.last_life } else { &self.log }
+        if self.log.is_blank() { &self.previous_log } else { &self.log }
     }
 
-    /// Whether `note` is the first one after those that report what the node recovered.
-    pub(crate) fn has_recovered(&self, note: &Note) -> bool {
+    /// Returns `true` if `note` is the first event after the node's recovery events.
+    pub(crate) fn ends_recovery(&self, note: &Note) -> bool {
         self.recovers && !matches!(note, Note::Recovered { .. } | Note::Append { .. })
     }
 
-    /// The node is in a term: its vote in an older one is no more.
+    /// Advances to `term` if it is higher than the current one, which clears the vote.
     fn enter(&mut self, term: u64) {
         if term > self.term {
             (self.term, self.vote) = (term, 0);
         }
     }
 
-    /// Takes in a note.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>) {
+    /// Updates the model with a Raft event from this node.
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
         self.log.observe(event.seq, event.note);
-        if self.has_recovered(event.note) {
-            self.last_life = LogView::default();
+        if self.ends_recovery(event.note) {
+            self.previous_log = LogView::default();
         }
         let recovers = std::mem::take(&mut self.recovers);
         self.since.observe(event, recovers);
@@ -192,7 +194,7 @@ impl Replica {
                 (self.recovers, self.recovered) = (true, true);
             }
             Note::Append { index, .. } => {
-                self.tells_log = true;
+                self.reports_log = true;
                 if recovers {
                     self.durable = index;
                     self.recovers = true;
@@ -201,7 +203,7 @@ impl Replica {
             Note::Truncate { from } => self.durable = self.durable.min(from.saturating_sub(1)),
             Note::Persisted { last_index, .. } => {
                 self.durable = last_index;
-                self.tells_durable = true;
+                self.reports_durable = true;
             }
             Note::Role { role, term, leader } => {
                 (self.role, self.leader) = (role, leader);
@@ -213,7 +215,7 @@ impl Replica {
             }
             Note::Commit { index } => {
                 self.commit = self.commit.max(index);
-                self.tells_commit = true;
+                self.reports_commit = true;
             }
             Note::Conf { index, voters, outgoing, learners } => {
                 self.configuration = Some(Configuration { index, voters, outgoing, learners });
@@ -232,5 +234,195 @@ impl Replica {
             Note::SnapshotTaken { index, .. } => self.snapshot = self.snapshot.max(index),
             _ => {}
         }
+    }
+}
+
+/// The metadata of a log entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogEntry {
+    pub(crate) term: u64,
+    /// A hash of the entry's kind and payload.
+    pub(crate) digest: u64,
+    /// The sequence number of the event that appended the entry.
+    pub(crate) seq: u64,
+}
+
+/// A node's in-memory log, reconstructed from its Raft events. Entries up to and including
+/// `base_index` have been compacted.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LogView {
+    base_index: u64,
+    base_term: u64,
+    /// The sequence number of the event that last changed `base_index`.
+    base_seq: u64,
+    /// The entries from `base_index + 1` onward.
+    entries: VecDeque<LogEntry>,
+    /// The index and sequence number of each configuration entry in the log. Committed ones may be
+    /// omitted.
+    changes: VecDeque<(u64, u64)>,
+}
+
+impl LogView {
+    /// Creates the empty log of a node whose start event is `seq`.
+    pub(crate) fn new(seq: u64) -> LogView {
+        LogView { base_seq: seq, ..LogView::default() }
+    }
+
+    /// Returns the index of the last entry, or the base index if the log is empty.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.base_index + self.entries.len() as u64
+    }
+
+    /// Returns the index just before the first entry.
+    pub(crate) fn base_index(&self) -> u64 {
+        self.base_index
+    }
+
+    /// Returns `true` if the log has no entries and no compacted prefix.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.last_index() == 0
+    }
+
+    /// Returns the entry at `index`, if it is in the log.
+    pub(crate) fn entry(&self, index: u64) -> Option<LogEntry> {
+        let place = index.checked_sub(self.base_index + 1)?;
+        self.entries.get(usize::try_from(place).ok()?).copied()
+    }
+
+    /// Returns the term at `index`, which may be the base index. Returns `None` if the index is
+    /// outside the log or its term is unknown.
+    pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
+        if index == self.base_index {
+            let known = index == 0 || self.base_term != 0;
+            return known.then_some(self.base_term);
+        }
+        self.entry(index).map(|entry| entry.term)
+    }
+
+    /// Returns the sequence number of the event that appended the entry at `index`. For an index
+    /// outside the log, returns that of the event that established the nearer end.
+    pub(crate) fn seq_at(&self, index: u64) -> u64 {
+        self.entry(index.min(self.last_index())).map_or(self.base_seq, |entry| entry.seq)
+    }
+
+    /// Returns the index and sequence number of the first configuration entry after `commit`.
+    pub(crate) fn first_change_after(&self, commit: u64) -> Option<(u64, u64)> {
+        self.changes.iter().find(|(index, _)| *index > commit).copied()
+    }
+
+    fn restart_at(&mut self, base_index: u64, base_term: u64, seq: u64) {
+        self.base_index = base_index;
+        self.base_term = base_term;
+        self.base_seq = seq;
+        self.entries.clear();
+        self.changes.clear();
+    }
+
+    fn truncate(&mut self, from: u64) {
+        let kept = from.saturating_sub(self.base_index + 1);
+        self.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
+        while self.changes.back().is_some_and(|(index, _)| *index >= from) {
+            self.changes.pop_back();
+        }
+    }
+
+    fn append(&mut self, index: u64, entry: LogEntry) {
+        if index <= self.base_index {
+            return;
+        }
+        if index > self.last_index() + 1 {
+            // The log matching check reports the gap. Continue with a log that starts after it.
+            self.restart_at(index - 1, 0, entry.seq);
+        }
+        self.truncate(index);
+        self.entries.push_back(entry);
+    }
+
+    fn compact(&mut self, first_index: u64, seq: u64) {
+        while self.base_index + 1 < first_index {
+            let Some(entry) = self.entries.pop_front() else {
+                self.restart_at(first_index - 1, 0, seq);
+                return;
+            };
+            self.base_index += 1;
+            (self.base_term, self.base_seq) = (entry.term, seq);
+        }
+    }
+
+    /// Updates the log with the Raft event whose sequence number is `seq`.
+    pub(crate) fn observe(&mut self, seq: u64, note: &Note) {
+        match *note {
+            Note::Recovered { first_index, base_term, .. } => {
+                self.restart_at(first_index.saturating_sub(1), base_term, seq);
+            }
+            Note::Append { index, term, digest, kind } => {
+                self.append(index, LogEntry { term, digest, seq });
+                if kind == EntryKind::Conf && index > self.base_index {
+                    self.changes.push_back((index, seq));
+                }
+            }
+            Note::Truncate { from } => self.truncate(from),
+            Note::Commit { index } => {
+                while self.changes.front().is_some_and(|(change, _)| *change <= index) {
+                    self.changes.pop_front();
+                }
+            }
+            Note::SnapshotInstalled { index, term, .. } => self.restart_at(index, term, seq),
+            Note::Compact { first_index } => self.compact(first_index, seq),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn append(log: &mut LogView, index: u64, term: u64, kind: EntryKind) {
+        log.observe(index, &Note::Append { index, term, kind, digest: index * 10 });
+    }
+
+    #[test]
+    fn log_tracks_appends_truncation_and_compaction() {
+        let mut log = LogView::default();
+        for index in 1..=5 {
+            append(&mut log, index, 1, EntryKind::Command);
+        }
+        log.observe(6, &Note::Truncate { from: 4 });
+        append(&mut log, 4, 2, EntryKind::Command);
+        log.observe(7, &Note::Compact { first_index: 3 });
+        assert_eq!(log.last_index(), 4);
+        assert_eq!(log.term_at(2), Some(1));
+        assert_eq!(log.entry(2), None);
+        assert_eq!(log.entry(4), Some(LogEntry { term: 2, digest: 40, seq: 4 }));
+        assert_eq!([1, 3, 4, 9].map(|index| log.seq_at(index)), [7, 3, 4, 4]);
+        log.observe(8, &Note::SnapshotInstalled { index: 9, term: 3, digest: 1 });
+        assert_eq!((log.last_index(), log.term_at(9)), (9, Some(3)));
+    }
+
+    #[test]
+    fn config_change_is_forgotten_with_its_entry() {
+        let with_changes = || {
+            let mut log = LogView::default();
+            append(&mut log, 1, 1, EntryKind::Conf);
+            append(&mut log, 2, 1, EntryKind::Command);
+            append(&mut log, 3, 1, EntryKind::Conf);
+            log
+        };
+        let mut log = with_changes();
+        assert_eq!(log.first_change_after(0), Some((1, 1)));
+        assert_eq!(log.first_change_after(1), Some((3, 3)));
+        log.observe(4, &Note::Commit { index: 1 });
+        log.observe(5, &Note::Truncate { from: 3 });
+        assert_eq!(log.first_change_after(0), None);
+        // Installing a snapshot discards the whole log, including entries after the snapshot's
+        // index.
+        let mut log = with_changes();
+        log.observe(4, &Note::SnapshotInstalled { index: 2, term: 1, digest: 1 });
+        assert_eq!(log.first_change_after(0), None);
+        // An append overwrites an existing entry without an explicit truncation.
+        let mut log = with_changes();
+        append(&mut log, 1, 2, EntryKind::Command);
+        assert_eq!(log.first_change_after(0), None);
     }
 }

@@ -1,6 +1,7 @@
-//! Which word was probably meant?
+//! Spelling suggestions for error messages.
 
-/// The known word that was probably meant, if one is close enough.
+/// Returns the entry of `known` with the smallest edit distance to `word`, or `None` if no entry is
+/// close enough to be a likely typo.
 #[must_use]
 pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let limit = match word.chars().count() {
@@ -18,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn misspelt_words_find_their_neighbour() {
+    fn suggests_closest_word_for_typos() {
         let known = ["partition", "crash", "links"];
         assert_eq!(nearest("partiton", &known), Some("partition"));
         assert_eq!(nearest("crahs", &known), Some("crash"));

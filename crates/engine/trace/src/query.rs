@@ -1,53 +1,55 @@
-//! Which events does a person want to see? `node:n1 type:Append -type:AppendResp term:>=2
-//! t:1.2s..1.5s "text"`: every term must hold, and a term with a minus must not.
+//! Event filters, as used by `squall inspect` and by fault triggers in scenarios.
 //!
-//! | Term | An event matches if |
+//! A filter is a list of terms separated by whitespace, such as `node:n1 k:msg -type:Heartbeat
+//! t:1.2s..1.5s`. An event matches if it satisfies every term. A leading `-` negates a term.
+//!
+//! | Term | Matches |
 //! |---|---|
-//! | `node:n1` | it is about the node, as sender or receiver too |
-//! | `from:n1`, `to:n3` | it is about a message that the node sends, or is to receive |
-//! | `client:c2` | it is about the client |
-//! | `op:c2.4` | it is about the operation, or a violation names it |
-//! | `msg:n1>n3#88` | it is about the message |
-//! | `fault:f1` | the fault is its reason |
-//! | `k:raft.role`, `k:raft` | its kind is this, or of this family |
-//! | `type:Append` | it is about a message of exactly this type |
-//! | `term:2`, `index:>=9`, `seq:1..5` | it has the number, and the number is in the range |
-//! | `t:1.2s..1.5s`, `t:>1s` | it happened then; both ends belong to the range |
-//! | `word`, `"some text"` | its line for people contains the text, whatever the case |
-
-mod sieve;
+//! | `node:n1` | events that involve the node, including messages that it sends or receives |
+//! | `from:n1`, `to:n3` | message events with this sender or receiver |
+//! | `client:c2` | events that belong to one of the client's operations |
+//! | `op:c2.4` | events that belong to the operation, and violations that involve it |
+//! | `msg:n1>n3#88` | events for this message |
+//! | `fault:f1` | the start and end of the fault, and the events that it causes directly |
+//! | `k:raft.role`, `k:raft` | events of this kind, or of any kind in this family |
+//! | `type:Append` | message events of this message type |
+//! | `term:2`, `index:>=9`, `seq:1..5` | events that have this field, with a value in the range |
+//! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
+//! | `word`, `"some text"` | events whose [text form](crate::text::event_line) contains the text, ignoring case |
+//!
+//! Ranges of the form `a..b` include both ends, and either end may be omitted.
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_tagged};
 use squall_system::{MessageKind, Nanos};
 
-use crate::about::About;
-use crate::event::{Event, Kind};
-use crate::id::MessageId;
+use crate::event::{About, Event, Kind, MessageId};
+use crate::line::{KindName, KindTable};
 use crate::text::event_line;
-pub use sieve::Sieve;
-use sieve::{KIND_NAMES, is_in_family};
 
-/// What is wrong with a query.
+/// A syntax error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryProblem {
-    /// Where the term begins, in bytes from the start of the query.
+    /// The byte offset of the invalid term in the filter.
     pub at: usize,
-    /// What is wrong, and what was expected.
+    /// A description of the error and of the expected syntax.
     pub message: String,
 }
 
 impl fmt::Display for QueryProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "filter, column {}: {}", self.at + 1, self.message)
+        write!(f, "invalid filter at column {}: {}", self.at + 1, self.message)
     }
 }
 
 impl std::error::Error for QueryProblem {}
 
-/// A filter of events. The empty one matches every event.
+/// A parsed event filter. See the [module documentation](self) for the syntax.
+///
+/// The default filter is empty and matches every event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     text: String,
@@ -83,7 +85,7 @@ enum Number {
     Time,
 }
 
-/// Both ends belong to it.
+/// An inclusive range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Range {
     from: u64,
@@ -91,17 +93,17 @@ struct Range {
 }
 
 impl Query {
-    /// Reads a filter.
+    /// Parses a filter.
     ///
     /// # Errors
     ///
-    /// The first term that cannot be understood.
+    /// Returns an error for the first invalid term.
     pub fn parse(text: &str) -> Result<Query, QueryProblem> {
         let mut terms = Vec::new();
         let mut at = 0;
         while let Some(start) = text[at..].find(|c: char| !c.is_whitespace()) {
             let start = at + start;
-            let (word, end) = next_word(text, start)?;
+            let (word, end) = next_term(text, start)?;
             at = end;
             let (wanted, word) = match word.strip_prefix('-') {
                 Some(rest) if !rest.is_empty() => (false, rest),
@@ -113,21 +115,22 @@ impl Query {
         Ok(Query { text: text.to_owned(), terms })
     }
 
-    /// The filter as it was written.
+    /// Returns the source text of this filter.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether an event is wanted.
+    /// Returns `true` if `event` satisfies every term of this filter.
     #[must_use]
     pub fn matches(&self, event: &Event) -> bool {
         self.terms.iter().all(|term| term.test.holds(event) == term.wanted)
     }
 }
 
-/// The word at `start`, which may have spaces in quotes, and where it ends.
-fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
+/// Returns the term that begins at byte offset `start`, and its end offset. Whitespace inside
+/// quotes doesn't end a term.
+fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
     let mut quoted = false;
     for (offset, c) in text[start..].char_indices() {
         if c == '"' {
@@ -137,41 +140,53 @@ fn next_word(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
         }
     }
     if quoted {
-        return Err(QueryProblem { at: start, message: "a quote is not closed".into() });
+        return Err(QueryProblem { at: start, message: "unterminated quote".into() });
     }
     Ok((&text[start..], text.len()))
 }
 
-/// A kind of event, or a family of kinds.
+/// Parses the value of a `k:` term, which is an event kind or a family of kinds.
 fn kind(value: &str) -> Result<Test, String> {
     match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Test::Kind(value.into())),
-        false => Err(unknown("kind of event", value, &KIND_NAMES)),
+        false => Err(unknown("event kind", value, &KIND_NAMES)),
     }
 }
 
-/// The error for a word that is not among the known ones.
+/// Formats the error for an unknown name, with a suggestion if there is a similar one.
 fn unknown(what: &str, word: &str, known: &[&str]) -> String {
     let near = crate::nearest(word, known);
-    let near = near.map_or(String::new(), |near| format!(", perhaps `{near}`"));
-    format!("there is no {what} `{word}`{near}; known are {}", known.join(", "))
+    let near = near.map_or(String::new(), |near| format!(" (did you mean `{near}`?)"));
+    format!("unknown {what} `{word}`{near}; expected one of: {}", known.join(", "))
 }
 
 fn test(word: &str) -> Result<Test, String> {
-    let expected = |what: &str| format!("`{word}` should be {what}");
+    let expected = |what: &str| format!("invalid term `{word}`: expected {what}");
     let Some((key, value)) = word.split_once(':').filter(|_| !word.starts_with('"')) else {
         let text = word.replace('"', "");
         return Ok(Test::Text(text.to_lowercase()));
     };
     let range = |scale: fn(&str) -> Option<u64>| Range::parse(value, scale);
     match key {
-        "node" => parse_tagged(value, 'n').map(Test::Node).ok_or(expected("like node:n1")),
-        "from" => parse_tagged(value, 'n').map(Test::From).ok_or(expected("like from:n1")),
-        "to" => parse_tagged(value, 'n').map(Test::To).ok_or(expected("like to:n3")),
-        "client" => parse_tagged(value, 'c').map(Test::Client).ok_or(expected("like client:c2")),
-        "op" => parse_op_id(value).map(Test::Op).ok_or(expected("like op:c2.4")),
-        "msg" => MessageId::parse(value).map(Test::Message).ok_or(expected("like msg:n1>n3#88")),
-        "fault" => parse_tagged(value, 'f').map(Test::Fault).ok_or(expected("like fault:f1")),
+        "node" => {
+            parse_tagged(value, 'n').map(Test::Node).ok_or(expected("a node, as in `node:n1`"))
+        }
+        "from" => {
+            parse_tagged(value, 'n').map(Test::From).ok_or(expected("a node, as in `from:n1`"))
+        }
+        "to" => parse_tagged(value, 'n').map(Test::To).ok_or(expected("a node, as in `to:n3`")),
+        "client" => parse_tagged(value, 'c')
+            .map(Test::Client)
+            .ok_or(expected("a client, as in `client:c2`")),
+        "op" => {
+            parse_op_id(value).map(Test::Op).ok_or(expected("an operation ID, as in `op:c2.4`"))
+        }
+        "msg" => MessageId::parse(value)
+            .map(Test::Message)
+            .ok_or(expected("a message ID, as in `msg:n1>n3#88`")),
+        "fault" => parse_tagged(value, 'f')
+            .map(Test::Fault)
+            .ok_or(expected("a fault ID, as in `fault:f1`")),
         "k" => kind(value),
         "type" => message_type(value),
         "term" | "index" | "seq" => {
@@ -181,15 +196,19 @@ fn test(word: &str) -> Result<Test, String> {
                 _ => Number::Seq,
             };
             let range = range(|text| text.parse().ok());
-            let range = range.ok_or(expected("a number, a range a..b, or >, >=, <, <= and one"))?;
+            let range = range.ok_or(expected(
+                "a number, a range such as `1..5`, or a comparison such as `>=2`",
+            ))?;
             Ok(Test::Number(number, range))
         }
         "t" => {
             let range = range(duration);
-            let range = range.ok_or(expected("like t:1.2s..1.5s, t:>=20ms or t:1.5s"))?;
+            let range =
+                range.ok_or(expected("a time with a unit, as in `t:1.2s..1.5s` or `t:>=20ms`"))?;
             Ok(Test::Number(Number::Time, range))
         }
-        _ => Err(unknown("key", key, &KEYS) + "; a text in quotes is searched for"),
+        _ => Err(unknown("key", key, &KEYS)
+            + ". To search for text that contains a colon, put it in quotes"),
     }
 }
 
@@ -200,7 +219,7 @@ const KEYS: [&str; 13] = [
 fn message_type(value: &str) -> Result<Test, String> {
     let found = MessageKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(value));
     let names = MessageKind::ALL.map(MessageKind::name);
-    found.map(Test::Type).ok_or_else(|| unknown("type of message", value, &names))
+    found.map(Test::Type).ok_or_else(|| unknown("message type", value, &names))
 }
 
 impl Range {
@@ -231,7 +250,10 @@ impl Range {
     }
 }
 
-/// Reads `1.5s`, `20ms`, `3us`, `7ns`, `2m`, exactly. A number without a unit is refused.
+/// Parses a duration such as `1.5s`, `20ms`, `3us`, `7ns` or `2m` into nanoseconds, using exact
+/// integer arithmetic.
+///
+/// Returns `None` if `text` is malformed, has no unit, or overflows.
 #[must_use]
 pub fn duration(text: &str) -> Option<Nanos> {
     const UNITS: [(&str, u64); 5] =
@@ -255,7 +277,7 @@ impl Test {
         let kind = &event.kind;
         let about = || kind.about();
         match self {
-            Test::Node(id) => has_node(kind, *id),
+            Test::Node(id) => involves_node(kind, *id),
             Test::From(id) => about().message.is_some_and(|message| message.from == *id),
             Test::To(id) => about().message.is_some_and(|message| message.to == *id),
             Test::Client(id) => about().op.is_some_and(|op| op.client == *id),
@@ -276,7 +298,7 @@ impl Test {
     }
 }
 
-fn has_node(kind: &Kind, id: u64) -> bool {
+fn involves_node(kind: &Kind, id: u64) -> bool {
     match kind {
         Kind::Attempt { to, .. } => *to == id,
         Kind::Return { node, .. } => *node == id,
@@ -290,5 +312,198 @@ fn has_node(kind: &Kind, id: u64) -> bool {
     }
 }
 
+/// The names of all event kinds. Cached because building the schema takes about as long as a short
+/// run.
+static KIND_NAMES: LazyLock<Vec<&str>> =
+    LazyLock::new(|| Kind::kinds().iter().map(|kind| kind.name).collect());
+
+/// Returns `true` if `kind` equals `family` or belongs to it, as `raft.role` belongs to `raft`.
+fn is_in_family(kind: &str, family: &str) -> bool {
+    let rest = kind.strip_prefix(family);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// A fast test for whether any of a set of filters could match an event, based only on the event's
+/// kind.
+///
+/// This is a Bloom filter over kind names with a single hash function, so it has occasional false
+/// positives but no false negatives. The default value rejects every event.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sieve([u64; 8]);
+
+impl Sieve {
+    /// Extends the prefilter to accept every event kind that `query` could match.
+    pub fn add(&mut self, query: &Query) {
+        for name in KIND_NAMES.iter() {
+            let can_match = query.terms.iter().all(|term| match &term.test {
+                Test::Kind(family) => is_in_family(name, family) == term.wanted,
+                _ => true,
+            });
+            let (word, bit) = place(KindName::new(name));
+            self.0[word] |= u64::from(can_match) << bit;
+        }
+    }
+
+    /// Returns `false` if none of the added filters can match an event of this kind.
+    #[inline]
+    #[must_use]
+    pub fn passes(&self, kind: &Kind) -> bool {
+        let (word, bit) = place(KindTable::name(kind));
+        self.0[word] >> bit & 1 == 1
+    }
+}
+
+#[inline]
+fn place(name: KindName) -> (usize, u64) {
+    ((name.hash >> 6) as usize % 8, name.hash % 64)
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use proptest::prelude::*;
+    use squall_history::OpId;
+    use squall_system::{MessageKind, Note, Role, Summary};
+
+    use super::{Query, Sieve, duration};
+    use crate::event::{Event, Kind, MessageId};
+    use crate::line::arbitrary::event;
+
+    const MESSAGE: MessageId = MessageId { from: 1, to: 3, number: 88 };
+
+    fn matches(query: &str, kind: Kind) -> bool {
+        let event = Event { seq: 40, at: 1_500_000_000, cause: Event::NO_CAUSE, kind };
+        Query::parse(query).unwrap_or_else(|problem| panic!("{query}: {problem}")).matches(&event)
+    }
+
+    fn append() -> Kind {
+        let summary = Summary {
+            kind: MessageKind::Append,
+            reject: false,
+            entries: 1,
+            bytes: 9,
+            term: 2,
+            index: 11,
+            log_term: 1,
+            commit: 10,
+        };
+        Kind::Send { message: MESSAGE, summary }
+    }
+
+    #[test]
+    fn event_must_match_every_term() {
+        for query in [
+            "",
+            "node:n1",
+            "node:n3 type:Append -type:AppendResp",
+            "type:append term:>=2 term:<=2 term:2 term:1..3 index:>10",
+            "k:msg.send k:msg -k:raft -k:op",
+            "msg:n1>n3#88 -node:n2 -msg:n1>n3#8",
+            "t:1.2s..1.5s t:1.5s t:>=1500ms t:<1.500000001s t:1s.. -t:..1.4s",
+            "seq:40 -seq:41",
+            "\"to n3: term 2\" n1>n3 -\"dropped\"",
+        ] {
+            assert!(matches(query, append()), "{query}");
+        }
+        for query in ["node:n2", "type:AppendResp", "term:>2", "t:>1.5s", "-k:msg", "\"term 3\""] {
+            assert!(!matches(query, append()), "{query}");
+        }
+    }
+
+    #[test]
+    fn filters_match_operations_roles_and_faults() {
+        let id = OpId { client: 2, number: 4 };
+        let attempt = || Kind::Attempt { id, to: 1, attempt: 1 };
+        assert!(matches("op:c2.4 client:c2 node:n1", attempt()));
+        assert!(!matches("op:c2.40", attempt()));
+        let leader = Note::Role { role: Role::Leader, term: 2, leader: 3 };
+        assert!(matches("k:raft.role leader", Kind::Note { node: 3, note: leader }));
+        let end = || Kind::FaultEnd { fault: 1, name: "partition".into() };
+        assert!(matches("fault:f1 partition", end()));
+        assert!(
+            !matches("term:>=0", end()),
+            "an event without a term must not match any term range"
+        );
+    }
+
+    #[test]
+    fn syntax_error_points_to_invalid_term() {
+        for (query, at, part) in [
+            ("node:n1 nod:n1", 8, "unknown key `nod`"),
+            ("  node:1", 2, "as in `node:n1`"),
+            ("type:Apend", 0, "(did you mean `Append`?); expected one of: PreVote"),
+            ("t:soon", 0, "as in `t:1.2s..1.5s`"),
+            ("k:phase \"open", 8, "unterminated quote"),
+            ("term:>x", 0, "a number, a range"),
+        ] {
+            let problem = Query::parse(query).expect_err(query);
+            assert_eq!(problem.at, at, "{problem}");
+            assert!(problem.message.contains(part), "{problem}");
+        }
+    }
+
+    #[test]
+    fn durations_parse_without_rounding() {
+        assert_eq!(duration("1.303029958s"), Some(1_303_029_958));
+        assert_eq!(duration("20ms"), Some(20_000_000));
+        assert_eq!(duration("3us"), Some(3_000));
+        assert_eq!(duration("2m"), Some(120_000_000_000));
+        assert_eq!(duration("7ns"), Some(7));
+        assert_eq!(duration("7"), None);
+        for bad in ["", "s", ".5s", "-1s", "1.2.3s", "99999999999999999999s", "20000000000s"] {
+            assert_eq!(duration(bad), None, "{bad}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn arbitrary_filter_does_not_panic(text in ".{0,24}", event in event()) {
+            if let Ok(query) = Query::parse(&text) {
+                let _ = query.matches(&event);
+            }
+        }
+
+        /// Every event matches either a term or its negation, but not both.
+        #[test]
+        fn minus_negates_a_term(event in event()) {
+            for term in ["node:n1", "k:raft", "type:Append", "term:>=5", "t:..1s", "\"term\""] {
+                let with = Query::parse(term).expect("well-formed").matches(&event);
+                let without = Query::parse(&format!("-{term}")).expect("well-formed").matches(&event);
+                prop_assert_ne!(with, without);
+            }
+        }
+    }
+
+    #[test]
+    fn unknown_kind_is_rejected_with_suggestion() {
+        for right in ["k:raft.role", "k:raft", "k:msg", "k:op.ok", "k:phase"] {
+            assert!(Query::parse(right).is_ok(), "{right}");
+        }
+        let wrong = Query::parse("k:raft.rolle").unwrap_err();
+        assert!(wrong.message.contains("did you mean `raft.role`"), "{wrong}");
+        for wrong in ["k:", "k:raf", "k:raft.", "k:nothing"] {
+            assert!(Query::parse(wrong).unwrap_err().message.contains("msg.send"), "{wrong}");
+        }
+    }
+
+    fn prefilter_for(query: &Query) -> Sieve {
+        let mut sieve = Sieve::default();
+        sieve.add(query);
+        sieve
+    }
+
+    #[test]
+    fn prefilter_rejects_other_kinds() {
+        let query = Query::parse("k:raft.role leader").expect("the filter is valid");
+        assert!(!prefilter_for(&query).passes(&append()));
+    }
+
+    proptest! {
+        #[test]
+        fn prefilter_has_no_false_negatives(event in event()) {
+            for text in ["", "k:raft", "-k:raft", "k:raft -k:raft.role", &format!("k:{}", event.kind.name())] {
+                let query = Query::parse(text).expect("the filter is valid");
+                prop_assert!(prefilter_for(&query).passes(&event.kind) || !query.matches(&event), "{text}");
+            }
+        }
+    }
+}

@@ -1,70 +1,70 @@
-//! How is a trace read that may be cut, damaged, from another version, or no trace at all?
+//! Reading and verifying trace files.
 //!
-//! * Lines are read one by one: a trace of any length needs the memory of its longest line, and
-//!   no line may be longer than [`LINE_BYTES_MAX`].
-//! * Damage is found where it is: a line of our own version must be exactly what the writer would
-//!   write, and the hash of the run must agree with every mark and with the footer.
-//! * A trace that is cut is still readable up to the cut, see [`Reader::truncated`].
+//! The input is untrusted: it may be truncated, corrupt, written by another version, or not a trace
+//! at all.
+//!
+//! * Lines are streamed and limited to [`MAX_LINE_BYTES`], so memory use doesn't depend on the
+//!   length of the trace.
+//! * Corruption is reported close to where it occurs. Each line must be byte for byte what this
+//!   build would write (unless the trace has a newer minor version), and the hash of the events
+//!   must match every checkpoint and the footer.
+//! * A truncated trace can be read up to the point where it ends; see
+//!   [`TraceReader::is_truncated`].
 
-mod first;
-mod open;
-mod problem;
+use std::io::{BufRead, BufReader, Cursor, Read};
+use std::{fmt, io};
 
-use std::io::{self, BufRead, Read};
-
-use first::{CUT_HEADER, at, header, plain, unreadable};
 use serde_json::{Map, Value};
 use squall_history::json::Fields;
 
-use crate::checkpoint::Checkpoint;
+use crate::checkpoint::{Checkpoint, Footer};
 use crate::event::Event;
-use crate::footer::Footer;
 use crate::hash::{RunHash, hash_text};
 use crate::header::{Header, TRACE_VERSION};
 use crate::line::{parse_fields, write_line};
 use crate::state::StateTable;
-pub use open::{open_reader, reader};
-pub use problem::TraceProblem;
-use problem::differs;
 
-/// The longest line that is read, in bytes.
+/// The maximum length of a line in a trace, in bytes.
 pub const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// A line after the header.
+const TRUNCATED_HEADER: &str = "the file ends in the middle of the trace header";
+
+/// A line of a trace other than the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Its number, from 1; the header is line 1.
+    /// The one-based line number. The header is line 1.
     pub number: u64,
-    /// Its text, without the line feed.
+    /// The text of the line, without the trailing newline.
     pub text: String,
-    /// The event; `None` for checkpoints, for the footer, and for kinds that this build does not
-    /// know.
+    /// The event on this line, or `None` for a checkpoint, the footer, or an event kind that this
+    /// build doesn't know.
     pub event: Option<Event>,
 }
 
-/// A whole trace in memory.
+/// A trace that has been loaded into memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recording {
-    /// The first line.
+    /// The inputs of the run.
     pub header: Header,
-    /// The events that this build knows.
+    /// The events in order, except for those of kinds that this build doesn't know.
     pub events: Vec<Event>,
-    /// The last line; `None` if the trace is cut.
+    /// The result of the run, or `None` if the trace is truncated.
     pub footer: Option<Footer>,
 }
 
-/// Reads a trace: an iterator over its lines.
+/// An iterator that parses and verifies the lines of a trace.
 ///
-/// After a problem in one line the next line can be read all the same; after a problem of the
-/// file itself the iterator ends.
+/// After an error in one line, iteration continues with the next line. It stops after an I/O error,
+/// an oversized line or data after the footer.
 pub struct Reader<R> {
     input: R,
     header: Header,
-    /// Whether a newer minor version wrote it: then there may be things that we do not know.
+    /// True if the trace has a newer minor version, and so may contain unknown fields and kinds.
     newer: bool,
     number: u64,
     events: u64,
-    /// `None` after a line that was not understood: later ones cannot be verified.
+    /// The hash of the events so far. It becomes `None`, which disables verification, once a line
+    /// could not be parsed.
     hash: Option<RunHash>,
     state: StateTable,
     verified: u64,
@@ -74,16 +74,17 @@ pub struct Reader<R> {
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads the header of a trace that is not compressed.
+    /// Creates a reader for an uncompressed trace and reads its header.
     ///
     /// # Errors
     ///
-    /// A file that is not a trace, or whose header cannot be read.
+    /// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
+    /// header.
     pub fn new(mut input: R) -> Result<Self, TraceProblem> {
         let mut line = Vec::new();
-        if let Err(error) = take_line(&mut input, &mut line) {
+        if let Err(error) = read_bounded_line(&mut input, &mut line) {
             let cut = error.kind() == io::ErrorKind::UnexpectedEof;
-            return Err(if cut { at(1, CUT_HEADER) } else { unreadable(1, &error) });
+            return Err(if cut { at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
         }
         let (header, newer) = header(&line)?;
         Ok(Reader {
@@ -101,35 +102,36 @@ impl<R: BufRead> Reader<R> {
         })
     }
 
-    /// The first line.
+    /// Returns the header of the trace.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// The last line, once it was read.
+    /// Returns the footer, or `None` if it has not been read yet.
     #[must_use]
     pub fn footer(&self) -> Option<&Footer> {
         self.footer.as_ref()
     }
 
-    /// The state of the cluster after the events that were read.
+    /// Returns the cluster state after the events that have been read so far.
     #[must_use]
     pub fn state(&self) -> &StateTable {
         &self.state
     }
 
-    /// Whether the trace ended without a footer: it was cut. Known once the iterator has ended.
+    /// Returns `true` if the trace ended without a footer. The result is only meaningful after the
+    /// iterator has returned `None`.
     #[must_use]
     pub fn truncated(&self) -> bool {
         self.truncated
     }
 
-    /// Reads all that is left.
+    /// Reads the rest of the trace into memory.
     ///
     /// # Errors
     ///
-    /// The first problem. A cut is none.
+    /// Returns the first error in the remaining lines. Truncation is not an error.
     pub fn read_all(mut self) -> Result<Recording, TraceProblem> {
         let mut events = Vec::new();
         for line in &mut self {
@@ -143,9 +145,9 @@ impl<R: BufRead> Reader<R> {
         TraceProblem { line: self.number, column, message: message.into() }
     }
 
-    fn understand(&mut self, text: String) -> Result<Line, TraceProblem> {
+    fn parse_and_verify(&mut self, text: String) -> Result<Line, TraceProblem> {
         let fields: Map<String, Value> = serde_json::from_str(&text).map_err(|error| {
-            let message = format!("this is not a JSON object: {}", plain(&error));
+            let message = format!("expected a JSON object: {}", plain(&error));
             self.problem(Some(error.column() as u64), message)
         })?;
         let line = Fields(&fields);
@@ -168,12 +170,12 @@ impl<R: BufRead> Reader<R> {
                 return Ok(None);
             }
             let name = line.text("k").unwrap_or_default();
-            return Err(format!("squall.trace {TRACE_VERSION} has no lines of kind `{name}`"));
+            return Err(format!("unknown event kind `{name}` in a version {TRACE_VERSION} trace"));
         };
         if !self.newer {
             let mut expected = String::with_capacity(text.len());
             write_line(&event, &mut expected);
-            differs(text, &expected, event.kind.name())?;
+            check_canonical(text, &expected, event.kind.name())?;
         }
         self.state.observe(&event);
         if let Some(hash) = &mut self.hash {
@@ -186,7 +188,7 @@ impl<R: BufRead> Reader<R> {
         if !self.newer {
             let mut expected = String::with_capacity(text.len());
             checkpoint.write_line(&mut expected);
-            differs(text, &expected, checkpoint.kind())?;
+            check_canonical(text, &expected, checkpoint.kind())?;
         }
         match checkpoint {
             Checkpoint::Mark { events, hash } => self.verify(events, hash),
@@ -197,7 +199,7 @@ impl<R: BufRead> Reader<R> {
             }
             _ if self.hash.is_none() || self.state.agrees_with(&checkpoint) => Ok(()),
             _ => Err(format!(
-                "{}: the events before this line give another state",
+                "{}: the checkpoint does not match the preceding events",
                 checkpoint.kind()
             )),
         }
@@ -208,21 +210,21 @@ impl<R: BufRead> Reader<R> {
         let from = std::mem::replace(&mut self.verified, self.number);
         if events != self.events {
             return Err(format!(
-                "{events} events should be before this line, found {}",
+                "expected {events} events before this line, found {}",
                 self.events
             ));
         }
         if hash != found.value() {
             let (number, hash, found) = (self.number, hash_text(hash), hash_text(found.value()));
             return Err(format!(
-                "hash mismatch between line {from} and line {number}: the trace has {hash}, its \
-                 events give {found}"
+                "hash mismatch between line {from} and line {number}: the trace records {hash}, \
+                 but its events hash to {found}"
             ));
         }
         Ok(())
     }
 
-    /// Ends the reading because the file is cut here.
+    /// Stops iteration at the end of the input, and records whether the footer is missing.
     fn cut(&mut self) -> Option<Result<Line, TraceProblem>> {
         self.truncated = self.footer.is_none();
         self.done = true;
@@ -244,33 +246,35 @@ impl<R: BufRead> Iterator for Reader<R> {
         }
         let mut bytes = Vec::new();
         self.number += 1;
-        match take_line(&mut self.input, &mut bytes) {
+        match read_bounded_line(&mut self.input, &mut bytes) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return self.cut(),
-            Err(error) => return Some(Err(self.stop(None, format!("cannot be read: {error}")))),
+            Err(error) => {
+                return Some(Err(self.stop(None, format!("cannot read the trace: {error}"))));
+            }
         }
         if bytes.is_empty() {
             return self.cut();
         }
         if self.footer.is_some() {
-            return Some(Err(self.stop(None, "nothing should be after the line of the end")));
+            return Some(Err(self.stop(None, "unexpected data after the footer")));
         }
         let whole = bytes.pop_if(|last| *last == b'\n').is_some();
         if !whole && serde_json::from_slice::<Value>(&bytes).is_err() {
             return self.cut();
         }
         match String::from_utf8(bytes) {
-            Ok(text) => Some(self.understand(text)),
+            Ok(text) => Some(self.parse_and_verify(text)),
             Err(error) => {
                 let column = error.utf8_error().valid_up_to() as u64 + 1;
-                Some(Err(self.problem(Some(column), "a byte here is not UTF-8 text")))
+                Some(Err(self.problem(Some(column), "invalid UTF-8")))
             }
         }
     }
 }
 
-/// Reads a line with its line feed; nothing at the end of the file.
-fn take_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
+/// Reads one line, including its newline, into `line`. Reads nothing at the end of the input.
+fn read_bounded_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
     input.by_ref().take(LINE_BYTES_MAX + 1).read_until(b'\n', line)?;
     if line.len() as u64 > LINE_BYTES_MAX {
         let text = format!("the line is longer than {} MiB", LINE_BYTES_MAX >> 20);
@@ -279,5 +283,435 @@ fn take_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
+/// An error encountered while reading a trace, with its location.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TraceProblem {
+    /// The one-based line number.
+    pub line: u64,
+    /// The one-based byte offset within the line, if known.
+    pub column: Option<u64>,
+    /// A description of the error.
+    pub message: String,
+}
+
+impl fmt::Display for TraceProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.column {
+            Some(column) => write!(f, "line {}, column {column}: {}", self.line, self.message),
+            None => write!(f, "line {}: {}", self.line, self.message),
+        }
+    }
+}
+
+impl std::error::Error for TraceProblem {}
+
+/// Checks that a line is identical to its canonical encoding, `expected`.
+fn check_canonical(text: &str, expected: &str, name: &str) -> Result<(), String> {
+    if text == expected {
+        return Ok(());
+    }
+    let same = text.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
+    Err(format!(
+        "{name}: the line is corrupt at byte {}: it differs from the canonical encoding of trace \
+         version {TRACE_VERSION}",
+        same + 1
+    ))
+}
+
+fn at(line: u64, message: impl Into<String>) -> TraceProblem {
+    TraceProblem { line, column: None, message: message.into() }
+}
+
+fn io_error(line: u64, error: &io::Error) -> TraceProblem {
+    at(line, format!("cannot read the trace: {error}"))
+}
+
+/// Returns the message of a JSON error without its position, which [`TraceError`] reports
+/// separately.
+fn plain(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    text.split(" at line ").next().unwrap_or_default().to_string()
+}
+
+/// Parses the header line. Also returns whether the trace has a newer minor version than this
+/// build.
+fn header(bytes: &[u8]) -> Result<(Header, bool), TraceProblem> {
+    if bytes.is_empty() {
+        return Err(at(1, "expected a trace, but the file is empty"));
+    }
+    if bytes.starts_with(&[0x1f, 0x8b]) {
+        return Err(at(
+            1,
+            "the file is compressed with gzip, but only zstd is supported; decompress it first",
+        ));
+    }
+    let Ok(text) = std::str::from_utf8(bytes) else {
+        return Err(at(1, "this is a binary file, not a trace"));
+    };
+    if text.contains('\0') {
+        return Err(at(1, "this is a binary file, not a trace"));
+    }
+    let whole = text.ends_with('\n');
+    let fields: Map<String, Value> = serde_json::from_str(text.trim_end()).map_err(|error| {
+        if text.starts_with("{\"squall\":\"trace\"") {
+            let problem = format!("expected a JSON object: {}", plain(&error));
+            let message = if whole { &problem } else { TRUNCATED_HEADER };
+            return TraceProblem { column: Some(error.column() as u64), ..at(1, message) };
+        }
+        at(1, "this file is not a trace: expected it to start with {\"squall\":\"trace\"")
+    })?;
+    let line = Fields(&fields);
+    if fields.get("squall").and_then(Value::as_str) != Some("trace") {
+        return Err(at(
+            1,
+            "this file is not a trace: expected it to start with {\"squall\":\"trace\"",
+        ));
+    }
+    let newer = version(line).map_err(|message| at(1, message))?;
+    let header = Header::parse(line).map_err(|message| at(1, message))?;
+    Ok((header, newer))
+}
+
+/// Checks that the major version is supported, and returns `true` if the minor version is newer
+/// than this build's.
+fn version(line: Fields<'_>) -> Result<bool, String> {
+    let found = line.text("v")?;
+    let parts = |text: &str| {
+        let (major, minor) = text.split_once('.')?;
+        Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?))
+    };
+    let ours = parts(TRACE_VERSION).expect("`TRACE_VERSION` has the form `major.minor`");
+    match parts(found) {
+        Some((major, minor)) if major == ours.0 => Ok(minor > ours.1),
+        Some(_) => {
+            Err(format!("unsupported trace version {found}; this build reads version {}.x", ours.0))
+        }
+        None => Err(format!("field `v` should be a version like \"{TRACE_VERSION}\"")),
+    }
+}
+
+/// Opens a trace, detecting zstd compression from its magic number.
+///
+/// # Errors
+///
+/// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
+/// header.
+pub fn reader<'a, R: Read + 'a>(
+    mut input: R,
+) -> Result<Reader<Box<dyn BufRead + 'a>>, TraceProblem> {
+    const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+    let mut first = Vec::with_capacity(4);
+    input.by_ref().take(4).read_to_end(&mut first).map_err(|error| io_error(1, &error))?;
+    let compressed = first == ZSTD;
+    open_reader(Cursor::new(first).chain(input), compressed)
+}
+
+/// Opens a trace, decompressing it with zstd if `compressed` is true.
+///
+/// # Errors
+///
+/// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
+/// header.
+pub fn open_reader<'a, R: Read + 'a>(
+    input: R,
+    compressed: bool,
+) -> Result<Reader<Box<dyn BufRead + 'a>>, TraceProblem> {
+    let input: Box<dyn BufRead + 'a> = if compressed {
+        let decoder = zstd::Decoder::new(input).map_err(|error| io_error(1, &error))?;
+        Box::new(BufReader::new(decoder))
+    } else {
+        Box::new(BufReader::new(input))
+    };
+    Reader::new(input)
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::{Reader, TraceProblem, reader};
+    use crate::checkpoint::{Footer, count};
+    use crate::event::{Event, Kind};
+    use crate::hash::RunHash;
+    use crate::header::{Build, Header};
+    use crate::line::arbitrary;
+    use crate::write::{Writer, compressed};
+
+    fn header() -> Header {
+        let fault =
+            json!({ "partition": { "at": "1s", "for": "800ms", "groups": [["n1"], ["n2"]] } });
+        Header {
+            name: "test".into(),
+            scenario: json!({ "about": "a scenario for the reader tests", "flaw": "skip-sync" }),
+            flaw: Some("skip-sync".into()),
+            nodes: 3,
+            clients: 2,
+            faults: vec![fault],
+            knobs: vec![("clog".into(), 1), ("clog.every".into(), 7)],
+            seed: u64::MAX,
+            overrides: vec![("workload.keys".into(), "3".into())],
+            build: Build {
+                squall: "0.1.0".into(),
+                system: "raft-rs".into(),
+                system_version: "0.7.0".into(),
+                profile: "release".into(),
+                target: "riscv64gc-unknown-linux-gnu".into(),
+                rustc: "1.90.0".into(),
+                lock: "0123456789ab".into(),
+            },
+        }
+    }
+
+    fn ticks(number: u64) -> Vec<Event> {
+        let kind = Kind::Timer { node: 1, timer: "tick".into() };
+        (0..number).map(|seq| Event { seq, at: seq * 7, cause: 5, kind: kind.clone() }).collect()
+    }
+
+    fn footer(events: &[Event]) -> Footer {
+        let mut hash = RunHash::new();
+        let mut footer = Footer {
+            events: events.len() as u64,
+            hash: 0,
+            verdict: "fail".into(),
+            reason: "a check failed".into(),
+            signature: Some("linearizable/stale-read".into()),
+            counts: [].into(),
+        };
+        for event in events {
+            hash.event(event);
+            count(&mut footer.counts, event);
+        }
+        footer.hash = hash.value();
+        footer
+    }
+
+    fn written(events: &[Event]) -> Vec<u8> {
+        let mut writer = Writer::new(Vec::new(), &header()).expect("writing to a Vec cannot fail");
+        for event in events {
+            writer.event(event).expect("writing to a Vec cannot fail");
+        }
+        writer.finish(&footer(events)).expect("writing to a Vec cannot fail")
+    }
+
+    /// Reads a whole file and returns all errors and the number of events that were parsed.
+    fn problems(bytes: &[u8]) -> (Vec<TraceProblem>, usize) {
+        let reader = match reader(bytes) {
+            Ok(reader) => reader,
+            Err(problem) => return (vec![problem], 0),
+        };
+        let (mut problems, mut events) = (Vec::new(), 0);
+        for line in reader {
+            match line {
+                Ok(line) => events += usize::from(line.event.is_some()),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        (problems, events)
+    }
+
+    fn single_error(bytes: &[u8]) -> String {
+        let (problems, _) = problems(bytes);
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        problems[0].to_string()
+    }
+
+    fn change(bytes: &[u8], from: &str, to: &str) -> Vec<u8> {
+        let text = std::str::from_utf8(bytes).expect("traces are UTF-8");
+        assert!(text.contains(from), "{from} is not in the trace");
+        text.replacen(from, to, 1).into_bytes()
+    }
+
+    #[test]
+    fn trace_round_trips() {
+        let events = ticks(2500);
+        let bytes = written(&events);
+        let recording = reader(&bytes[..])
+            .expect("the header is valid")
+            .read_all()
+            .expect("the trace is valid");
+        assert_eq!(recording.header, header());
+        assert_eq!(recording.events, events);
+        assert_eq!(recording.footer, Some(footer(&events)));
+        let text = String::from_utf8(bytes).expect("traces are UTF-8");
+        assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
+        assert!(text.starts_with(r#"{"squall":"trace","v":"2.0","run":""#));
+    }
+
+    #[test]
+    fn compressed_trace_is_detected() {
+        let events = ticks(1500);
+        let mut writer =
+            Writer::new(compressed(Vec::new()).expect("zstd"), &header()).expect("memory");
+        for event in &events {
+            writer.event(event).expect("writing to a Vec cannot fail");
+        }
+        let bytes = writer.finish(&footer(&events)).expect("memory").finish().expect("memory");
+        assert!(bytes.len() * 5 < written(&events).len());
+        let recording = reader(&bytes[..])
+            .expect("the header is valid")
+            .read_all()
+            .expect("the trace is valid");
+        assert_eq!(recording.events, events);
+        // A truncated compressed trace is readable up to its last complete block.
+        let mut cut = reader(&bytes[..bytes.len() - 9]).expect("the header is intact");
+        assert!(cut.by_ref().all(|line| line.is_ok()));
+        assert!(cut.truncated());
+    }
+
+    #[test]
+    fn truncated_trace_is_readable_up_to_its_end() {
+        let bytes = written(&ticks(20));
+        let header_len = bytes.iter().position(|byte| *byte == b'\n').expect("lines") + 1;
+        let mut last = 0;
+        for len in header_len..bytes.len() - 1 {
+            let mut cut = reader(&bytes[..len]).expect("the header is intact");
+            let events = cut
+                .by_ref()
+                .inspect(|line| assert!(line.is_ok(), "truncation is not an error"))
+                .count();
+            assert!(events >= last && cut.truncated(), "truncated at byte {len}");
+            last = events;
+        }
+        assert_eq!(last, 20);
+        let message = single_error(&bytes[..header_len / 2]);
+        assert!(message.contains("ends in the middle of the trace header"), "{message}");
+    }
+
+    #[test]
+    fn changed_number_is_detected_at_next_checkpoint() {
+        let bytes =
+            change(&written(&ticks(2500)), r#""seq":1200,"t":8400"#, r#""seq":1200,"t":8401"#);
+        let message = single_error(&bytes);
+        assert!(
+            message.starts_with("line 2003: hash mismatch between line 1002 and line 2003"),
+            "{message}"
+        );
+    }
+
+    #[test]
+    fn malformed_line_is_reported_with_its_location() {
+        let bytes = written(&ticks(30));
+        for (to, part) in [
+            (r#""seq":5,"t":35,"k":"timer.firf""#, "unknown event kind `timer.firf`"),
+            (r#""seq":5,"t":35 "k":"timer.fire""#, "column 17: expected a JSON object"),
+            (r#""seq":5, "t":35,"k":"timer.fire""#, "corrupt at byte 10"),
+        ] {
+            let message = single_error(&change(&bytes, r#""seq":5,"t":35,"k":"timer.fire""#, to));
+            assert!(message.starts_with("line 7"), "{message}");
+            assert!(message.contains(part), "{message}");
+        }
+        let mut bytes = bytes;
+        let end = bytes.len() - 5;
+        bytes[end] = 0xff;
+        assert!(single_error(&bytes).contains("invalid UTF-8"));
+    }
+
+    #[test]
+    fn modified_header_is_detected() {
+        let bytes = change(&written(&ticks(1)), "\"seed\":18446744073709551615", "\"seed\":7");
+        assert!(single_error(&bytes).contains("the header is corrupt"));
+    }
+
+    #[test]
+    fn non_trace_files_get_specific_errors() {
+        let bytes = written(&ticks(1));
+        let other = change(&bytes, r#""v":"2.0""#, r#""v":"1.0""#);
+        assert_eq!(
+            single_error(&other),
+            "line 1: unsupported trace version 1.0; this build reads version 2.x"
+        );
+        let cases: [(&[u8], &str); 7] = [
+            (b"", "the file is empty"),
+            (b"\x7fELF\x02\x01\0\0\xff", "binary"),
+            (b"{\"a\":\0}\n", "binary"),
+            (b"\x1f\x8b\x08", "gzip"),
+            (b"about = \"a scenario\"\n", "not a trace"),
+            (b"{\"squall\":\"case\"}\n", "not a trace"),
+            (b"\x28\xb5\x2f\xfd but nothing that zstd wrote", "cannot read the trace"),
+        ];
+        for (bytes, part) in cases {
+            let message = single_error(bytes);
+            assert!(message.contains(part), "{message}");
+        }
+        let more = [&bytes[..], b"{}\n"].concat();
+        assert!(single_error(&more).contains("unexpected data after the footer"));
+    }
+
+    #[test]
+    fn newer_minor_version_may_add_fields_and_kinds() {
+        let newer = change(&written(&ticks(3)), r#""v":"2.0""#, r#""v":"2.9""#);
+        let newer = change(&newer, r#""timer":"tick""#, r#""timer":"tick","after":7"#);
+        assert_eq!(problems(&newer), (vec![], 3), "an unknown field");
+        let newer = change(&newer, "timer.fire", "timer.stop");
+        assert_eq!(problems(&newer), (vec![], 2), "an unknown kind");
+    }
+
+    #[test]
+    fn oversized_line_is_rejected() {
+        struct Endless;
+        impl std::io::Read for Endless {
+            fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+                buffer.fill(b'{');
+                Ok(buffer.len())
+            }
+        }
+        let problem = reader(Endless).err().expect("an endless line must be rejected");
+        assert_eq!(
+            problem.to_string(),
+            "line 1: cannot read the trace: the line is longer than 16 MiB"
+        );
+    }
+
+    fn drain<R: std::io::BufRead>(reader: Reader<R>) {
+        for line in reader.take(10_000) {
+            let _ = line;
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn arbitrary_events_round_trip(events in proptest::collection::vec(arbitrary::event(), 0..8)) {
+            let bytes = written(&events);
+            let recording = reader(&bytes[..]).expect("the header is valid").read_all();
+            prop_assert_eq!(recording.expect("the trace is valid").events, events);
+        }
+
+        /// Changing any byte after the header causes an error or a visibly different footer, and never
+        /// a panic.
+        #[test]
+        fn every_corrupted_byte_is_detected(
+            events in proptest::collection::vec(arbitrary::event(), 1..6),
+            place: usize,
+            flip in 1..=255_u8,
+        ) {
+            let mut bytes = written(&events);
+            let first = bytes.iter().position(|byte| *byte == b'\n').expect("lines") + 1;
+            let body = first + place % (bytes.len() - 1 - first);
+            bytes[body] ^= flip;
+            let mut damaged = reader(&bytes[..]).expect("the header is intact");
+            let found = damaged.by_ref().any(|line| line.is_err());
+            let footer_kept = damaged.footer() == Some(&footer(&events));
+            prop_assert!(found || damaged.truncated() || !footer_kept, "byte {}", body);
+        }
+
+        #[test]
+        fn arbitrary_input_does_not_panic(
+            bytes in proptest::collection::vec(any::<u8>(), 0..64),
+            events in proptest::collection::vec(arbitrary::event(), 0..3),
+            at: usize,
+        ) {
+            if let Ok(reader) = reader(&bytes[..]) {
+                drain(reader);
+            }
+            let mut file = written(&events);
+            let at = at % file.len();
+            file.splice(at..at, bytes);
+            if let Ok(reader) = reader(&file[..]) {
+                drain(reader);
+            }
+        }
+    }
+}

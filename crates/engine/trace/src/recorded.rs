@@ -1,4 +1,4 @@
-//! What did the clients of a recorded run see? The history in a trace.
+//! Extraction of the client history from a trace, for linearizability checking.
 
 use squall_history::HistoryBuilder;
 use squall_history::foreign::{self, Foreign, Format, FormatHints, HistoryProblem, Model};
@@ -7,7 +7,8 @@ use squall_system::Value;
 use crate::event::{Event, Kind};
 use crate::read::{TraceProblem, reader};
 
-/// Takes one event into a history; all but invocations and returns are passed over.
+/// Adds `event` to `history` if it is the invocation or completion of a client operation, and
+/// ignores it otherwise.
 pub fn observe(history: &mut HistoryBuilder, event: &Event) {
     match &event.kind {
         Kind::Invoke { id, op } => history.invoke(*id, op, event.seq, event.at),
@@ -16,20 +17,20 @@ pub fn observe(history: &mut HistoryBuilder, event: &Event) {
     }
 }
 
-/// Reads a history of any format that is known, traces included.
+/// Parses a client history from a Squall trace or from any format that `squall_history` can import.
 ///
 /// # Errors
 ///
-/// The first thing that is wrong, with its line.
+/// Returns the first error in the input, with its line number. A truncated trace is an error.
 pub fn read_history(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let plain = foreign::without_mark(bytes);
     match hints.format.map_or_else(|| foreign::detect(plain), Ok)? {
-        Format::Trace => of_trace(plain, hints)?.checked(hints),
+        Format::Trace => history_from_trace(plain, hints)?.checked(hints),
         _ => foreign::read(bytes, hints),
     }
 }
 
-fn of_trace(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
+fn history_from_trace(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem> {
     let wrong = |problem: TraceProblem| {
         let column = problem.column.map_or(String::new(), |column| format!("column {column}: "));
         HistoryProblem::new(problem.line, format!("{column}{}", problem.message))
@@ -45,7 +46,7 @@ fn of_trace(bytes: &[u8], hints: &FormatHints) -> Result<Foreign, HistoryProblem
         }
     }
     if reader.truncated() {
-        let missing = "the trace is cut after this line: its last line, the end, is missing";
+        let missing = "the trace is truncated after this line: the footer is missing";
         return Err(HistoryProblem::new(lines, missing.to_owned()));
     }
     let mut history = builder.finish();

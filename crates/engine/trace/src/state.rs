@@ -1,71 +1,73 @@
-//! What is the state of every node at one moment? A fold over the events up to it, as a table.
+//! Reconstruction of the cluster state from events.
 //!
-//! Traces repeat the state every [`crate::MARK_EVERY`] events ([`crate::checkpoint`]), so that a
-//! reader can start there.
+//! Feeding a prefix of a run's events to a [`StateTable`] yields the state of every node at that
+//! point. Traces also store this state in a [checkpoint](crate::checkpoint) every
+//! [`crate::CHECKPOINT_INTERVAL`] events, so that a reader doesn't have to start at the beginning.
 
 use std::collections::BTreeMap;
 
 use squall_history::Word;
 use squall_system::{DiskError, Nanos, NodeId, NodeSet, Note, Role};
 
-use crate::event::{Event, Kind};
-use crate::fault::{self, FaultDetail};
-use crate::form::{
-    Flag, IfTrue, LogTerms, MaybeName, MaybePeer, Name, NonZero, Number, SomeNodes, SomeText, Term,
-    fields,
+use crate::codec::{
+    Flag, IfTrue, LogTerms, MaybeName, MaybePeer, Name, NonEmptyNodes, NonEmptyText, NonZero,
+    Number, Term, fields,
 };
-use crate::id::FaultId;
+use crate::event::{Event, FaultId, Kind};
+use crate::fault::{self, FaultDetail};
 use crate::text;
 
 fields! {
-    /// The state of one node, as its events give it.
+    /// The state of one node, reconstructed from its events.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     NodeState {
-        /// Whether it runs.
+        /// Whether the node is running.
         up: bool = Flag,
-        /// Counts its starts, from 0.
+        /// The number of times that the node has restarted.
         incarnation: u64 = Number("inc"),
-        /// Why it does not run: `crashed (f2)`, `halted: corrupt`, `panicked`.
-        down: String = SomeText,
-        /// Its role.
+        /// The reason why the node is down, such as `crashed (f2)`, `halted: corrupt` or
+        /// `panicked`.
+        down: String = NonEmptyText,
+        /// The node's Raft role.
         role: Role = Name,
-        /// Its term.
+        /// The node's current term.
         term: u64 = Term,
-        /// The leader that it knows; 0 for none.
+        /// The leader that the node knows of. Absent (0 in Rust) if it knows of none.
         leader: NodeId = MaybePeer("lead"),
-        /// The candidate that it voted for last; 0 for none.
+        /// The candidate that the node most recently voted for. Absent (0 in Rust) if it has not
+        /// voted.
         vote: NodeId = MaybePeer,
-        /// The term of that vote.
+        /// The term in which the node cast its most recent vote.
         vote_term: u64 = NonZero,
-        /// Its commit index.
+        /// The node's commit index.
         commit: u64 = Number,
-        /// The index up to which its state machine has applied the log.
+        /// The index of the last entry applied to the state machine.
         applied: u64 = Number,
-        /// The first index of its log.
+        /// The index of the first log entry.
         first_index: u64 = Number("first"),
-        /// The last index of its log.
+        /// The index of the last log entry.
         last_index: u64 = Number("last"),
-        /// The index at which each term begins in its log. The first pair may be the entry before the
-        /// log.
+        /// The terms in the log, run-length encoded as (first index, term) pairs. The first pair
+        /// may describe the entry just before the start of the log.
         terms: Vec<(u64, u64)> = LogTerms,
-        /// The index up to which its log is durable.
+        /// The index of the last durable log entry.
         synced: u64 = Number,
-        /// The last index of its snapshot; 0 without one.
+        /// The last index included in the node's snapshot, or 0 if it has none.
         snapshot_index: u64 = NonZero("snap"),
-        /// The voters of its configuration.
-        voters: NodeSet = SomeNodes,
-        /// The voters of the configuration being left; empty unless joint.
-        outgoing: NodeSet = SomeNodes,
-        /// The learners of its configuration.
-        learners: NodeSet = SomeNodes,
-        /// The last answer of its disk, if that was an error.
+        /// The voters in the node's current configuration.
+        voters: NodeSet = NonEmptyNodes,
+        /// The outgoing voters. Empty unless the configuration is joint.
+        outgoing: NodeSet = NonEmptyNodes,
+        /// The learners in the node's current configuration.
+        learners: NodeSet = NonEmptyNodes,
+        /// The error from the most recent disk operation, if that operation failed.
         disk_error: Option<DiskError> = MaybeName("err"),
-        /// Whether it is reading its log from the disk.
+        /// Whether the node is replaying its log from disk.
         recovering: bool = IfTrue,
     }
 }
 
-/// The state of all nodes, and the faults that are on.
+/// The state of every node and the set of active faults, at one point in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateTable {
     nodes: BTreeMap<NodeId, NodeState>,
@@ -73,17 +75,17 @@ pub struct StateTable {
 }
 
 impl StateTable {
-    /// The table before the first event.
+    /// Creates an empty table, which represents the state before the first event.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds the next event.
+    /// Updates the table with the next event of the run.
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
             Kind::Start { node, incarnation } => {
-                // Only what is on the disk survives a restart, and recovery reports it again.
+                // A restart discards all volatile state. Recovery reports the durable state again.
                 let state =
                     NodeState { up: true, incarnation: *incarnation, ..NodeState::default() };
                 self.nodes.insert(*node, state);
@@ -118,44 +120,45 @@ impl StateTable {
         state.leader = 0;
     }
 
-    /// The state of a node; `None` if it has never started.
+    /// Returns the state of `node`, or `None` if it has never started.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<&NodeState> {
         self.nodes.get(&node)
     }
 
-    /// The states of all nodes.
+    /// Returns the state of every node that has started, in order of node ID.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeState)> {
         self.nodes.iter().map(|(id, state)| (*id, state))
     }
 
-    /// The faults that are on, each with its kind.
+    /// Returns the ID, kind and details of each active fault.
     pub fn faults(&self) -> impl Iterator<Item = (FaultId, &Word, &FaultDetail)> {
         self.faults.iter().map(|(id, (name, detail))| (*id, name, detail))
     }
 
-    /// Sets the state of a node, as a checkpoint has it.
+    /// Replaces the state of `node`, for restoring from a checkpoint.
     pub fn set_node(&mut self, node: NodeId, state: NodeState) {
         self.nodes.insert(node, state);
     }
 
-    /// Adds a fault that is on, as a checkpoint has it.
+    /// Marks a fault as active, for restoring from a checkpoint.
     pub fn set_fault(&mut self, fault: FaultId, name: Word, detail: FaultDetail) {
         self.faults.insert(fault, (name, detail));
     }
 
-    /// The groups of the last partition, if it separates groups.
+    /// Returns the node groups of the active partition with the highest fault ID. The result is
+    /// empty if there is no partition or it isn't defined by groups.
     fn groups(&self) -> &[NodeSet] {
         let partition = self.faults.values().rev().find(|(name, _)| name == fault::PARTITION);
         partition.map_or(&[], |(_, detail)| &detail.groups)
     }
 
-    /// The table under a line with the time, and the faults that are in force below it.
+    /// Formats the table as text: the time `at`, then one row per node, then the active faults.
     #[must_use]
     pub fn render(&self, at: Nanos) -> String {
         let groups = self.groups();
         let mut rows = vec![
-            ["node", "role", "term", "commit/applied", "last", "disk", "start", "group"]
+            ["node", "role", "term", "commit", "applied", "last entry", "disk", "restarts", "side"]
                 .map(String::from),
         ];
         for (id, state) in &self.nodes {
@@ -164,16 +167,17 @@ impl StateTable {
             let letter = letter.map_or("-".into(), |group| char::from(b'A' + group).to_string());
             rows.push(state.row(*id, letter));
         }
-        let faults = self.faults.iter().map(|(id, (name, detail))| {
-            format!("{}\n", format!("f{id} {name} {detail}").trim_end())
-        });
+        let faults = self
+            .faults
+            .iter()
+            .map(|(id, (name, detail))| text::active_fault(*id, name, detail) + "\n");
         let head = format!("at {}\n", text::exact_time(at));
         head + &columns(&rows) + &faults.collect::<String>()
     }
 }
 
 impl NodeState {
-    /// The last index of its log, and the term of that entry.
+    /// Returns the index and term of the last log entry.
     #[must_use]
     pub fn last(&self) -> (u64, u64) {
         (self.last_index, self.terms.last().map_or(0, |(_, term)| *term))
@@ -188,7 +192,7 @@ impl NodeState {
                 (self.term, self.vote, self.vote_term) = (term, vote, term);
                 (self.commit, self.applied) = (commit, snapshot_index);
                 self.snapshot_index = snapshot_index;
-                self.begin_log(first_index, base_term);
+                self.reset_log(first_index, base_term);
                 self.synced = self.last_index;
                 self.recovering = true;
             }
@@ -197,7 +201,7 @@ impl NodeState {
             }
             Note::Vote { term, candidate } => (self.vote, self.vote_term) = (candidate, term),
             Note::Append { index, term, .. } => {
-                self.cut_log(index);
+                self.truncate_log(index);
                 self.last_index = index;
                 if self.terms.last().is_none_or(|(_, last)| *last != term) {
                     self.terms.push((index, term));
@@ -207,7 +211,7 @@ impl NodeState {
                 }
             }
             Note::Truncate { from } => {
-                self.cut_log(from);
+                self.truncate_log(from);
                 self.synced = self.synced.min(self.last_index);
             }
             Note::Persisted { last_index, .. } => self.synced = last_index,
@@ -217,7 +221,7 @@ impl NodeState {
             Note::SnapshotInstalled { index, term, .. } => {
                 (self.snapshot_index, self.applied) = (index, index);
                 self.commit = self.commit.max(index);
-                self.begin_log(index.saturating_add(1), term);
+                self.reset_log(index.saturating_add(1), term);
                 self.synced = self.synced.min(index);
             }
             Note::Compact { first_index } => {
@@ -235,39 +239,41 @@ impl NodeState {
         }
     }
 
-    /// Makes the log empty; `term` is that of the entry before it.
-    fn begin_log(&mut self, first_index: u64, term: u64) {
+    /// Resets the log to be empty and start at `first_index`. `term` is the term of the preceding
+    /// entry.
+    fn reset_log(&mut self, first_index: u64, term: u64) {
         let before = first_index.saturating_sub(1);
         (self.first_index, self.last_index) = (first_index, before);
         self.terms = vec![(before, term)];
     }
 
-    /// Removes the entries from an index on.
-    fn cut_log(&mut self, from: u64) {
+    /// Removes all entries at or after index `from`.
+    fn truncate_log(&mut self, from: u64) {
         self.terms.retain(|(index, _)| *index < from);
         self.last_index = from.saturating_sub(1);
     }
 
-    fn row(&self, id: NodeId, group: String) -> [String; 8] {
+    fn row(&self, id: NodeId, group: String) -> [String; 9] {
         let role = if self.up { self.role.name().to_string() } else { self.down.clone() };
         let disk = match self.disk_error {
-            Some(error) => format!("failed {}", error.name()),
-            None => format!("synced {}", self.synced),
+            Some(error) => format!("failed: {}", error.name()),
+            None => format!("synced to {}", self.synced),
         };
         [
             format!("n{id}"),
             role,
             self.term.to_string(),
-            format!("{}/{}", self.commit, self.applied),
-            format!("{}@{}", self.last().0, self.last().1),
+            self.commit.to_string(),
+            self.applied.to_string(),
+            format!("{} (term {})", self.last().0, self.last().1),
             disk,
-            format!("#{}", self.incarnation),
+            self.incarnation.to_string(),
             group,
         ]
     }
 }
 
-/// Rows as text, each column as wide as its widest cell, without spaces at the ends of lines.
+/// Formats `rows` as left-aligned columns, without trailing whitespace.
 fn columns<const N: usize>(rows: &[[String; N]]) -> String {
     let mut widths = [0; N];
     for row in rows {
@@ -288,4 +294,160 @@ fn columns<const N: usize>(rows: &[[String; N]]) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use squall_history::json::Fields;
+    use squall_system::{EffectKind, EntryKind, NodeSet, Note, Role};
+
+    use super::StateTable;
+    use crate::checkpoint::Checkpoint;
+    use crate::event::{CrashKind, Event, Kind};
+    use crate::fault::FaultDetail;
+    use crate::line::arbitrary::event;
+
+    fn table(kinds: Vec<Kind>) -> StateTable {
+        let mut table = StateTable::new();
+        for (seq, kind) in (0..).zip(kinds) {
+            table.observe(&Event { seq, at: seq, cause: Event::NO_CAUSE, kind });
+        }
+        table
+    }
+
+    fn note(node: u64, note: Note) -> Kind {
+        Kind::Note { node, note }
+    }
+
+    fn append(node: u64, index: u64, term: u64) -> Kind {
+        note(node, Note::Append { index, term, kind: EntryKind::Command, digest: 0 })
+    }
+
+    #[test]
+    fn table_shows_roles_logs_disks_and_partition_sides() {
+        let groups = vec![NodeSet::first(2), [3].into_iter().collect()];
+        let detail = Box::new(FaultDetail { groups, ..FaultDetail::default() });
+        let table = table(vec![
+            Kind::Start { node: 1, incarnation: 0 },
+            Kind::Start { node: 3, incarnation: 2 },
+            note(1, Note::Role { role: Role::Leader, term: 1, leader: 1 }),
+            append(1, 1, 1),
+            append(1, 2, 1),
+            note(1, Note::Persisted { term: 1, vote: 1, commit: 0, last_index: 2 }),
+            append(1, 3, 1),
+            note(1, Note::Commit { index: 2 }),
+            note(1, Note::Apply { index: 1, term: 1, digest: 5 }),
+            Kind::FaultStart { fault: 1, name: "partition".into(), detail },
+            Kind::Crash {
+                node: 3,
+                how: CrashKind::Power,
+                fault: 2,
+                during: Some(EffectKind::Sync),
+                lost_bytes: 9,
+                torn_writes: 1,
+            },
+        ]);
+        let expected = "\
+at 1.4905s
+node  role          term  commit  applied  last entry  disk         restarts  side
+n1    leader        1     2       1        3 (term 1)  synced to 2  0         A
+n3    crashed (f2)  0     0       0        0 (term 0)  synced to 0  2         B
+fault f1 (partition): {n1 n2}|{n3}
+";
+        assert_eq!(table.render(1_490_500_000), expected);
+    }
+
+    #[test]
+    fn synced_index_follows_recovery_and_truncation() {
+        let recovered = Note::Recovered {
+            term: 3,
+            vote: 0,
+            commit: 6,
+            first_index: 6,
+            base_term: 2,
+            snapshot_index: 5,
+            snapshot_digest: 1,
+        };
+        let mut events = vec![
+            Kind::Start { node: 2, incarnation: 1 },
+            note(2, recovered),
+            append(2, 6, 2),
+            append(2, 7, 3),
+        ];
+        let state = table(events.clone());
+        let state = state.node(2).expect("the node has started");
+        assert_eq!(
+            (state.last(), state.synced, state.snapshot_index, state.applied),
+            ((7, 3), 7, 5, 5)
+        );
+        events.extend([note(2, Note::Truncate { from: 6 })]);
+        let state = table(events.clone());
+        let state = state.node(2).expect("the node has started");
+        assert_eq!((state.last(), state.synced), ((5, 2), 5));
+        events.extend([append(2, 6, 4), note(2, Note::Compact { first_index: 7 })]);
+        let state = table(events);
+        let state = state.node(2).expect("the node has started");
+        assert_eq!((state.last(), state.synced), ((6, 4), 5));
+    }
+
+    #[test]
+    fn installed_snapshot_replaces_whole_log() {
+        let mut events = vec![Kind::Start { node: 1, incarnation: 0 }];
+        events.extend((1..=5).map(|index| append(1, index, 1)));
+        events.push(note(1, Note::Persisted { term: 1, vote: 0, commit: 0, last_index: 5 }));
+        events.push(note(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 1 }));
+        let state = table(events);
+        let state = state.node(1).expect("the node has started");
+        assert_eq!((state.last(), state.synced, state.snapshot_index), ((3, 2), 3, 3));
+        // An installed snapshot doesn't count as durable until the node reports it as persisted.
+        let state = table(vec![
+            Kind::Start { node: 1, incarnation: 0 },
+            append(1, 1, 1),
+            note(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 1 }),
+        ]);
+        let state = state.node(1).expect("the node has started");
+        assert_eq!((state.last(), state.synced), ((3, 2), 0));
+    }
+
+    #[test]
+    fn fully_truncated_log_is_empty() {
+        let state = table(vec![
+            Kind::Start { node: 1, incarnation: 0 },
+            append(1, 1, 1),
+            append(1, 2, 1),
+            note(1, Note::Truncate { from: 1 }),
+        ]);
+        assert_eq!(state.node(1).expect("the node has started").last(), (0, 0));
+    }
+
+    /// Applies `events` to `table` and returns the result.
+    fn fold(mut table: StateTable, events: &[Event]) -> StateTable {
+        events.iter().for_each(|event| table.observe(event));
+        table
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        /// Starting at a checkpoint must give the same state as reading from the beginning.
+        #[test]
+        fn resuming_from_checkpoint_matches_full_replay(
+            mut events in vec(event(), 1..40),
+            cut: usize,
+        ) {
+            for (seq, event) in (0..).zip(&mut events) {
+                event.seq = seq;
+            }
+            let (before, after) = events.split_at(1 + cut % events.len());
+            let mut restored = StateTable::new();
+            for checkpoint in fold(StateTable::new(), before).checkpoints(&before[before.len() - 1]) {
+                let mut line = String::new();
+                checkpoint.write_line(&mut line);
+                let fields = serde_json::from_str(&line).expect("the line is valid JSON");
+                let read = Checkpoint::parse_fields(Fields(&fields)).expect("the checkpoint is valid");
+                prop_assert_eq!(read.as_ref(), Some(&checkpoint), "{}", line);
+                restored.restore(checkpoint);
+            }
+            prop_assert_eq!(fold(restored, after), fold(StateTable::new(), &events));
+        }
+    }
+}

@@ -1,90 +1,88 @@
-//! What a cluster answers to an administrator is true (*Raft §6; thesis §3.10, §4.3*).
+//! Admin operations that report success have really taken effect (Raft §6; thesis §3.10, §4.3).
 //!
-//! * A change of members that is called done was in force, and no longer as a joint
-//!   configuration, at some time between the question and the answer. It may have been so before:
-//!   then there was nothing to do. An earlier attempt, or another client, may have made it.
-//! * A transfer of leadership that is called done made its target a leader, in a term after that
-//!   of the leader that was asked; or the target led already. The same is asked when the node that
-//!   began the transfer reports its end.
+//! * If a membership change succeeds, then at some point between the request and the response a
+//!   non-joint configuration that includes the change was in effect. It doesn't matter who made the
+//!   change, or whether it was already in effect when the request was sent.
+//! * If a leadership transfer succeeds, then the target either was already leader or became leader
+//!   in a term later than the one in which the transfer began. The same is required when a node
+//!   reports that a transfer it started has completed.
 //!
-//! Only what was answered as done is judged, and a system that reports neither configurations
-//! nor leaders cannot be.
-//!
-//! Not done here: that the change lasts, which no node promised, and that it was made as it was
-//! asked for, which [`super::config_safety`] judges where it matters.
+//! Failed operations aren't checked, and neither is a system that doesn't report configurations or
+//! leaders. A later change may undo a successful one. [`super::config_safety`] checks that the
+//! individual steps were safe.
 
 use squall_history::OpId;
 use squall_system::{Admin, ConfChange, NodeId, Note, Role};
 
 use crate::configuration::Configuration;
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// a change or transfer called done was made (thesis, 3.10 and 4.3)
+    /// successful membership changes and transfers took effect (thesis §3.10, §4.3)
     "admin-answers" needs AdminDone {
-        /// a transfer was called done, and the leadership had not moved
+        /// a leadership transfer reported success, but the target did not become leader
         NotMoved = "not-moved",
-        /// a change was called done, and the members had not changed
+        /// a membership change reported success, but it never took effect
         NotInForce = "not-in-force",
-        /// a change was called done, and the configuration was still joint
+        /// a membership change reported success while the configuration was still joint
         StillJoint = "still-joint",
     }
 }
 
-/// A question that waits for its answer.
+/// An admin operation that has not completed yet.
 #[derive(Debug)]
 struct AdminRequest {
     id: OpId,
-    /// The event that asked.
+    /// The sequence number of the invocation.
     seq: u64,
-    wish: Goal,
+    goal: Goal,
 }
 
-/// What is asked for, and how far it has come.
+/// The requested outcome of an admin operation, and the progress observed so far.
 #[derive(Debug)]
 enum Goal {
     Change {
         changes: Vec<ConfChange>,
-        /// The highest index that had made a configuration by then: a report of it, or of
-        /// an older one, is not new.
+        /// The index of the latest configuration at the time of the request. Reports of this or an
+        /// older configuration don't count as progress.
         base: u64,
-        /// Whether it was in force.
+        /// Whether a configuration that includes the changes has been in effect.
         met: bool,
-        /// The node that entered a joint configuration last, and the event.
+        /// The most recent report of a joint configuration, as a node and a sequence number.
         joint: Option<(NodeId, u64)>,
     },
     Transfer {
         to: NodeId,
-        /// The lowest term in which such a transfer began.
+        /// The earliest term in which a node started a transfer to this target.
         term: Option<u64>,
-        /// Whether the target led when asked, or became a leader later.
+        /// Whether the target was leader at the time of the request, or has become leader since.
         led: bool,
     },
 }
 
-/// Remembers open requests, leaders, and transfers under way.
+/// Tracks pending admin operations, leaders and transfers in progress.
 #[derive(Debug, Default)]
 pub(crate) struct AdminAnswers {
-    /// Few at any time.
+    /// The pending operations. There are few enough for a linear search.
     open: Vec<AdminRequest>,
-    /// The highest term that each node led.
+    /// The highest term in which each node was leader.
     led: PerNode<u64>,
-    /// The term of the transfer that each node began, and the event that reported it.
+    /// The term and sequence number of each node's transfer in progress.
     begun: PerNode<Option<(u64, u64)>>,
-    /// Whether any node ever reported a configuration, and a leader.
-    tells_configuration: bool,
-    tells_leader: bool,
+    /// Whether any node has ever reported a configuration. The next field is the same for leaders.
+    reports_configuration: bool,
+    reports_leader: bool,
 }
 
 impl AdminAnswers {
-    /// A node starts: it knows of no transfer.
+    /// Forgets the node's transfer in progress when it restarts.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.begun[node] = None;
     }
 
-    /// Something is asked for, while `configuration` is the newest.
+    /// Records the invocation of an admin operation. `configuration` is the latest committed one.
     pub(crate) fn asked(
         &mut self,
         (seq, id): (u64, OpId),
@@ -92,11 +90,11 @@ impl AdminAnswers {
         configuration: &Configuration,
         replicas: &PerNode<Replica>,
     ) {
-        let wish = match admin {
+        let goal = match admin {
             Admin::Reconfigure { changes, .. } => Goal::Change {
                 changes: changes.clone(),
                 base: configuration.index,
-                met: meets(configuration, changes),
+                met: includes_changes(configuration, changes),
                 joint: None,
             },
             Admin::Transfer { to } => {
@@ -105,43 +103,45 @@ impl AdminAnswers {
                 Goal::Transfer { to: *to, term: None, led }
             }
         };
-        self.open.push(AdminRequest { id, seq, wish });
+        self.open.push(AdminRequest { id, seq, goal });
     }
 
-    /// That is over; `done` if it is answered as done.
-    pub(crate) fn answered(&mut self, seq: u64, id: OpId, done: bool, findings: &mut Findings) {
+    /// Records the completion of an admin operation, and checks it if it succeeded.
+    pub(crate) fn answered(&mut self, seq: u64, id: OpId, done: bool, findings: &mut ViolationLog) {
         let Some(place) = self.open.iter().position(|open| open.id == id) else { return };
         let open = self.open.swap_remove(place);
         if !done {
             return;
         }
-        match open.wish {
-            Goal::Change { met: false, joint, .. } if self.tells_configuration => {
-                change_not_made(&open, joint, seq, findings);
+        match open.goal {
+            Goal::Change { met: false, joint, .. } if self.reports_configuration => {
+                report_change_not_applied(&open, joint, seq, findings);
             }
-            Goal::Transfer { to, term, led: false } if self.tells_leader => {
+            Goal::Transfer { to, term, led: false } if self.reports_leader => {
                 let best = self.led[to];
                 if term.is_none_or(|term| best <= term) {
-                    let message =
-                        format!("a transfer to n{to} was answered as done: {}", led(to, best));
+                    let message = format!(
+                        "a leadership transfer to n{to} was reported as successful, but {}",
+                        led(to, best)
+                    );
                     let proof = [(to, open.seq), (0, seq)];
-                    findings.report_of(id, Kind::NotMoved, &proof, message);
+                    findings.report_for_op(id, Kind::NotMoved, &proof, message);
                 }
             }
             _ => {}
         }
     }
 
-    /// Takes in a note; `replica` already has.
+    /// Processes a Raft event, which `replica` must already reflect.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         match *event.note {
             Note::Conf { index, voters, outgoing, learners } => {
-                self.tells_configuration = true;
+                self.reports_configuration = true;
                 self.entered(event, &Configuration { index, voters, outgoing, learners });
             }
             Note::Role { role: Role::Leader, term, .. } => self.leads(event.node, term),
@@ -156,11 +156,11 @@ impl AdminAnswers {
         }
     }
 
-    fn entered(&mut self, event: NodeNote<'_>, new: &Configuration) {
+    fn entered(&mut self, event: NodeEvent<'_>, new: &Configuration) {
         for open in &mut self.open {
-            let Goal::Change { changes, base, met, joint } = &mut open.wish else { continue };
+            let Goal::Change { changes, base, met, joint } = &mut open.goal else { continue };
             if new.index > *base {
-                *met |= meets(new, changes);
+                *met |= includes_changes(new, changes);
                 if !new.outgoing.is_empty() {
                     *joint = Some((event.node, event.seq));
                 }
@@ -169,20 +169,20 @@ impl AdminAnswers {
     }
 
     fn leads(&mut self, node: NodeId, term: u64) {
-        self.tells_leader = true;
+        self.reports_leader = true;
         let best = &mut self.led[node];
         *best = term.max(*best);
         for open in &mut self.open {
-            if let Goal::Transfer { to, led, .. } = &mut open.wish {
+            if let Goal::Transfer { to, led, .. } = &mut open.goal {
                 *led |= *to == node;
             }
         }
     }
 
-    fn begins(&mut self, event: NodeNote<'_>, target: NodeId, now: u64) {
+    fn begins(&mut self, event: NodeEvent<'_>, target: NodeId, now: u64) {
         self.begun[event.node] = Some((now, event.seq));
         for open in &mut self.open {
-            if let Goal::Transfer { to, term, .. } = &mut open.wish
+            if let Goal::Transfer { to, term, .. } = &mut open.goal
                 && *to == target
             {
                 *term = Some(term.map_or(now, |term| term.min(now)));
@@ -190,18 +190,19 @@ impl AdminAnswers {
         }
     }
 
-    /// A node says that the transfer it began has moved the leadership.
+    /// Checks a node's claim that the transfer it started has completed.
     fn moved(
         &self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         to: NodeId,
         (term, seq): (u64, u64),
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let best = self.led[to];
-        if self.tells_leader && best <= term {
+        if self.reports_leader && best <= term {
             let message = format!(
-                "n{}, the leader of term {term}, says that it handed over to n{to}: {}",
+                "n{} reported that its leadership transfer to n{to} in term {term} succeeded, \
+                 but {}",
                 event.node,
                 led(to, best)
             );
@@ -214,36 +215,38 @@ impl AdminAnswers {
     }
 }
 
-fn change_not_made(
+fn report_change_not_applied(
     open: &AdminRequest,
     joint: Option<(NodeId, u64)>,
     seq: u64,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let asked = (0, open.seq);
     if let Some(joint) = joint {
         let message = format!(
-            "a change was answered as done: n{} was in a joint configuration, and no node had left it",
+            "a membership change was reported as successful while still in joint consensus: n{} \
+             had entered a joint configuration, and no node had left it",
             joint.0
         );
-        findings.report_of(open.id, Kind::StillJoint, &[asked, joint, (0, seq)], message);
+        findings.report_for_op(open.id, Kind::StillJoint, &[asked, joint, (0, seq)], message);
     } else {
-        let message = "a change was answered as done: no node was in such a configuration";
-        findings.report_of(open.id, Kind::NotInForce, &[asked, (0, seq)], message.into());
+        let message = "a membership change was reported as successful, but no node had adopted a \
+             configuration that includes it";
+        findings.report_for_op(open.id, Kind::NotInForce, &[asked, (0, seq)], message.into());
     }
 }
 
-/// The highest term that a node led, in words.
+/// Describes the last term in which `node` was leader, for a violation message.
 fn led(node: NodeId, term: u64) -> String {
     if term == 0 {
-        format!("n{node} never led")
+        format!("n{node} was never leader")
     } else {
-        format!("n{node} led term {term} and none after it")
+        format!("n{node} has not been leader since term {term}")
     }
 }
 
-/// Whether a configuration is what `changes` lead to, and on the way to nowhere else.
-fn meets(configuration: &Configuration, changes: &[ConfChange]) -> bool {
+/// Returns `true` if `configuration` is not joint and reflects all of `changes`.
+fn includes_changes(configuration: &Configuration, changes: &[ConfChange]) -> bool {
     let Configuration { voters, outgoing, learners, .. } = configuration;
     outgoing.is_empty()
         && changes.iter().all(|change| match *change {

@@ -1,55 +1,57 @@
-//! A node's commit index never falls while it runs, and what it holds committed never leaves its
-//! log, where it was when the node called it committed (*Raft figure 2: volatile state; §5.3*).
+//! Within an incarnation, a node's commit index never decreases and never exceeds its last log
+//! index, and the node never truncates a committed entry (Raft §5.3, figure 2).
 
 use squall_system::{NodeId, Note};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// no commit index goes back or beyond the log, nothing committed is truncated
+    /// a commit index never decreases, and committed entries stay in the log (Raft §5.3)
     "commit-monotonic" needs Commit {
-        /// the commit index of a node fell
+        /// a node's commit index decreased without a restart
         WentBack = "went-back",
-        /// the commit index of a node is higher than its last entry
+        /// a node's commit index exceeded its last log index
         BeyondLog = "beyond-log",
-        /// a node removed an entry that it knew as committed
+        /// a node truncated an entry that it knew to be committed
         TruncatedCommitted = "truncated-committed",
     }
 }
 
-/// Remembers the commit index of each node.
+/// Tracks the commit index of each node.
 #[derive(Debug, Default)]
 pub(crate) struct CommitMonotonic {
-    /// The commit index in this life, and the event that reported it.
+    /// The commit index in the current incarnation, and the sequence number of the event that
+    /// reported it.
     commit: PerNode<(u64, u64)>,
 }
 
 impl CommitMonotonic {
-    /// A node starts: its commit index is what it recovers.
+    /// Resets the commit index of a restarting node. It may legitimately recover a lower one.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.commit[node] = (0, 0);
     }
 
-    /// A node has reported all that it recovered; `replica` is as it was before it went on.
+    /// Checks the recovered commit index against the recovered log. `event` is the first event
+    /// after recovery, and `replica` doesn't reflect it yet.
     pub(crate) fn recovered(
         &self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let (commit, seq) = self.commit[event.node];
         let proof = [(event.node, seq), (event.node, event.seq)];
-        beyond_log("recovered", commit, &proof, replica, findings);
+        check_within_log("recovered", commit, &proof, replica, findings);
     }
 
-    /// Takes in a note; `replica` already has.
+    /// Checks an event that changes the commit index or truncates the log.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let known = &mut self.commit[event.node];
         let (bound, bound_seq) = *known;
@@ -59,18 +61,19 @@ impl CommitMonotonic {
             Note::Commit { index } => {
                 if index < bound {
                     let message = format!(
-                        "n{} took its commit index from {bound} back to {index}",
+                        "n{} decreased its commit index from {bound} to {index}",
                         event.node
                     );
                     findings.report(Kind::WentBack, &proof, message);
                 }
                 *known = (index, event.seq);
-                beyond_log("called", index, &[(event.node, event.seq)], replica, findings);
+                check_within_log("reported", index, &[(event.node, event.seq)], replica, findings);
             }
             Note::SnapshotInstalled { index, .. } if index > bound => *known = (index, event.seq),
             Note::Truncate { from } if from <= bound => {
                 let message = format!(
-                    "n{} had committed up to {bound} and cut its log from {from} on",
+                    "n{} truncated its log from index {from} although it had committed up to \
+                     index {bound}",
                     event.node
                 );
                 findings.report(Kind::TruncatedCommitted, &proof, message);
@@ -80,18 +83,20 @@ impl CommitMonotonic {
     }
 }
 
-/// What is committed must be in the log, of a node that reports its log.
-fn beyond_log(
+/// Reports a violation if `commit` is past the end of the node's log. Does nothing for a node that
+/// has never reported an entry.
+fn check_within_log(
     how: &str,
     commit: u64,
     proof: &[(NodeId, u64)],
     replica: &Replica,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let last = replica.log.last_index();
-    if replica.tells_log && commit > last {
+    if replica.reports_log && commit > last {
         let node = proof[0].0;
-        let message = format!("n{node} {how} {commit} committed and its log ends at {last}");
+        let message =
+            format!("n{node} {how} commit index {commit}, but its log ends at index {last}");
         let proof = [proof, &[(node, replica.log.seq_at(last))]].concat();
         findings.report(Kind::BeyondLog, &proof, message);
     }

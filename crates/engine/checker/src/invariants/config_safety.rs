@@ -1,77 +1,76 @@
-//! Configuration safety: neighbouring configurations cannot decide apart, and a node that
-//! decides has a majority of each half of its configuration (*Raft §6; thesis §4.1-4.3*).
+//! Membership changes never allow two disjoint quorums (Raft §6; thesis §4.1-4.3).
 //!
-//! * One index makes one configuration, on every node.
-//! * A step adds or removes one voter; or it enters a joint configuration, which is left to the
-//!   voters that it was entered for.
-//! * A leader appends a change only when the one before is committed: one at a time.
-//! * A leader has votes from a majority of the voters and, while joint, of the voters being
-//!   left. Of commits the same is asked in [`super::commit_quorum`].
+//! * All nodes agree on the configuration at each index.
+//! * Each change adds or removes at most one voter, enters a joint configuration from the current
+//!   voters, or leaves a joint configuration for its incoming voters.
+//! * A leader appends a change only after the previous one is committed.
+//! * A leader is elected by a majority of the voters and, in a joint configuration, a majority of
+//!   the outgoing voters. [`super::commit_quorum`] checks the same for commits.
 //!
-//! A system may use a configuration when it is appended, as the paper does, or when it is
-//! applied, as the `raft` crate does; what it notes is what it uses.
+//! A system may adopt a configuration when the entry is appended, as the paper does, or when it is
+//! applied, as the `raft` crate does. The check uses whichever configuration the node reports.
 //!
-//! Not done here: the rule that a leader must have committed an entry of its own term before it
-//! appends a change (the correction of thesis §4.1). Only systems that use a configuration
-//! when it is appended need it.
+//! This module doesn't check that a leader commits an entry from its own term before appending a
+//! change (the 2015 correction to thesis §4.1). That rule is needed only by systems that adopt
+//! configurations on append.
 
 use std::collections::BTreeMap;
 
 use squall_system::{EntryKind, NodeId, NodeSet, Note, Role};
 
-use crate::configuration::Configuration;
-use crate::findings::{Findings, NodeNote};
+use crate::configuration::{Configuration, node_list};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 
 invariant! {
-    /// one change of members at a time, and a majority of each half elects (thesis, chapter 4)
+    /// membership changes happen one at a time and keep quorums overlapping (thesis §4)
     "config-safety" needs Change {
-        /// two nodes hold different members as of the same index
+        /// two nodes have different configurations at the same index
         Diverged = "diverged",
-        /// a node went back to an earlier configuration
+        /// a new configuration appeared at a lower index than the latest one
         OutOfOrder = "out-of-order",
-        /// one change replaced more than one voter
+        /// a change added or removed more than one voter without joint consensus
         Jumped = "jumped",
-        /// a joint change began at other members than there were
+        /// a joint configuration's outgoing voters differ from the previous voters
         JointFromElsewhere = "joint-from-elsewhere",
-        /// a joint change ended at other members than it began with
+        /// the voters after a joint configuration differ from its incoming voters
         LeftToElsewhere = "left-to-elsewhere",
-        /// a joint change began during another one
+        /// a joint configuration directly followed another joint configuration
         JointFromJoint = "joint-from-joint",
-        /// a change was appended while another one was not yet committed
+        /// a leader appended a membership change before the previous one was committed
         TwoAtOnce = "two-at-once",
-        /// a node led without a majority of votes of each half
+        /// a node became leader without votes from a quorum of its configuration
         ElectedWithoutQuorum = "elected-without-quorum",
     }
 }
 
-/// Remembers every configuration, and every vote.
+/// Tracks every committed configuration and every vote.
 #[derive(Debug, Default)]
 pub(crate) struct ConfigSafety {
-    /// Every configuration that was in force, by its index, with the node that reported it first
-    /// and the event; the founding one needs no report.
+    /// Each committed configuration by index, with the node and sequence number of its first
+    /// report. The initial configuration is known even if no node reports it.
     known: BTreeMap<u64, (Configuration, Option<(NodeId, u64)>)>,
-    /// The votes for a candidate in a term: the nodes and the events.
+    /// The votes for each `(term, candidate)`, as `(voter, sequence number)` pairs.
     votes: BTreeMap<(u64, NodeId), Vec<(NodeId, u64)>>,
 }
 
 impl ConfigSafety {
-    /// Knows the founding configuration.
+    /// Creates the check with the cluster's initial configuration.
     pub(crate) fn new(founding: Configuration) -> Self {
         ConfigSafety { known: [(founding.index, (founding, None))].into(), votes: BTreeMap::new() }
     }
 
-    /// Takes in a note; `replica` already has.
+    /// Checks a Raft event, which `replica` must already reflect.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         match *event.note {
             Note::Append { index, term, kind: EntryKind::Conf, .. } if index > replica.commit => {
                 let leads = replica.role == Role::Leader && replica.term == term;
-                one_at_a_time(event, (index, leads), replica, findings);
+                check_one_change_at_a_time(event, (index, leads), replica, findings);
             }
             Note::Vote { term, candidate } => {
                 self.votes.entry((term, candidate)).or_default().push((event.node, event.seq));
@@ -86,28 +85,37 @@ impl ConfigSafety {
         }
     }
 
-    /// A node is in a configuration.
-    fn entered(&mut self, event: NodeNote<'_>, new: Configuration, findings: &mut Findings) {
+    /// Checks a committed configuration against the one known for its index or, if it is new,
+    /// against its predecessor.
+    fn entered(&mut self, event: NodeEvent<'_>, new: Configuration, findings: &mut ViolationLog) {
         let new_event = (event.node, event.seq);
         if let Some((old, first)) = self.known.get_mut(&new.index) {
             if *old == new {
                 first.get_or_insert(new_event);
             } else {
-                let place = first.map_or("at first".to_owned(), |(node, _)| format!("on n{node}"));
-                let message =
-                    format!("index {} made {old} {place} and {new} on n{}", new.index, event.node);
+                let place = first.map_or("initially".to_owned(), |(node, _)| format!("on n{node}"));
+                let message = format!(
+                    "the configuration at index {} is ({old}) {place}, but ({new}) on n{}",
+                    new.index, event.node
+                );
                 let proof: Vec<_> = first.iter().copied().chain([new_event]).collect();
                 findings.report(Kind::Diverged, &proof, message);
             }
             return;
         }
-        let last = self.known.last_key_value().expect("the founding one is known");
+        let last =
+            self.known.last_key_value().expect("the initial configuration is always present");
         let (_, (old, first)) = last;
-        let wrong = if new.index < old.index { Some(Kind::OutOfOrder) } else { misstep(old, &new) };
+        let wrong = if new.index < old.index {
+            Some(Kind::OutOfOrder)
+        } else {
+            unsafe_transition(old, &new)
+        };
         if let Some(kind) = wrong {
             let message = format!(
-                "n{} went to {} at {}, and the one before is {} at {}",
-                event.node, new, new.index, old, old.index
+                "n{} adopted the configuration at index {} ({new}), which cannot safely follow \
+                 the one at index {} ({old})",
+                event.node, new.index, old.index
             );
             let proof: Vec<_> = first.iter().copied().chain([new_event]).collect();
             findings.report(kind, &proof, message);
@@ -115,16 +123,24 @@ impl ConfigSafety {
         self.known.insert(new.index, (new, Some(new_event)));
     }
 
-    /// A node leads. Checks the votes that elected it.
-    fn elected(&self, event: NodeNote<'_>, term: u64, replica: &Replica, findings: &mut Findings) {
+    /// Checks that a new leader received votes from a quorum.
+    fn elected(
+        &self,
+        event: NodeEvent<'_>,
+        term: u64,
+        replica: &Replica,
+        findings: &mut ViolationLog,
+    ) {
         let Some(configuration) = &replica.configuration else { return };
         let given = self.votes.get(&(term, event.node)).map_or(&[][..], Vec::as_slice);
         let votes: NodeSet = given.iter().map(|(node, _)| *node).collect();
-        // A system that reports no votes at all cannot be judged by them.
+        // Skip this check for systems that don't report votes.
         if !self.votes.is_empty() && !configuration.has_quorum(votes) {
             let message = format!(
-                "n{} leads term {term} by the votes of {votes} in {configuration}",
-                event.node
+                "n{} became leader in term {term} without a quorum: it had votes from {} \
+                 ({configuration})",
+                event.node,
+                node_list(votes)
             );
             let own = [replica.since.configuration, event.seq].map(|seq| (event.node, seq));
             findings.report(Kind::ElectedWithoutQuorum, &[given, &own].concat(), message);
@@ -132,25 +148,26 @@ impl ConfigSafety {
     }
 }
 
-/// A change joins a log: a leader's own must be the only one under way.
-fn one_at_a_time(
-    event: NodeNote<'_>,
+/// Checks that a leader appending a membership change has no earlier uncommitted one in its log.
+fn check_one_change_at_a_time(
+    event: NodeEvent<'_>,
     (index, leads): (u64, bool),
     replica: &Replica,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let first = replica.log.first_change_after(replica.commit).filter(|_| leads);
     let Some((other, seq)) = first.filter(|(other, _)| *other < index) else { return };
     let message = format!(
-        "n{} appended a change at {index} while the one at {other} was not committed",
+        "n{} appended a membership change at index {index} while the change at index {other} was \
+         still uncommitted",
         event.node
     );
     let proof = [replica.since.role, seq, event.seq].map(|seq| (event.node, seq));
     findings.report(Kind::TwoAtOnce, &proof, message);
 }
 
-/// What is wrong with a step between two configurations, if anything.
-fn misstep(old: &Configuration, new: &Configuration) -> Option<Kind> {
+/// Returns the kind of violation if going directly from `old` to `new` is unsafe.
+fn unsafe_transition(old: &Configuration, new: &Configuration) -> Option<Kind> {
     let differ = old.voters.difference(new.voters).union(new.voters.difference(old.voters));
     match (old.outgoing.is_empty(), new.outgoing.is_empty()) {
         (true, true) => (differ.len() > 1).then_some(Kind::Jumped),

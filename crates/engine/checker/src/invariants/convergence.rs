@@ -1,25 +1,26 @@
-//! Convergence: when the faults are over, nodes that applied the same entries hold the same state.
+//! After all faults are healed, nodes that have applied the same index have the same state.
 
 use squall_system::NodeSet;
 
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// once all is healed, all replicas hold the same
+    /// all replicas reach the same state after faults are healed
     "convergence" needs Apply, End {
-        /// after healing, two replicas hold different states
+        /// two replicas had different states at the same index after healing
         Diverged = "diverged",
     }
 }
 
-/// Compares the members that run, at the event `seq`.
+/// Compares the state digests of all running members. `seq` is the event that triggers the
+/// comparison.
 pub(crate) fn compare(
     seq: u64,
     members: NodeSet,
     replicas: &PerNode<Replica>,
-    findings: &mut Findings,
+    findings: &mut ViolationLog,
 ) {
     let mut reported: Vec<(u64, u64, u64)> = members
         .iter()
@@ -35,7 +36,10 @@ pub(crate) fn compare(
             findings.report(
                 Kind::Diverged,
                 &[(node, since(node)), (other, since(other)), (0, seq)],
-                format!("n{node} and n{other} applied up to {index} and hold different states"),
+                format!(
+                    "n{node} and n{other} have different states although both have applied up to \
+                     index {index}"
+                ),
             );
         }
     }

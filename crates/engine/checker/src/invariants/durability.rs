@@ -1,8 +1,13 @@
-//! What was acknowledged is on the disks of a quorum at the end, read from them alone, with the
-//! power cut (*Raft §5.4, figure 2: updated on stable storage before responding*).
+//! Every acknowledged write is on the disks of a quorum at the end of the run (Raft §5.4, figure
+//! 2).
 //!
-//! Not done here: writes acknowledged without a log index. Whether those were kept is for the
-//! final reads to show, and for linearizability to judge.
+//! The run ends with a simulated power failure, after which each node's state is recovered from its
+//! disk alone. For each acknowledged write, this check looks up the entry that was committed at the
+//! write's index. A disk holds that entry if its log has the same term and digest at the index, or
+//! if it has a snapshot with the expected digest that covers the index.
+//!
+//! Writes that were acknowledged without a log index are left to [`super::lost_writes`] and the
+//! linearizability check.
 
 use std::collections::BTreeMap;
 
@@ -11,108 +16,113 @@ use squall_system::{NodeId, NodeSet, Output};
 use squall_trace::Autopsy;
 
 use crate::committed::{Committed, CommittedEntry};
-use crate::configuration::Configuration;
-use crate::findings::Findings;
-use crate::states::States;
+use crate::configuration::{Configuration, node_list};
+use crate::findings::ViolationLog;
+use crate::states::StateDigests;
 
 invariant! {
-    /// what was acknowledged is on the disks at the end
+    /// acknowledged writes survive a power failure at the end of the run
     "durability" needs Write, End {
-        /// an acknowledged write is not on a majority's disks at the end
+        /// an acknowledged write is missing at the end of the run
         AckedWriteLost = "acked-write-lost",
-        /// a write was acknowledged that was never committed
+        /// a write was acknowledged at an index that was never committed
         AckedNotCommitted = "acked-not-committed",
-        /// an acknowledged write cannot be read from the disks at the end
+        /// an acknowledged write is on a quorum only if unrecoverable disks are counted
         Unreadable = "unreadable",
     }
 }
 
-/// How many of the lost operations a violation names.
-const OPS_MAX: usize = 8;
+/// The maximum number of lost operations that a violation lists.
+const MAX_LISTED_OPS: usize = 8;
 
-/// What the disks hold.
+/// Collects the state recovered from each disk.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     disks: BTreeMap<NodeId, (u64, Autopsy)>,
-    /// The event at which all had converged after the storm, before clients wrote once more. What
-    /// was committed only then is not what was acknowledged before.
+    /// The sequence number at which the cluster had converged after the fault phase, before the
+    /// final writes. An index that is first committed after this point can't hold a write that was
+    /// acknowledged before it.
     settled: Option<u64>,
-    /// The highest index of an acknowledged write that the history has dropped.
-    folded_writes: u64,
-    /// No committed entry after this index was dropped.
-    folded_log: u64,
+    /// The highest index of any acknowledged write that was pruned from the history.
+    pruned_writes: u64,
+    /// The highest index whose committed entry may have been pruned.
+    pruned_log: u64,
 }
 
 impl Durability {
-    /// Takes in what was read from a disk.
+    /// Records the state recovered from a node's disk.
     pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &Autopsy) {
         self.disks.insert(node, (seq, found.clone()));
     }
 
-    /// All nodes have converged.
+    /// Records the event at which the cluster has converged.
     pub(crate) fn settled(&mut self, seq: u64) {
         self.settled = Some(seq);
     }
 
-    /// The history drops these operations.
-    pub(crate) fn fold_writes(&mut self, decided: &History) {
-        assert!(self.settled.is_none(), "a fold after the storm");
+    /// Records that the operations in `decided` are being pruned from the history.
+    pub(crate) fn prune_writes(&mut self, decided: &History) {
+        assert!(self.settled.is_none(), "pruning is only allowed during the fault phase");
         let indexes = decided.operations.iter().filter_map(acknowledged_at);
-        self.folded_writes = indexes.fold(self.folded_writes, u64::max);
+        self.pruned_writes = indexes.fold(self.pruned_writes, u64::max);
     }
 
-    /// Committed entries up to `index` may be dropped.
-    pub(crate) fn fold_log(&mut self, index: u64) {
-        self.folded_log = self.folded_log.max(index);
+    /// Records that committed entries up to `index` may have been pruned.
+    pub(crate) fn prune_log(&mut self, index: u64) {
+        self.pruned_log = self.pruned_log.max(index);
     }
 
-    /// Whether the disks certainly hold every write that was dropped, or whose entry was. It is not known
-    /// any more which indexes were acknowledged, so all are asked for.
-    pub(crate) fn holds_folded(
+    /// Returns `true` if the disks are certain to hold every write whose operation or log entry was
+    /// pruned.
+    ///
+    /// It is no longer known which of the pruned indexes were acknowledged, so this requires all of
+    /// them to be durable.
+    pub(crate) fn holds_pruned(
         &self,
         configuration: &Configuration,
         committed: &Committed,
-        states: &States,
+        states: &StateDigests,
     ) -> bool {
-        if !self.can_judge(committed, states) {
+        if !self.can_check(committed, states) {
             return true;
         }
         let has_snapshot = |found: &Autopsy| {
             found.refused.is_none()
-                && found.first_index > self.folded_log
-                && is_in_snapshot(found, self.folded_log, states)
+                && found.first_index > self.pruned_log
+                && is_in_snapshot(found, self.pruned_log, states)
         };
         let holders = self.disks.iter().filter(|(_, (_, found))| has_snapshot(found));
-        let is_in_snapshots = configuration.keeps(holders.map(|(node, _)| *node).collect());
-        (1..=self.folded_writes.max(self.folded_log)).all(|index| {
-            if committed.entries.is_dropped(index) {
+        let is_in_snapshots = configuration.is_durable_on(holders.map(|(node, _)| *node).collect());
+        (1..=self.pruned_writes.max(self.pruned_log)).all(|index| {
+            if committed.entries.is_pruned(index) {
                 return is_in_snapshots;
             }
-            !self.is_of_another(0, index, committed, states)
+            !self.committed_too_late(0, index, committed, states)
                 && self.judge(index, configuration, committed, states).is_none()
         })
     }
 
-    /// Looks for every acknowledged write. Without any autopsy, or where no node ever called anything
-    /// committed, there is nothing to say.
+    /// Checks every acknowledged write in `history`. Does nothing if no disk was read, or if no
+    /// node ever reported a commit or a state.
     pub(crate) fn finish(
         &self,
         history: &History,
         configuration: &Configuration,
         committed: &Committed,
-        states: &States,
-        findings: &mut Findings,
+        states: &StateDigests,
+        findings: &mut ViolationLog,
     ) {
-        if !self.can_judge(committed, states) {
+        if !self.can_check(committed, states) {
             return;
         }
         let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
-            if committed.entries.is_dropped(index) {
-                continue; // See `holds_folded`.
+            if committed.entries.is_pruned(index) {
+                continue; // Checked by `holds_pruned` instead.
             }
-            let found = if self.is_of_another(operation.returned_seq, index, committed, states) {
+            let found = if self.committed_too_late(operation.returned_seq, index, committed, states)
+            {
                 Some((Kind::AckedNotCommitted, never_committed(index)))
             } else {
                 self.judge(index, configuration, committed, states)
@@ -126,18 +136,19 @@ impl Durability {
         }
     }
 
-    fn can_judge(&self, committed: &Committed, states: &States) -> bool {
+    fn can_check(&self, committed: &Committed, states: &StateDigests) -> bool {
         !self.disks.is_empty() && (committed.last_index() > 0 || !states.is_empty())
     }
 
-    /// Whether what was committed at `index` cannot be an operation, for all had converged without
-    /// that index when the operation returned.
-    fn is_of_another(
+    /// Returns `true` if the entry at `index` can't belong to an operation that returned at
+    /// `returned_seq`: the cluster converged after the operation returned, but the index was
+    /// committed only after that.
+    fn committed_too_late(
         &self,
         returned_seq: u64,
         index: u64,
         committed: &Committed,
-        states: &States,
+        states: &StateDigests,
     ) -> bool {
         let Some(settled) = self.settled else { return false };
         let known = [committed.at(index).map(|entry| entry.seq), states.reported_at(index)];
@@ -145,13 +156,13 @@ impl Durability {
         returned_seq < settled && known.is_some_and(|known| known > settled)
     }
 
-    /// What is wrong with the entry at `index`, if anything.
+    /// Returns the kind and description of the violation if the entry at `index` is not durable.
     fn judge(
         &self,
         index: u64,
         configuration: &Configuration,
         committed: &Committed,
-        states: &States,
+        states: &StateDigests,
     ) -> Option<(Kind, String)> {
         let Some(entry) = committed.at(index) else {
             let unknown = index > committed.last_index() && states.digest_at(index).is_none();
@@ -160,25 +171,31 @@ impl Durability {
         let voters = configuration.voters.union(configuration.outgoing);
         let holders: NodeSet =
             voters.iter().filter(|&node| self.holds(node, entry, states)).collect();
-        if configuration.keeps(holders) {
+        if configuration.is_durable_on(holders) {
             return None;
         }
-        let refused: NodeSet = voters.iter().filter(|&node| self.refuses(node)).collect();
-        let place = format!("index {index} of term {}", entry.term);
-        if configuration.keeps(holders.union(refused)) {
+        let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
+        let place = format!("index {index} (term {})", entry.term);
+        if configuration.is_durable_on(holders.union(refused)) {
             let message = format!(
-                "{place}, held by {holders} of {voters}, while {refused} refuse to read their disks"
+                "{place}, but at the end it can be recovered on {}; recovery fails on {} \
+                 ({configuration})",
+                node_list(holders),
+                node_list(refused)
             );
             return Some((Kind::Unreadable, message));
         }
-        Some((Kind::AckedWriteLost, format!("{place}, held at the end by {holders} of {voters}")))
+        let holders = node_list(holders);
+        let message =
+            format!("{place}, but at the end it is durable on {holders} ({configuration})");
+        Some((Kind::AckedWriteLost, message))
     }
 
-    fn refuses(&self, node: NodeId) -> bool {
+    fn failed_recovery(&self, node: NodeId) -> bool {
         self.disks.get(&node).is_some_and(|(_, found)| found.refused.is_some())
     }
 
-    fn holds(&self, node: NodeId, entry: CommittedEntry, states: &States) -> bool {
+    fn holds(&self, node: NodeId, entry: CommittedEntry, states: &StateDigests) -> bool {
         let Some((_, found)) = self.disks.get(&node) else { return false };
         if found.refused.is_some() {
             return false;
@@ -193,24 +210,26 @@ impl Durability {
         held.is_none() && is_in_snapshot(found, entry.index, states)
     }
 
-    /// Proven by the first of the writes, and by what every disk holds.
+    /// Builds a violation whose evidence is the first of `operations` and the contents of every
+    /// disk.
     fn violation(&self, kind: Kind, operations: &[&Operation], message: &str) -> Violation {
         let first = operations[0];
         let more = match operations.len() {
             1 => String::new(),
-            many => format!(" (and {} more writes like it)", many - 1),
+            many => format!("; other writes affected: {}", many - 1),
         };
         let name = first.op.name();
-        let message = format!("{}'s {name} was acknowledged at {message}{more}", first.id);
+        let message = format!("op {} ({name}) was acknowledged at {message}{more}", first.id);
         let disks: Vec<_> = self.disks.iter().map(|(node, (seq, _))| (*node, *seq)).collect();
         let found = Violation::new(kind, message).with_operations(&[first]).with_events(&disks);
-        let ops = operations.iter().take(OPS_MAX).map(|operation| operation.id);
+        let ops = operations.iter().take(MAX_LISTED_OPS).map(|operation| operation.id);
         Violation { ops: ops.collect(), ..found }
     }
 }
 
-/// Whether a disk has a snapshot that includes `index` and has the right state.
-fn is_in_snapshot(found: &Autopsy, index: u64, states: &States) -> bool {
+/// Returns `true` if the disk has a snapshot that covers `index`, and its digest doesn't contradict
+/// any reported state.
+fn is_in_snapshot(found: &Autopsy, index: u64, states: &StateDigests) -> bool {
     found.snapshot_index >= index
         && states
             .digest_at(found.snapshot_index)
@@ -218,10 +237,11 @@ fn is_in_snapshot(found: &Autopsy, index: u64, states: &States) -> bool {
 }
 
 fn never_committed(index: u64) -> String {
-    format!("index {index}, which no node called committed")
+    format!("index {index}, but no node had committed that index")
 }
 
-/// The log index at which a write was acknowledged. A cas that did not swap wrote nothing.
+/// Returns the log index at which a write was acknowledged, or `None` for reads, unsuccessful
+/// operations and compare-and-swaps that didn't swap.
 fn acknowledged_at(operation: &Operation) -> Option<u64> {
     match &operation.outcome {
         Outcome::Ok { output: Output::Value(_) | Output::Swapped(false), .. } => None,

@@ -1,14 +1,17 @@
-//! A request takes effect once, however often it is tried (*thesis §6.3*), as the clients see it.
+//! A request takes effect at most once, however often it is retried (thesis §6.3).
 //!
-//! * No read at a log index sees a write that says that it took effect after that index: it has
-//!   taken effect before, too.
-//! * What was appended once is in a value once.
+//! The check uses only the client history, and looks for two symptoms:
 //!
-//! Only what is certain counts: a value is taken apart from its end, as long as one operation
-//! alone can have written the piece there, down to a value that one operation alone has put.
+//! * A read at some log index sees a write that was acknowledged at a later index, so the write
+//!   must also have been applied earlier.
+//! * A value contains the same append twice.
 //!
-//! Not done here: a request that took effect twice in a row, or whose traces were overwritten
-//! before a client looked. No client can see it.
+//! To find the writes that a read saw, the check strips known appends from the end of the value
+//! until it reaches a known put or the empty string. For example, after `put a`, `append 1;` and
+//! `append 2;`, the value `a1;2;1;` decomposes into the put and three appends, one of which is a
+//! duplicate. If any step is ambiguous, the read is skipped.
+//!
+//! A duplicate that no read can observe, such as a put applied twice in a row, isn't detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,40 +19,41 @@ use squall_history::violation::shown;
 use squall_history::{History, Operation, Outcome, Violation};
 use squall_system::{Change, Key, Output, Value};
 
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 
 invariant! {
-    /// a request takes effect once, however often it is tried (thesis, 6.3)
+    /// a request takes effect at most once, however often it is retried (thesis §6.3)
     "exactly-once" needs Retry, Write {
-        /// one append is in the value twice
+        /// a value contains the same append twice
         AppendedTwice = "appended-twice",
-        /// a read saw an append that took effect at a later index
+        /// a read saw a write that was acknowledged at a later log index
         SeenBefore = "seen-before",
     }
 }
 
-/// Pieces into which one value is taken apart, at most.
-const PIECES_MAX: usize = 1_000;
+/// The maximum number of writes that one value is decomposed into.
+const MAX_WRITES_PER_VALUE: usize = 1_000;
 
-/// The writer of each value on one key; `None` if several operations may have written it.
+/// The puts, appends and reads of one key. The maps give the writer of each value, or `None` if
+/// several operations may have written it.
 #[derive(Default)]
 struct Writers<'a> {
-    whole: BTreeMap<&'a [u8], Option<&'a Operation>>,
-    pieces: BTreeMap<&'a [u8], Option<&'a Operation>>,
-    /// The lengths of pieces.
+    puts: BTreeMap<&'a [u8], Option<&'a Operation>>,
+    appends: BTreeMap<&'a [u8], Option<&'a Operation>>,
+    /// The distinct lengths of appended values.
     lengths: BTreeSet<usize>,
     reads: Vec<(&'a Operation, &'a Value, u64)>,
 }
 
-/// Looks for the first request of each kind that took effect twice.
-pub(crate) fn find(history: &History, findings: &mut Findings) {
+/// Checks every read in `history` for writes that took effect twice.
+pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, Writers<'_>> = BTreeMap::new();
     for operation in &history.operations {
         keys.entry(operation.op.key()).or_default().take(operation);
     }
     if let Some(initial) = &history.initial {
         for writers in keys.values_mut() {
-            writers.whole.insert(initial, None);
+            writers.puts.insert(initial, None);
         }
     }
     for writers in keys.values() {
@@ -64,11 +68,11 @@ impl<'a> Writers<'a> {
         match (operation.op.change(), &operation.outcome) {
             (_, Outcome::Failed(_)) => {}
             (Change::Set(Some(value)), _) => {
-                let writer = self.whole.entry(value);
+                let writer = self.puts.entry(value);
                 writer.and_modify(|other| *other = None).or_insert(Some(operation));
             }
             (Change::Append(value), _) => {
-                let writer = self.pieces.entry(value);
+                let writer = self.appends.entry(value);
                 writer.and_modify(|other| *other = None).or_insert(Some(operation));
                 self.lengths.insert(value.len());
             }
@@ -81,45 +85,52 @@ impl<'a> Writers<'a> {
         }
     }
 
-    fn judge(&self, read: &Operation, value: &Value, index: u64, findings: &mut Findings) {
-        let Some(seen) = self.take_apart(value) else { return };
+    fn judge(&self, read: &Operation, value: &Value, index: u64, findings: &mut ViolationLog) {
+        let Some(seen) = self.decompose(value) else { return };
         let mut once = BTreeSet::new();
         for write in seen {
             if !once.insert(write.id) {
-                findings.add(violation(Kind::AppendedTwice, write, read, "is in it twice"));
+                findings.add(violation(
+                    Kind::AppendedTwice,
+                    write,
+                    read,
+                    "appears in the value twice",
+                ));
             }
             if let Outcome::Ok { index: later, .. } = write.outcome
                 && later > index
             {
-                let what = format!("says that it took effect at {later}");
+                let what = format!("was acknowledged at the later index {later}");
                 findings.add(violation(Kind::SeenBefore, write, read, &what));
             }
         }
     }
 
-    /// The operations that made the value; `None` if that is not certain.
-    fn take_apart(&self, value: &[u8]) -> Option<Vec<&'a Operation>> {
+    /// Returns the writes that produced `value`, newest first, or `None` if they can't be
+    /// determined unambiguously.
+    fn decompose(&self, value: &[u8]) -> Option<Vec<&'a Operation>> {
         let mut rest = value;
         let mut seen = Vec::new();
-        while seen.len() < PIECES_MAX {
-            // Before the first append the key was absent, or held an empty value: nobody can tell.
+        while seen.len() < MAX_WRITES_PER_VALUE {
+            // Before the first append, the key may have been absent or empty. Reads can't tell
+            // which.
             if rest.is_empty() {
                 return Some(seen);
             }
-            let put = self.whole.get(rest).copied();
-            let mut pieces = self
+            let put = self.puts.get(rest).copied();
+            let mut appends = self
                 .lengths
                 .iter()
                 .filter(|&&length| length > 0 && length <= rest.len())
-                .filter_map(|length| self.pieces.get(&rest[rest.len() - length..]).copied());
-            match (put, pieces.next(), pieces.next()) {
+                .filter_map(|length| self.appends.get(&rest[rest.len() - length..]).copied());
+            match (put, appends.next(), appends.next()) {
                 (Some(Some(put)), None, _) => {
                     seen.push(put);
                     return Some(seen);
                 }
-                (None, Some(Some(piece)), None) => {
-                    seen.push(piece);
-                    rest = rest.strip_suffix(&piece.op.value()?[..])?;
+                (None, Some(Some(append)), None) => {
+                    seen.push(append);
+                    rest = rest.strip_suffix(&append.op.value()?[..])?;
                 }
                 _ => return None,
             }
@@ -134,9 +145,9 @@ fn violation(kind: Kind, write: &Operation, read: &Operation, what: &str) -> Vio
         _ => 0,
     };
     let message = format!(
-        "{}'s read of {} at index {index} saw {}'s {}, which {what}",
-        read.id,
+        "the read of {} at index {index} (op {}) saw op {} ({}), which {what}",
         shown(write.op.key()),
+        read.id,
         write.id,
         write.op.name()
     );

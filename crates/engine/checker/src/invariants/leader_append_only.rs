@@ -1,27 +1,27 @@
-//! Leader append-only: a leader never overwrites or deletes entries in its log (*Raft §5.3*).
+//! Leader append-only: a leader never overwrites or deletes entries in its own log (Raft §5.3).
 
 use squall_system::{Note, Role};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 
 invariant! {
-    /// a leader never takes back what is in its log (section 5.3)
+    /// a leader never overwrites or deletes entries in its own log (Raft §5.3)
     "leader-append-only" needs Leader, Append {
-        /// a leader removed an entry from its own log
+        /// a leader truncated its own log
         Truncated = "truncated",
     }
 }
 
-/// Checks a note against `replica` as it was before.
-pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
+/// Checks a truncation against the state of `replica` before the event.
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let Note::Truncate { from } = *event.note else { return };
     if replica.role == Role::Leader && from <= replica.log.last_index() {
         findings.report(
             Kind::Truncated,
             &[replica.since.role, replica.log.seq_at(from), event.seq].map(|seq| (event.node, seq)),
             format!(
-                "n{} led term {} and cut its own log from index {from} to {}",
+                "n{}, the leader of term {}, truncated entries {from} to {} from its own log",
                 event.node,
                 replica.term,
                 replica.log.last_index()

@@ -1,68 +1,71 @@
-//! Log matching: entries with the same index and term are the same and follow the same log
-//! (*Raft §5.3*).
+//! Log matching: if two logs have an entry with the same index and term, they are identical up to
+//! that entry (Raft §5.3).
 //!
-//! That the logs in front of them agree follows by induction if the terms of the entries directly
-//! in front agree, so one look per appended entry is enough.
+//! For each `(index, term)`, the check stores the entry's digest and the term of the preceding
+//! entry, and compares every later append against them. By induction on the index, that is enough
+//! to show that the whole prefixes match, so each append costs constant time.
 //!
-//! An entry that a node appended, never made durable, never saw in another log, and lost by a
-//! crash was never: a cluster of one may win the same term again after that, and fill the place
-//! with something else. If its term was lost, too, another node may win that and do the same.
+//! An entry is forgotten if only one node ever had it, and that node crashed before persisting it.
+//! A sole voter may then win the same term again and append something else at that index. If the
+//! crash also lost the term, another node may do so.
 
 use squall_system::{NodeId, Note};
 
-use crate::by_index::ByIndex;
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
+use crate::index_table::IndexTable;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// equal index and term: equal logs up to there (section 5.3)
+    /// logs that share an entry are identical up to that entry (Raft §5.3)
     "log-matching" needs Append {
-        /// two logs agree in index and term of an entry, not in what is before
+        /// two entries with the same index and term differ in content or predecessor
         Diverged = "diverged",
-        /// a node appended an entry that does not follow its last one
+        /// a node appended an entry that left a gap in its log
         Gap = "gap",
-        /// the term of an entry is lower than that of the entry before it
+        /// a node appended an entry with a lower term than the preceding one
         TermsFall = "terms-fall",
     }
 }
 
-/// An entry, as the first node reports it.
+/// The first report of an entry with a particular index and term.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SeenEntry {
     term: u64,
     digest: u64,
-    /// The term of the entry in front; `None` if the node that appended it did not know.
+    /// The term of the preceding entry, or `None` if no node that appended this one knew it.
     previous_term: Option<u64>,
     node: NodeId,
     seq: u64,
-    /// Whether another node had it, too.
+    /// Whether more than one node has had this entry.
     is_shared: bool,
 }
 
-/// Remembers every entry that ever was in a log.
+/// Tracks every entry that has ever been in any node's log.
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
-    /// By index, from 1. Nearly always of length 1: one term for one index.
-    pub(crate) entries: ByIndex<Vec<SeenEntry>>,
-    /// What each node had when it last recovered: its crash may have taken the rest.
+    /// The entries seen at each index, one per term. There is almost always just one.
+    pub(crate) entries: IndexTable<Vec<SeenEntry>>,
+    /// The state of each node at its most recent recovery. Anything beyond it may have been lost in
+    /// the crash.
     recovered: PerNode<Recovered>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Recovered {
-    /// The term.
     term: u64,
-    /// The last index of the log that was durable.
+    /// The last index that the node had persisted before the crash.
     durable: u64,
-    /// The event that reported it.
+    /// The sequence number of the recovery event.
     seq: u64,
 }
 
 impl LogMatching {
-    /// The term of the entry at `index` in the log whose last entry is at `last`, a pair of index
-    /// and term. `None` if no node reported it. Takes time in proportion to the distance of the
-    /// two.
+    /// Returns the term at `index` in the log that ends with the entry `last`, given as
+    /// `(index, term)`. Returns `None` if it can't be determined.
+    ///
+    /// This follows the chain of predecessors, so it takes time proportional to the distance
+    /// between the two indexes.
     pub(crate) fn term_in_log(&self, last: (u64, u64), index: u64) -> Option<u64> {
         let (mut at, mut term) = last;
         while at > index {
@@ -73,17 +76,18 @@ impl LogMatching {
         (at == index).then_some(term)
     }
 
-    /// A node has read its term and its log, of which it had made the entries up to `durable` so.
-    pub(crate) fn recovered(&mut self, event: NodeNote<'_>, term: u64, durable: u64) {
+    /// Records that a node has recovered with `term`, and had persisted its log up to the index
+    /// `durable`.
+    pub(crate) fn recovered(&mut self, event: NodeEvent<'_>, term: u64, durable: u64) {
         self.recovered[event.node] = Recovered { term, durable, seq: event.seq };
     }
 
-    /// Checks a note against `replica` as it was before.
+    /// Checks an append against the state of `replica` before the event.
     pub(crate) fn observe(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         match *event.note {
             Note::Append { index, term, digest, .. } if index > 0 => {
@@ -95,15 +99,15 @@ impl LogMatching {
 
     fn append(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
         (index, term, digest): (u64, u64, u64),
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let log = &replica.log;
         if index > log.last_index() + 1 {
             let message = format!(
-                "n{} appended index {index} after a log that ends at {}",
+                "n{} appended index {index} to a log that ends at index {}, leaving a gap",
                 event.node,
                 log.last_index()
             );
@@ -114,7 +118,7 @@ impl LogMatching {
         let previous_term = log.term_at(index - 1);
         if previous_term.is_some_and(|previous| previous > term) {
             let message = format!(
-                "n{} appended index {index} of term {term} after one of a later term",
+                "n{} appended entry {index} (term {term}) after an entry from a later term",
                 event.node
             );
             let proof = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
@@ -125,7 +129,7 @@ impl LogMatching {
         self.compare(index, new, findings);
     }
 
-    fn compare(&mut self, index: u64, new: SeenEntry, findings: &mut Findings) {
+    fn compare(&mut self, index: u64, new: SeenEntry, findings: &mut ViolationLog) {
         let Some(known) = self.entries.slot(index) else { return };
         let Some(old) = known.iter_mut().find(|old| old.term == new.term) else {
             known.reserve_exact(1);
@@ -139,26 +143,31 @@ impl LogMatching {
             return;
         }
         old.is_shared |= old.node != new.node;
-        let front_differs = match (old.previous_term, new.previous_term) {
+        let predecessor_differs = match (old.previous_term, new.previous_term) {
             (Some(old), Some(new)) => old != new,
             _ => false,
         };
         old.previous_term = old.previous_term.or(new.previous_term);
-        if old.digest != new.digest || front_differs {
+        if old.digest != new.digest || predecessor_differs {
             let old = *old;
             let mut proof = vec![(old.node, old.seq), (new.node, new.seq)];
-            if front_differs {
+            if predecessor_differs {
                 let terms = [old.previous_term, new.previous_term];
-                let fronts = self.entries.get(index - 1).into_iter().flatten();
-                let fronts = fronts.filter(|front| terms.contains(&Some(front.term)));
-                proof.extend(fronts.map(|front| (front.node, front.seq)));
+                let predecessors = self.entries.get(index - 1).into_iter().flatten();
+                let predecessors =
+                    predecessors.filter(|predecessor| terms.contains(&Some(predecessor.term)));
+                proof.extend(predecessors.map(|predecessor| (predecessor.node, predecessor.seq)));
             }
-            let what = if front_differs { "another log in front" } else { "another content" };
+            let what = if predecessor_differs {
+                "the preceding entries differ"
+            } else {
+                "its contents differ"
+            };
             findings.report(
                 Kind::Diverged,
                 &proof,
                 format!(
-                    "n{} and n{} both hold an entry at index {index} of term {}, with {what}",
+                    "n{} and n{} both have entry {index} (term {}), but {what}",
                     old.node, new.node, new.term
                 ),
             );

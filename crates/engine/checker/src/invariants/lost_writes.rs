@@ -1,11 +1,13 @@
-//! **Durability, seen by the clients** (*Raft §8: a client is answered when its command is
-//! committed and applied*): what was acknowledged is there at the end.
+//! Durability as observed by clients: the final value of a key reflects its last acknowledged write
+//! (Raft §8).
 //!
-//! [`super::durability`] asks the disks, and needs the log index of an acknowledged write. A node
-//! that acknowledges before it knows an index is caught here, by its clients: at the end a key
-//! holds what an earlier write put there, although a later one was acknowledged. Only what is
-//! certain counts: the value at the end has one writer, and that writer had its answer before the
-//! lost write was asked for.
+//! [`super::durability`] inspects the disks, but it needs the log index of each write. This check
+//! uses only the history, so it also catches a node that acknowledges a write before assigning it
+//! an index.
+//!
+//! A write is reported as lost only if that is certain. The last read must have started after the
+//! write completed. It must also have returned either a value whose only possible writer completed
+//! before the lost write began, or no value although no delete could explain that.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +16,13 @@ use squall_history::{History, Operation, Outcome, Violation};
 use squall_system::{Change, Key, Op, Output, Value};
 
 use super::durability::Kind;
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 
-/// The operations on one key.
-type OfKey<'a> = Vec<&'a Operation>;
+type KeyOperations<'a> = Vec<&'a Operation>;
 
-/// Looks for the first key that has lost a write.
-pub(crate) fn find(history: &History, findings: &mut Findings) {
-    let mut keys: BTreeMap<&Key, OfKey<'_>> = BTreeMap::new();
+/// Reports the first key whose last acknowledged write is missing from its final value.
+pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
+    let mut keys: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
         if !matches!(operation.outcome, Outcome::Failed(_)) {
             keys.entry(operation.op.key()).or_default().push(operation);
@@ -32,7 +33,7 @@ pub(crate) fn find(history: &History, findings: &mut Findings) {
     }
 }
 
-fn lost(operations: &OfKey<'_>) -> Option<Violation> {
+fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
     let write = operations.iter().filter(|o| sets(o)).max_by_key(|o| o.invoked_seq)?;
     let (read, value) = operations
         .iter()
@@ -41,25 +42,25 @@ fn lost(operations: &OfKey<'_>) -> Option<Violation> {
     if read.invoked_seq < write.returned_seq {
         return None;
     }
-    // A later or concurrent write may have replaced it.
+    // A concurrent or later write may legitimately have replaced the value.
     let others = operations.iter().filter(|o| !o.op.is_read() && o.id != write.id);
     let is_earlier = |o: &Operation| o.returned_seq < write.invoked_seq;
     let (held, writer) = match value {
         None => {
             let mut others = others;
             let removed = others.any(|o| o.op.change() == Change::Set(None) && !is_earlier(o));
-            (!removed).then(|| ("nothing".to_owned(), None))
+            (!removed).then(|| ("no value".to_owned(), None))
         }
         Some(value) => {
-            let writers: Vec<_> = others.filter(|o| may_make(&o.op, value)).collect();
+            let writers: Vec<_> = others.filter(|o| may_produce(&o.op, value)).collect();
             let made_here = written(&write.op) == Some(value);
             let one = writers.len() == 1 && is_earlier(writers[0]) && !made_here;
-            let held = || format!("{}, written before it", shown(value));
+            let held = || format!("the older value {}", shown(value));
             one.then(|| (held(), Some(*writers[0])))
         }
     }?;
     let message = format!(
-        "{id}'s {} of {key} was acknowledged, but at the end {key} holds {held}",
+        "the {} of {key} (op {id}) was acknowledged, but the final read of {key} returned {held}",
         write.op.name(),
         id = write.id,
         key = shown(write.op.key()),
@@ -68,7 +69,7 @@ fn lost(operations: &OfKey<'_>) -> Option<Violation> {
     Some(Violation::new(Kind::AckedWriteLost, message).with_operations(&proof))
 }
 
-/// Whether the operation has certainly set the key to a value of its own.
+/// Returns `true` if the operation is known to have overwritten the key with a value.
 fn sets(operation: &Operation) -> bool {
     let is_done = matches!(&operation.outcome,
         Outcome::Ok { output, .. } if *output != Output::Swapped(false));
@@ -89,8 +90,9 @@ fn written(op: &Op) -> Option<&Value> {
     }
 }
 
-/// Whether the operation can leave the key with this value. An append can, if it ends so.
-fn may_make(op: &Op, value: &Value) -> bool {
+/// Returns `true` if `op` could leave the key with `value`. An append could if `value` ends with
+/// the appended bytes.
+fn may_produce(op: &Op, value: &Value) -> bool {
     match op.change() {
         Change::Append(end) => value.ends_with(end),
         _ => written(op) == Some(value),
@@ -107,7 +109,7 @@ mod tests {
 
     fn operation(number: u64, op: Op, (invoked_seq, returned_seq): (u64, u64)) -> Operation {
         let output = match &op {
-            Op::Get { .. } => unreachable!("see `read`"),
+            Op::Get { .. } => unreachable!("use `read` to create reads"),
             Op::Cas { .. } => Output::Swapped(true),
             _ => Output::Done,
         };
@@ -136,23 +138,23 @@ mod tests {
     }
 
     fn judge(operations: Vec<Operation>) -> Vec<Violation> {
-        let mut findings = Findings::default();
+        let mut findings = ViolationLog::default();
         find(&History { initial: None, operations }, &mut findings);
         findings.into_sorted()
     }
 
     #[test]
-    fn an_acknowledged_write_that_left_no_trace_is_found() {
+    fn lost_acknowledged_write_is_detected() {
         let found =
             judge(vec![put(1, "a", (0, 1)), put(2, "b", (2, 3)), read(3, Some("a"), (4, 5))]);
         assert_eq!(found[0].signature(), "durability/acked-write-lost");
-        assert!(found[0].message.contains("c1.2's put of x"), "{}", found[0].message);
+        assert!(found[0].message.contains("the put of x (op c1.2)"), "{}", found[0].message);
         let found = judge(vec![put(1, "a", (0, 1)), read(2, None, (4, 5))]);
         assert_eq!(found.len(), 1);
     }
 
     #[test]
-    fn what_may_have_been_overwritten_is_not_lost() {
+    fn possibly_overwritten_write_is_not_reported() {
         let overlap = vec![put(1, "a", (0, 3)), put(2, "b", (2, 4)), read(3, Some("a"), (5, 6))];
         assert_eq!(judge(overlap), []);
         let early = vec![put(1, "a", (0, 1)), put(2, "b", (2, 6)), read(3, Some("a"), (4, 5))];

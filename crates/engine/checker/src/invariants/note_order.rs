@@ -1,28 +1,35 @@
-//! Notes have the order in which things became true ([`squall_system::note`]). An adapter that makes them
-//! by comparing states can get that wrong within one turn, and then the checks see a log that never
-//! was.
+//! Nodes report their Raft events in the order in which they happened.
 //!
-//! * Between two notes of one instant, the order of which would explain what another check found, the
-//!   adapter is reported, and not the Raft.
-//! * From then on, what the notes of that node seem to prove is not counted.
+//! An adapter that derives events by comparing a node's state before and after a step can easily
+//! emit them in the wrong order. For example, it may report a commit before the append that it
+//! covers. The other checks would then see a state that never existed and blame the Raft
+//! implementation.
+//!
+//! This check attributes such violations to the adapter instead. When another check reports a
+//! violation, the event that triggered it becomes a *suspect*. If the same node then reports, at
+//! the same virtual time, an event that should have come first, the violation is replaced by
+//! `adapter/note-order`. Later violations triggered by that node's events are discarded, because
+//! its reports can't be trusted.
 
 use squall_history::violation::ViolationKind;
 use squall_system::{Nanos, NodeId, NodeSet, Note, Role};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 
 invariant! {
-    /// notes stand in their order (squall_system::note); this is about an adapter, not about its Raft
+    /// Raft events are reported in causal order (this checks the adapter, not Raft)
     "adapter" needs Note {
-        /// a node reported facts in the wrong order, so its notes prove nothing
+        /// a node reported Raft events out of order, so other checks can't rely on them
         NoteOrder = "note-order",
     }
 }
 
-/// Pairs of notes: the first must come before the second if both become true at once. Also,
-/// `Recovered` comes before all other notes of a life.
+/// The required order of Raft events, as `(first, second)` pairs of variant names.
+///
+/// If one step of a node produces both events of a pair, it must report them in this order. In
+/// addition, `Recovered` must precede all other events of an incarnation.
 pub const NOTE_ORDER: &[(&str, &str)] = &[
     ("Truncate", "Append"),
     ("Truncate", "Role"),
@@ -37,7 +44,10 @@ pub const NOTE_ORDER: &[(&str, &str)] = &[
     ("SnapshotTaken", "Compact"),
 ];
 
-/// The pair of [`NOTE_ORDER`] that is reversed if `late` comes after `early`.
+/// Stands for the second event of a pair when `Recovered` is missing or late.
+const ANY_OTHER: &str = "";
+
+/// Returns the pair in [`RAFT_EVENT_ORDER`] that is violated if `late` is reported after `early`.
 fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
     use Note::{
         Append, Apply, Commit, Compact, Persisted, SnapshotInstalled, SnapshotTaken, Truncate,
@@ -45,7 +55,8 @@ fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
     let pair = match (*late, *early) {
         (Truncate { .. }, Note::Role { role: Role::Leader, .. }) => ("Truncate", "Role"),
         (Truncate { from }, Append { index, .. }) if from <= index => ("Truncate", "Append"),
-        // A new leader's own entry comes after its role.
+        // A new leader appends entries from its own term after the role change, so only older
+        // entries count.
         (Append { term, .. }, Note::Role { role: Role::Leader, term: led, .. }) if term < led => {
             ("Append", "Role")
         }
@@ -71,11 +82,12 @@ fn reversed(late: &Note, early: &Note) -> Option<(&'static str, &'static str)> {
         }
         _ => return None,
     };
-    assert!(NOTE_ORDER.contains(&pair), "{pair:?} is not declared");
+    assert!(NOTE_ORDER.contains(&pair), "{pair:?} is not a declared ordering rule");
     Some(pair)
 }
 
-/// A note at which another check found something. A later note of the same instant may explain it.
+/// An event that triggered a violation, which a later event at the same virtual time may show to be
+/// an ordering error.
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
     at: Nanos,
@@ -84,25 +96,25 @@ struct Suspect {
     note: Note,
 }
 
-/// Remembers which nodes had notes in the wrong order.
+/// Detects misordered events and tracks the nodes that have reported them.
 #[derive(Debug, Default)]
 pub(crate) struct NoteOrder {
     suspect: Option<Suspect>,
-    /// The last note of all, with its time.
+    /// The time and sequence number of the most recent Raft event from any node.
     last: (Nanos, u64),
-    /// When each node last reported that it leads, with the event.
+    /// The time and sequence number at which each node last reported being leader.
     led: PerNode<Option<(Nanos, u64)>>,
     disordered: NodeSet,
 }
 
 impl NoteOrder {
-    /// Checks a note against `replica` as it was before.
+    /// Runs before the other checks see `event`. `replica` doesn't reflect the event yet.
     #[inline]
     pub(crate) fn before(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         if let Some(suspect) = self.suspect {
             self.explain(suspect, event, findings);
@@ -112,30 +124,37 @@ impl NoteOrder {
                 self.report(
                     event,
                     replica.log.seq_at(u64::MAX),
-                    ("Recovered", "the others"),
+                    ("Recovered", ANY_OTHER),
                     findings,
                 );
             }
             Note::Truncate { from } => {
                 let last = replica.log.last_index();
                 let newest = replica.log.seq_at(last);
-                // Nothing happened between them: the entries that are cut off are the new ones.
+                // The truncation directly follows an append, so it would remove the entry that was
+                // just added.
                 let is_next = self.last == (event.at, newest) && newest + 1 == event.seq;
                 if *from <= last && is_next {
                     self.report(event, newest, ("Truncate", "Append"), findings);
                 }
             }
-            note if !replica.recovered && replica.has_past && is_of_log(note) => {
-                self.report(event, event.seq, ("Recovered", "the others"), findings);
+            note if !replica.recovered && replica.had_progress && modifies_log(note) => {
+                self.report(event, event.seq, ("Recovered", ANY_OTHER), findings);
             }
             _ => {}
         }
     }
 
-    /// All checks have seen the note; before, there were `known` findings.
+    /// Runs after the other checks have seen `event`. `known` is the number of violations before
+    /// it.
     #[inline]
-    pub(crate) fn after(&mut self, event: NodeNote<'_>, known: usize, findings: &mut Findings) {
-        let NodeNote { at, node, seq, note } = event;
+    pub(crate) fn after(
+        &mut self,
+        event: NodeEvent<'_>,
+        known: usize,
+        findings: &mut ViolationLog,
+    ) {
+        let NodeEvent { at, node, seq, note } = event;
         self.last = (at, seq);
         if let Note::Role { role: Role::Leader, .. } = note {
             self.led[node] = Some((at, seq));
@@ -156,8 +175,8 @@ impl NoteOrder {
         }
     }
 
-    /// Whether this note should have come before the suspicious one.
-    fn explain(&mut self, suspect: Suspect, event: NodeNote<'_>, findings: &mut Findings) {
+    /// Replaces the suspect's violations with an ordering error if `event` should have preceded it.
+    fn explain(&mut self, suspect: Suspect, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         if event.at != suspect.at {
             self.suspect = None;
         } else if event.node == suspect.node
@@ -171,27 +190,28 @@ impl NoteOrder {
 
     fn report(
         &mut self,
-        event: NodeNote<'_>,
+        event: NodeEvent<'_>,
         early: u64,
         (first, then): (&str, &str),
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let node = event.node;
         if self.disordered.contains(node) {
             return;
         }
         self.disordered.insert(node);
+        let then = if then == ANY_OTHER { "its other events".into() } else { format!("`{then}`") };
         let message = format!(
-            "`{first}` must stand before `{then}` in the notes of a turn, and n{node} reported it after \
-             that or not at all; its adapter is wrong, and nothing is known of its Raft"
+            "n{node} did not report `{first}` before {then}; this is a bug in the adapter, so \
+             the node's events say nothing about its Raft implementation"
         );
         findings.report(Kind::NoteOrder, &[(node, early), (node, event.seq)], message);
     }
 }
 
-/// Whether a note is about the log, so that a restarted node must have reported what it recovered
-/// before.
-fn is_of_log(note: &Note) -> bool {
+/// Returns `true` if the event modifies the log, in which case a restarted node must first have
+/// reported `Recovered`.
+fn modifies_log(note: &Note) -> bool {
     matches!(note, Note::Append { .. } | Note::Truncate { .. } | Note::Compact { .. })
 }
 
@@ -200,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_declared_order_is_the_checked_one() {
+    fn declared_order_matches_checked_order() {
         let samples = crate::exercised::samples();
         let mut found: Vec<(&str, &str)> = Vec::new();
         for late in &samples {

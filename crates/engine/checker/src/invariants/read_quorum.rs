@@ -1,60 +1,63 @@
-//! A leader that answers a read without an entry of the log has asked a majority of the voters, after
-//! it took the request, whether it still leads (*thesis §6.4, step 3*).
+//! A leader serves a ReadIndex read only after a quorum has confirmed its leadership (thesis §6.4,
+//! step 3).
 //!
-//! Clients see a stale read only if another leader has committed something by then, which is rare. This
-//! sees who cannot have confirmed the read: a node of which the leader has received no message that was
-//! sent after the request had arrived.
+//! Skipping the confirmation causes a stale read only if a new leader has already committed
+//! something, which is rare. This check detects the omission itself. A voter can have confirmed the
+//! read only if the leader has received a message that the voter sent after the request arrived, so
+//! the voters with such a message, together with the leader, must form a quorum.
 //!
-//! Not done here: answers of followers, whose leader was asked elsewhere, and reads that waited while
-//! the configuration changed or the leader was deposed.
+//! Follower reads aren't checked, and neither are reads during which the configuration changed or
+//! the leader stepped down.
 
 use squall_system::{NodeSet, Note, ReadPath, Role};
 use squall_trace::MessageId;
 
-use crate::findings::{Findings, NodeNote};
+use crate::configuration::node_list;
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
-use crate::requests::RequestAtNode;
+use crate::requests::ReceivedRequest;
 
 invariant! {
-    /// a majority confirms a leader before it answers a read (thesis, 6.4)
+    /// a quorum confirms the leader before it serves a ReadIndex read (thesis §6.4)
     "read-quorum" needs IndexRead, Members {
-        /// a leader answered a read that no majority had confirmed
+        /// a leader served a ReadIndex read without hearing from a quorum
         Unconfirmed = "unconfirmed",
     }
 }
 
-/// Remembers who sent what to whom last.
+/// Tracks when each node last heard from each other node.
 #[derive(Debug, Default)]
 pub(crate) struct ReadQuorum {
-    /// By receiver and sender: the event in which the newest message left that has arrived.
-    heard: PerNode<Heard>,
+    /// For each receiver and sender, the highest sequence number of a send whose message was
+    /// delivered.
+    heard: PerNode<LastHeard>,
 }
 
 #[derive(Debug)]
-struct Heard([u64; 64]);
+struct LastHeard([u64; 64]);
 
-impl Default for Heard {
+impl Default for LastHeard {
     fn default() -> Self {
-        Heard([0; 64])
+        LastHeard([0; 64])
     }
 }
 
 impl ReadQuorum {
-    /// A message arrives, which had left in the event `sent`.
+    /// Records the delivery of a message. `sent` is the sequence number of its send event.
     #[inline]
     pub(crate) fn receive(&mut self, message: MessageId, sent: u64) {
         let last = &mut self.heard[message.to].0[message.from as usize];
         *last = sent.max(*last);
     }
 
-    /// Checks an answer of the node `replica`; `request` is when it took the request.
+    /// Checks that a quorum can have confirmed a read since the node received `request`.
     pub(crate) fn observe(
         &self,
-        event: NodeNote<'_>,
-        request: RequestAtNode,
+        event: NodeEvent<'_>,
+        request: ReceivedRequest,
         replica: &Replica,
-        findings: &mut Findings,
+        findings: &mut ViolationLog,
     ) {
         let Note::Read { path: ReadPath::ReadIndex, .. } = *event.note else { return };
         let Some(configuration) = replica.configuration else { return };
@@ -67,14 +70,15 @@ impl ReadQuorum {
         let confirms = |id: &u64| *id == event.node || heard[*id as usize] > request.seq;
         let confirmed: NodeSet = voters.iter().filter(confirms).collect();
         if !configuration.has_quorum(confirmed) {
-            findings.report_of(
+            findings.report_for_op(
                 request.id,
                 Kind::Unconfirmed,
                 &[since, request.seq, event.seq].map(|seq| (event.node, seq)),
                 format!(
-                    "n{} answered a read by a read index, which at most {confirmed} can have confirmed \
-                     in {configuration}",
-                    event.node
+                    "n{} served a ReadIndex read without a quorum: at most {} can have confirmed \
+                     its leadership ({configuration})",
+                    event.node,
+                    node_list(confirmed)
                 ),
             );
         }

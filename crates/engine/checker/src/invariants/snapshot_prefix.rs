@@ -1,51 +1,56 @@
-//! A snapshot is the log prefix that it replaces: the state in it is the one that applying up to
-//! its index leads to, and nothing leaves a log that no snapshot holds (*Raft §7*).
+//! A snapshot is equivalent to the log prefix that it replaces (Raft §7).
+//!
+//! Its state equals the result of applying the log up to its index, and a node compacts only
+//! entries that its snapshot covers.
 
 use squall_system::Note;
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 use crate::states::Mismatch;
 
 invariant! {
-    /// a snapshot is the log prefix that it replaces (section 7)
+    /// a snapshot is equivalent to the log prefix that it replaces (Raft §7)
     "snapshot-prefix" needs Snapshot {
-        /// a snapshot holds another log than the one that was committed
+        /// a snapshot differs from another report of the state at the same index
         Differs = "differs",
-        /// a node took a snapshot of entries that it had not applied
+        /// a node took a snapshot at an index that it had not applied
         Ahead = "ahead",
-        /// a node compacted entries that no snapshot of it holds
+        /// a node compacted entries that its snapshot does not cover
         CompactedBeyond = "compacted-beyond",
     }
 }
 
-/// A snapshot is not the state or the snapshot of another node at the same index.
-pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
+/// Reports a mismatch in which at least one of the two states comes from a snapshot.
+pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let holder = if new.is_snapshot { new } else { old };
     let other = if new.is_snapshot { old } else { new };
-    let whose = if other.is_snapshot { "another snapshot's" } else { "what was applied" };
+    let whose = if other.is_snapshot { "the snapshot" } else { "the applied state" };
     let message = format!(
-        "a snapshot of n{} up to index {index} is not {whose} there on n{}",
+        "the snapshot at index {index} on n{} differs from {whose} at that index on n{}",
         holder.node, other.node
     );
     findings.report(Kind::Differs, &mismatch.proof(), message);
 }
 
-/// Checks a note against `replica` as it was before.
-pub(crate) fn observe(event: NodeNote<'_>, replica: &Replica, findings: &mut Findings) {
+/// Checks a snapshot or compaction against the state of `replica` before the event.
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let (kind, since, message) = match *event.note {
         Note::SnapshotTaken { index, .. } if index > replica.applied => {
             let applied = replica.applied;
             let node = event.node;
-            let message =
-                format!("n{node} took a snapshot of index {index} and had applied {applied}");
+            let message = format!(
+                "n{node} took a snapshot at index {index} although it had only applied up to \
+                 index {applied}"
+            );
             (Kind::Ahead, replica.since.applied, message)
         }
         Note::Compact { first_index } if first_index > replica.snapshot + 1 => {
             let (node, held) = (event.node, replica.snapshot);
             let message = format!(
-                "n{node} dropped its log up to {first_index} and its snapshot ends at {held}"
+                "n{node} compacted its log before index {first_index}, but its snapshot only \
+                 covers up to index {held}"
             );
             (Kind::CompactedBeyond, replica.since.snapshot, message)
         }

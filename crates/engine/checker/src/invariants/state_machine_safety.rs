@@ -1,33 +1,33 @@
-//! State machine safety: no two nodes apply different entries at one index (*Raft §5.4.3*).
+//! State machine safety: no two nodes apply different entries at the same index (Raft §5.4.3).
 //!
-//! Whether a snapshot is what was applied up to its index is asked in
-//! [`super::snapshot_prefix`], whether entries come in their order in [`super::apply_order`].
+//! [`super::snapshot_prefix`] makes the same comparison for snapshots, and [`super::apply_order`]
+//! checks the order of applied entries.
 
-use crate::findings::Findings;
+use crate::findings::ViolationLog;
 use crate::states::Mismatch;
 
 invariant! {
-    /// no two nodes apply different entries at one index (section 5.4)
+    /// all nodes apply the same entry at each index (Raft §5.4.3)
     "state-machine-safety" needs Apply {
-        /// two nodes applied different entries at one index
+        /// two nodes applied different entries, or reached different states, at one index
         ApplyMismatch = "apply-mismatch",
     }
 }
 
-/// Two nodes applied their way to one index and hold different states.
-pub(crate) fn report(mismatch: &Mismatch, findings: &mut Findings) {
+/// Reports a mismatch between two states that were both reached by applying entries.
+pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let what = if mismatch.terms_differ() {
         format!(
-            "n{} an entry of term {}, n{} one of term {}",
+            "n{} applied an entry from term {}, and n{} an entry from term {}",
             old.node, old.term, new.node, new.term
         )
     } else {
-        format!("the states of n{} and n{} differ after it", old.node, new.node)
+        format!("n{} and n{} have different states after applying it", old.node, new.node)
     };
     findings.report(
         Kind::ApplyMismatch,
         &mismatch.proof(),
-        format!("index {index} was applied in two ways: {what}"),
+        format!("nodes diverged at index {index}: {what}"),
     );
 }

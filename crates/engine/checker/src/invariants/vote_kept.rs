@@ -1,46 +1,47 @@
-//! A node votes for at most one candidate in a term, restarts included (*Raft §5.2, figure 2*).
+//! A node votes for at most one candidate per term, even across restarts (Raft §5.2, figure 2).
 //!
-//! A vote binds as soon as others may know of it: it is durable, or a message with it was sent. A
-//! vote that was only decided before a crash does not bind.
+//! A vote becomes *binding* once it is persisted or sent to another node. A vote that existed only
+//! in memory may be lost in a crash, after which the node is free to vote differently.
 
 use squall_system::{MessageKind, NodeId, Note, Summary};
 
-use crate::findings::{Findings, NodeNote};
+use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 
 invariant! {
-    /// one vote in a term, kept over restarts (section 5.2)
+    /// a node votes at most once per term, even across restarts (Raft §5.2)
     "vote-kept" needs Vote {
-        /// a node voted for two candidates in one term
+        /// a node voted for two different candidates in the same term
         Changed = "changed",
-        /// a node restarted without the vote that it had given
+        /// a node restarted without a vote that it had already persisted or sent
         Forgotten = "forgotten",
     }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Ballot {
+struct VoteRecord {
     term: u64,
     candidate: NodeId,
     seq: u64,
 }
 
-/// Remembers the last vote of each node.
+/// Tracks the most recent vote of each node.
 #[derive(Debug, Default)]
 pub(crate) struct VoteKept {
-    /// The last vote decided in this life.
-    decided: PerNode<Ballot>,
-    /// The last vote that others may know of.
-    binding: PerNode<Ballot>,
+    /// The latest vote in the current incarnation, binding or not.
+    decided: PerNode<VoteRecord>,
+    /// The latest vote that was persisted or sent.
+    binding: PerNode<VoteRecord>,
 }
 
 impl VoteKept {
-    /// A node starts: only what binds it counts.
+    /// Forgets a restarting node's in-memory vote.
     pub(crate) fn start(&mut self, node: NodeId) {
-        self.decided[node] = Ballot::default();
+        self.decided[node] = VoteRecord::default();
     }
 
-    /// A message leaves a node: if it asks for votes or gives one, the vote binds.
+    /// Marks the node's vote as binding if this message reveals it, by requesting or granting a
+    /// vote.
     pub(crate) fn send(&mut self, node: NodeId, seq: u64, summary: &Summary) {
         let shows = match summary.kind {
             MessageKind::Vote => true,
@@ -50,21 +51,21 @@ impl VoteKept {
         let place = node;
         let decided = self.decided[place];
         if shows && decided.term == summary.term && decided.term > self.binding[place].term {
-            self.binding[place] = Ballot { seq, ..decided };
+            self.binding[place] = VoteRecord { seq, ..decided };
         }
     }
 
-    /// Takes in a note.
-    pub(crate) fn observe(&mut self, event: NodeNote<'_>, findings: &mut Findings) {
+    /// Checks an event that carries the node's vote.
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let place = event.node;
         match *event.note {
             Note::Vote { term, candidate } => {
-                let new = Ballot { term, candidate, seq: event.seq };
+                let new = VoteRecord { term, candidate, seq: event.seq };
                 self.compare(event.node, new, findings);
                 self.decided[place] = new;
             }
             Note::Persisted { term, vote, .. } if vote != 0 => {
-                let new = Ballot { term, candidate: vote, seq: event.seq };
+                let new = VoteRecord { term, candidate: vote, seq: event.seq };
                 self.compare(event.node, new, findings);
                 if term > self.binding[place].term {
                     self.binding[place] = new;
@@ -75,14 +76,14 @@ impl VoteKept {
         }
     }
 
-    fn compare(&self, node: NodeId, new: Ballot, findings: &mut Findings) {
+    fn compare(&self, node: NodeId, new: VoteRecord, findings: &mut ViolationLog) {
         for old in [self.binding[node], self.decided[node]] {
             if old.term == new.term && old.candidate != 0 && old.candidate != new.candidate {
                 findings.report(
                     Kind::Changed,
                     &[(node, old.seq), (node, new.seq)],
                     format!(
-                        "n{node} voted for n{} and for n{} in term {}",
+                        "n{node} voted for both n{} and n{} in term {}",
                         old.candidate, new.candidate, new.term
                     ),
                 );
@@ -91,7 +92,13 @@ impl VoteKept {
         }
     }
 
-    fn recover(&mut self, event: NodeNote<'_>, term: u64, vote: NodeId, findings: &mut Findings) {
+    fn recover(
+        &mut self,
+        event: NodeEvent<'_>,
+        term: u64,
+        vote: NodeId,
+        findings: &mut ViolationLog,
+    ) {
         let old = self.binding[event.node];
         let forgotten = term < old.term || term == old.term && vote != old.candidate;
         if old.candidate != 0 && forgotten {
@@ -99,7 +106,8 @@ impl VoteKept {
                 Kind::Forgotten,
                 &[(event.node, old.seq), (event.node, event.seq)],
                 format!(
-                    "n{} had voted for n{} in term {} and recovered term {term} with {}",
+                    "n{} voted for n{} in term {}, but after a restart it recovered term {term} \
+                     with {}",
                     event.node,
                     old.candidate,
                     old.term,
@@ -108,7 +116,7 @@ impl VoteKept {
             );
         }
         if vote != 0 && term > old.term {
-            self.binding[event.node] = Ballot { term, candidate: vote, seq: event.seq };
+            self.binding[event.node] = VoteRecord { term, candidate: vote, seq: event.seq };
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Arbitrary events, for tests: every kind and every variant, for each type of field has its values.
+//! Proptest strategies for events. The declaration macros combine the per-type strategies in this
+//! module, so new event kinds are covered automatically.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,18 +14,19 @@ use squall_system::{
     NodeSet, Note, Op, OpKind, Output, ReadPath, Role, Summary, Transition,
 };
 
+use crate::codec::DISK_KINDS;
+use crate::event::MessageId;
 use crate::event::{CrashKind, DropReason, Event, Kind, Phase};
 use crate::fault::Setting;
-use crate::form::DISK;
-use crate::id::MessageId;
 
-/// What has arbitrary values.
-pub(crate) trait Any: Sized {
-    /// Any of them.
+/// A type with a default proptest strategy.
+pub(crate) trait AnyValue: Sized {
+    /// Returns a strategy that generates arbitrary values of this type.
     fn any() -> BoxedStrategy<Self>;
 }
 
-/// Values in nested pairs, because tuples have at most twelve: a strategy, or its pattern.
+/// Builds nested pairs from a list of identifiers, as an expression or a pattern. This works around
+/// proptest's limit of twelve elements per tuple.
 macro_rules! all {
     ($last:ident) => { $last };
     ($first:ident, $($rest:ident),*) => {
@@ -36,7 +38,7 @@ pub(crate) use all;
 
 macro_rules! any {
     ($($Type:ty: $values:expr;)*) => {
-        $(impl Any for $Type {
+        $(impl AnyValue for $Type {
             fn any() -> BoxedStrategy<Self> {
                 $values.boxed()
             }
@@ -73,7 +75,7 @@ any! {
     HaltReason: select(HaltReason::ALL.to_vec());
     Option<DiskError>: option::of(select(DiskError::ALL.to_vec()));
     DiskFault: select(DiskFault::ALL.to_vec());
-    EffectKind: select(DISK.map(|(_, act)| act).to_vec());
+    EffectKind: select(DISK_KINDS.map(|(_, act)| act).to_vec());
     Option<EffectKind>: option::of(select(EffectKind::ALL.to_vec()));
     CrashKind: select(CrashKind::ALL.to_vec());
     DropReason: select(DropReason::ALL.to_vec());
@@ -165,7 +167,7 @@ fn violation() -> BoxedStrategy<Violation> {
         .boxed()
 }
 
-/// Any event, of each kind as often as of the others.
+/// Returns a strategy for arbitrary events, about half of which are Raft events.
 pub(crate) fn event() -> BoxedStrategy<Event> {
     let noted = (u64::any(), Note::any()).prop_map(|(node, note)| Kind::Note { node, note });
     let kind = prop_oneof![Kind::any(), noted];

@@ -1,0 +1,75 @@
+//! Tests for coverage tracking. Each coverage point has a run that reaches it and a near miss.
+
+mod crashes;
+mod elections;
+mod faults;
+mod log;
+mod membership;
+mod reads;
+mod script;
+mod snapshots;
+
+use script::Script;
+use squall_trace::{Kind, Phase, Situation};
+
+/// A coverage point, a script that reaches it exactly once, and a similar script that doesn't reach
+/// it.
+pub(crate) type Case = (Situation, fn(Script) -> Script, fn(Script) -> Script);
+
+#[test]
+fn every_coverage_point_is_distinguished_from_near_miss() {
+    let tables = [
+        elections::CASES,
+        log::CASES,
+        crashes::CASES,
+        snapshots::CASES,
+        reads::CASES,
+        membership::CASES,
+        faults::CASES,
+    ];
+    let mut shown = Vec::new();
+    for (situation, reaching, near_miss) in tables.concat() {
+        let hits = |play: fn(Script) -> Script| {
+            let reached = play(Script::new()).reached();
+            reached.iter().find(|seen| seen.situation == situation).map_or(0, |seen| seen.hits)
+        };
+        assert_eq!(hits(reaching), 1, "{} should be reached once", situation.name());
+        assert_eq!(
+            hits(near_miss),
+            0,
+            "{} should not be reached by the near miss",
+            situation.name()
+        );
+        shown.push(situation);
+    }
+    shown.sort();
+    assert_eq!(shown, Situation::ALL, "every coverage point needs exactly one test case");
+}
+
+#[test]
+fn hits_record_active_faults() {
+    let faults = |script: Script| script.reached()[0].faults.clone();
+    let send = |script: Script| script.send_snapshot(1, 2);
+    assert_eq!(faults(send(Script::new())), ["none"]);
+    let cut = Script::new().begin("links").begin("partition").begin("partition");
+    assert_eq!(faults(send(cut.end("partition").end("links"))), ["partition"]);
+    let twice = send(Script::new().begin("links")).end("links");
+    assert_eq!(faults(send(twice)), ["links", "none"]);
+    let healed = Script::new().begin("disk").event(Kind::Phase { name: Phase::Settle });
+    assert_eq!(faults(send(healed)), ["none"]);
+}
+
+#[test]
+fn crash_is_active_until_node_recovers() {
+    let send = |script: Script| {
+        let reached = script.send_snapshot(1, 2).reached();
+        let sent = reached.iter().find(|seen| seen.situation == Situation::SnapshotSent);
+        sent.unwrap().faults.clone()
+    };
+    let down = Script::new().begin("crash").crash(3);
+    assert_eq!(send(down), ["crash"]);
+    let armed = Script::new().begin("crash");
+    assert_eq!(send(armed), ["none"]);
+    let up = Script::new().begin("crash").crash(3).restart(3, 0, 0, 0);
+    assert_eq!(send(up), ["none"]);
+}

@@ -1,0 +1,103 @@
+//! Tests that a pruned checker uses bounded memory, and never passes a run that depends on pruned
+//! data.
+
+use squall_history::linearizability::Limits;
+use squall_history::{HistoryBuilder, OpId, Outcome};
+use squall_system::{Note, Op, Output, ReadPath};
+use squall_trace::{Autopsy, Kind, Verdict};
+
+use super::run::Run;
+
+const LAST: u64 = 6000;
+
+/// Returns a long run in which a put is committed and read back at every index, with regular
+/// pruning. n3 stops after index 1000. The put at index 500 is acknowledged with the index
+/// `claimed`.
+fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
+    let (mut run, mut history) = (Run::new(), HistoryBuilder::new());
+    for index in 1..=LAST {
+        let nodes = if index <= 1000 { 1..=3 } else { 1..=2 };
+        for node in nodes.clone() {
+            run.append(node, index, 1).sync(node, index);
+        }
+        for node in nodes {
+            run.commit(node, index).apply(node, index, 1, index);
+            run.report(node, Note::SnapshotTaken { index, term: 1, digest: index });
+            run.report(node, Note::Compact { first_index: index + 1 });
+        }
+        let put = Op::Put { key: "x".into(), value: index.to_string().into() };
+        let seen = Output::Value(put.value().cloned());
+        let put = (put, Output::Done, if index == 500 { claimed } else { index });
+        let get = (Op::Get { key: "x".into() }, seen, index);
+        for (number, (op, output, index)) in (2 * index..).zip([put, get]) {
+            let id = OpId { client: 1, number };
+            history.invoke(id, &op, 2 * number, 0);
+            history.end(id, &Outcome::Ok { output, path: ReadPath::Log, index }, 2 * number + 1, 0);
+        }
+        if index % 100 == 0 {
+            run.judge.fold(&mut history, Limits::new(1000), 0);
+            assert!(run.judge.retained() < 1300 && history.retained() < 3300, "at {index}");
+        }
+    }
+    (run, history)
+}
+
+/// Finishes the run with `found` on the disks of n1 and n2. Returns the reason for an unknown
+/// verdict, or an empty string for a pass.
+fn unknown_reason((mut run, history): (Run, HistoryBuilder), found: &Autopsy) -> String {
+    for node in 1..=2 {
+        run.event(Kind::Autopsy { node, found: Box::new(found.clone()) });
+    }
+    match run.judge.finish(&history.finish(), Limits::new(1000)) {
+        Verdict::Pass => String::new(),
+        Verdict::Unknown(why) => why,
+        Verdict::Fail(found) => panic!("a pruned checker must not fail a run: {found:?}"),
+    }
+}
+
+fn snapshot() -> Autopsy {
+    Autopsy {
+        first_index: LAST + 1,
+        snapshot_index: LAST,
+        snapshot_digest: LAST,
+        ..Autopsy::default()
+    }
+}
+
+#[test]
+fn lagging_node_is_still_checked_after_pruning() {
+    let append_on_lagging_node = |digest| {
+        let mut long = long_run(500);
+        long.0.append_as(3, 1001, 1, digest);
+        unknown_reason(long, &snapshot())
+    };
+    assert_eq!(append_on_lagging_node(100_101), "");
+    assert!(append_on_lagging_node(7).contains("log-matching/diverged"));
+}
+
+#[test]
+fn report_of_pruned_index_prevents_pass() {
+    let mut long = long_run(500);
+    long.0.report(3, Note::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
+    assert!(unknown_reason(long, &snapshot()).contains("a pruned log index"));
+}
+
+#[test]
+fn pruned_operations_are_checked_for_duplicates() {
+    assert!(unknown_reason(long_run(501), &snapshot()).contains("exactly-once/seen-before"));
+}
+
+#[test]
+fn pruned_writes_must_be_durable() {
+    // The snapshot is old and the log starts well after it, which leaves a gap among the pruned
+    // indexes.
+    let entries = (4000..=LAST).map(|index| (1, index * 100 + 1)).collect();
+    let gap = Autopsy {
+        first_index: 4000,
+        entries,
+        snapshot_index: 1256,
+        snapshot_digest: 1256,
+        ..snapshot()
+    };
+    assert!(unknown_reason(long_run(500), &gap).contains("pruned writes may be missing"));
+}

@@ -1,0 +1,896 @@
+//! Codecs, which define how each event field is written, hashed, parsed and described in the
+//! schema.
+//!
+//! An event declaration names the codec after the field's type, optionally with a JSON key that
+//! differs from the field name: `term: u64 = Term`, `incarnation: u64 = Number("inc")`. Codecs are
+//! separate from types because one type can play several roles. For example, `Term`, `Index` and
+//! `Hex` all encode a `u64`, but `Hex` writes a string and the other two make the value available
+//! to filters.
+//!
+//! A codec writes to a [`Sink`], which is either a JSON object or the run hash. Using the same code
+//! for both ensures that the hash covers everything that a trace shows.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use serde_json::{Value, json};
+use squall_history::json::{Fields, Sink, hash_digits, nodes, wrong};
+use squall_history::line::{parse_op_id, parse_tagged};
+use squall_history::{OpId, Outcome, Violation, Word, line as ops};
+use squall_system::{
+    Admin, ConfChange, EffectKind, MessageKind, Named, NodeId, NodeSet, Op, RequestId, Summary,
+    Transition,
+};
+
+use crate::event::{About, FaultId, MessageId};
+use crate::fault::Setting;
+use crate::line::{KindName, KindSchema, KindTable};
+
+/// The reason why a line could not be parsed as an event.
+#[derive(Debug)]
+pub(crate) enum ParseError {
+    /// The event kind is unknown to this build.
+    UnknownKind,
+    /// A field is missing or invalid. The message names the field and the expected value.
+    BadField(String),
+}
+
+impl From<String> for ParseError {
+    fn from(problem: String) -> ParseError {
+        ParseError::BadField(problem)
+    }
+}
+
+/// The JSON Schema of one field.
+#[derive(Clone, Debug)]
+pub(crate) struct FieldSchema {
+    pub(crate) key: &'static str,
+    pub(crate) about: &'static str,
+    pub(crate) schema: Value,
+    pub(crate) is_required: bool,
+}
+
+/// An encoding for event fields of type `T`.
+pub(crate) trait Codec<T> {
+    /// The name of the field's type in the schema's `$defs`, followed by `?` if the field is
+    /// optional.
+    const TYPE: &'static str;
+
+    /// Additional JSON keys that this codec writes, each as `[key, type, description]`.
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[];
+
+    /// Writes the field to a JSON line or to the run hash.
+    fn write(value: &T, key: &str, line: &mut impl Sink);
+
+    /// Parses the field from a JSON line.
+    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError>;
+
+    /// Records the entity that this field refers to, if any.
+    fn add_subject(_value: &T, _about: &mut About) {}
+
+    /// Appends the schemas of the keys that this codec writes for an event of the given `kind`.
+    fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
+        out.push(field(key, Self::TYPE, about));
+        out.extend(Self::EXTRA_KEYS.iter().map(|[key, of, about]| field(key, of, about)));
+    }
+}
+
+/// Creates the schema of a field whose type is defined in `$defs`. A trailing `?` on the type makes
+/// the field optional.
+pub(crate) fn field(key: &'static str, of: &str, about: &'static str) -> FieldSchema {
+    let schema = json!({"$ref": format!("#/$defs/{}", of.trim_end_matches('?'))});
+    FieldSchema { key, about, schema, is_required: !of.ends_with('?') }
+}
+
+/// Declares codecs that delegate to methods of the same name on [`Sink`] and [`Fields`].
+macro_rules! simple_codecs {
+    ($($(#[$doc:meta])* $Codec:ident: $T:ty = $of:literal, $method:ident
+        $(, |$value:ident, $about:ident| $add:expr)?;)*) => {$(
+        $(#[$doc])*
+        pub(crate) struct $Codec;
+
+        impl Codec<$T> for $Codec {
+            const TYPE: &'static str = $of;
+
+            #[inline]
+            fn write(value: &$T, key: &str, line: &mut impl Sink) {
+                line.$method(key, *value);
+            }
+
+            fn parse(key: &str, line: Fields<'_>) -> Result<$T, ParseError> {
+                Ok(line.$method(key)?)
+            }
+
+            $(fn add_subject($value: &$T, $about: &mut About) {
+                $add;
+            })?
+        }
+    )*};
+}
+
+simple_codecs! {
+    /// Encodes a count or a size.
+    Number: u64 = "number", number;
+    /// Encodes the term that `term:` filters match against.
+    Term: u64 = "number", number, |term, about| about.term = Some(*term);
+    /// Encodes the log index that `index:` filters match against.
+    Index: u64 = "number", number, |index, about| about.index = Some(*index);
+    /// Encodes a hash as 16 hex digits.
+    Hex: u64 = "digest", hex;
+    /// Encodes a boolean.
+    Flag: bool = "flag", flag;
+    /// Encodes the node on which the event occurs, such as `n1`.
+    Node: NodeId = "node", node, |node, about| about.node = Some(*node);
+    /// Encodes a node other than the one on which the event occurs.
+    Peer: NodeId = "node", node;
+    /// Encodes a set of nodes as a list.
+    Nodes: NodeSet = "nodes", nodes;
+    /// Encodes a fault ID, such as `f1`.
+    FaultRef: FaultId = "fault", fault, |fault, about| about.fault = Some(*fault);
+}
+
+impl Codec<u32> for Number {
+    const TYPE: &'static str = "number";
+
+    #[inline]
+    fn write(value: &u32, key: &str, line: &mut impl Sink) {
+        line.number(key, (*value).into());
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<u32, ParseError> {
+        Ok(line.small(key)?)
+    }
+}
+
+/// Encodes a string.
+pub(crate) struct Text;
+
+impl<T: AsRef<str> + From<String>> Codec<T> for Text {
+    const TYPE: &'static str = "text";
+
+    #[inline]
+    fn write(value: &T, key: &str, line: &mut impl Sink) {
+        line.text(key, value.as_ref());
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError> {
+        Ok(line.text(key)?.to_owned().into())
+    }
+}
+
+/// Encodes an enum as the name of its variant.
+pub(crate) struct Name;
+
+impl<T: Named> Codec<T> for Name {
+    const TYPE: &'static str = "text";
+
+    #[inline]
+    fn write(value: &T, key: &str, line: &mut impl Sink) {
+        line.name(key, value.value_name(), [value.position()]);
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError> {
+        let value = line.need(key)?;
+        let found = T::VALUES.iter().find(|each| Some(each.value_name()) == value.as_str());
+        let expected = || format!("one of {}", names::<T>().join(", "));
+        Ok(*found.ok_or_else(|| wrong(key, &expected(), value))?)
+    }
+
+    fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
+        let schema = json!({"type": "string", "enum": names::<T>()});
+        out.push(FieldSchema { key, about, schema, is_required: true });
+    }
+}
+
+fn names<T: Named>() -> Vec<&'static str> {
+    T::VALUES.iter().map(|value| value.value_name()).collect()
+}
+
+/// Encodes an `Option` with the codec `F`, omitting the field if it is `None`.
+pub(crate) struct Maybe<F>(PhantomData<F>);
+
+/// Encodes a value with the codec `F`, omitting the field if it has its default value.
+pub(crate) struct NonDefault<F>(PhantomData<F>);
+
+/// Encodes an optional string.
+pub(crate) type MaybeText = Maybe<Text>;
+
+/// Encodes an optional enum.
+pub(crate) type MaybeName = Maybe<Name>;
+
+/// Encodes a number, omitting it if it is zero.
+pub(crate) type NonZero = NonDefault<Number>;
+
+/// Encodes a string, omitting it if it is empty.
+pub(crate) type NonEmptyText = NonDefault<Text>;
+
+/// Encodes a boolean, omitting it if it is `false`.
+pub(crate) type IfTrue = NonDefault<Flag>;
+
+/// Encodes a peer, omitting it if it is 0 (no node).
+pub(crate) type MaybePeer = NonDefault<Peer>;
+
+/// Encodes a set of nodes, omitting it if it is empty.
+pub(crate) type NonEmptyNodes = NonDefault<Nodes>;
+
+/// Encodes a fault ID, omitting it if it is 0 (no fault).
+pub(crate) type Fault = NonDefault<FaultRef>;
+
+/// Appends the schemas of `F`'s keys, marking all of them as optional.
+fn add_optional<T, F: Codec<T>>(
+    kind: &str,
+    key: &'static str,
+    about: &'static str,
+    out: &mut Vec<FieldSchema>,
+) {
+    let before = out.len();
+    F::add_schema(kind, key, about, out);
+    out[before..].iter_mut().for_each(|field| field.is_required = false);
+}
+
+impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
+    const TYPE: &'static str = F::TYPE;
+
+    #[inline]
+    fn write(value: &Option<T>, key: &str, line: &mut impl Sink) {
+        match value {
+            Some(value) => F::write(value, key, line),
+            None => line.absent(),
+        }
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<Option<T>, ParseError> {
+        line.get(key).map(|_| F::parse(key, line)).transpose()
+    }
+
+    fn add_schema(kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
+        add_optional::<T, F>(kind, key, about, out);
+    }
+}
+
+impl<T: Default + PartialEq, F: Codec<T>> Codec<T> for NonDefault<F> {
+    const TYPE: &'static str = F::TYPE;
+
+    #[inline]
+    fn write(value: &T, key: &str, line: &mut impl Sink) {
+        if *value == T::default() { line.absent() } else { F::write(value, key, line) }
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError> {
+        if line.get(key).is_some() { F::parse(key, line) } else { Ok(T::default()) }
+    }
+
+    fn add_subject(value: &T, about: &mut About) {
+        if *value != T::default() {
+            F::add_subject(value, about);
+        }
+    }
+
+    fn add_schema(kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
+        add_optional::<T, F>(kind, key, about, out);
+    }
+}
+
+/// Encodes a struct by writing each of its fields directly into the enclosing line.
+pub(crate) struct Flatten;
+
+/// Expands to the JSON key of a field: the explicit key if one is given, or else the field name.
+macro_rules! key {
+    ($field:ident) => {
+        stringify!($field)
+    };
+    ($field:ident $key:literal) => {
+        $key
+    };
+}
+
+/// Declares a struct and implements the [`Flatten`] codec for it. Fields use the same syntax as in
+/// event declarations.
+macro_rules! fields {
+    ($(#[$about:meta])* $Type:ident {
+        $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Codec:ident $(($key:literal))?,)*
+    }) => {
+        $(#[$about])*
+        pub struct $Type { $($(#[doc = $part])* pub $field: $Value,)* }
+
+        impl $crate::codec::Codec<Box<$Type>> for $crate::codec::Flatten {
+            const TYPE: &'static str = "";
+
+            fn write(value: &Box<$Type>, _: &str, line: &mut impl squall_history::json::Sink) {
+                $(<$Codec as $crate::codec::Codec<$Value>>::write(
+                    &value.$field, $crate::codec::key!($field $($key)?), line,
+                );)*
+            }
+
+            fn parse(
+                _: &str,
+                line: squall_history::json::Fields<'_>,
+            ) -> Result<Box<$Type>, $crate::codec::ParseError> {
+                $(let $field = <$Codec as $crate::codec::Codec<$Value>>::parse(
+                    $crate::codec::key!($field $($key)?), line,
+                )?;)*
+                Ok(Box::new($Type { $($field),* }))
+            }
+
+            fn add_subject(value: &Box<$Type>, about: &mut $crate::event::About) {
+                $(<$Codec as $crate::codec::Codec<$Value>>::add_subject(&value.$field, about);)*
+            }
+
+            fn add_schema(
+                kind: &str,
+                _: &'static str,
+                _: &'static str,
+                out: &mut Vec<$crate::codec::FieldSchema>,
+            ) {
+                $(<$Codec as $crate::codec::Codec<$Value>>::add_schema(
+                    kind, $crate::codec::key!($field $($key)?), concat!($($part),*), out,
+                );)*
+            }
+        }
+
+        #[cfg(test)]
+        impl $crate::line::arbitrary::AnyValue for Box<$Type> {
+            fn any() -> proptest::strategy::BoxedStrategy<Self> {
+                use proptest::strategy::Strategy;
+                $(let $field = <$Value as $crate::line::arbitrary::AnyValue>::any();)*
+                let fields = $crate::line::arbitrary::all!($($field),*);
+                fields.prop_map(|$crate::line::arbitrary::all!($($field),*)| {
+                    Box::new($Type { $($field),* })
+                }).boxed()
+            }
+        }
+    };
+}
+
+pub(crate) use {fields, key};
+
+/// Declares list codecs, given closures that write and parse a single item.
+macro_rules! list_codecs {
+    ($($(#[$doc:meta])* $Codec:ident: $Item:ty = $of:literal, $what:literal,
+        |$list:ident, $item:ident| $write:expr, |$value:ident| $parse:expr;)*) => {$(
+        $(#[$doc])*
+        pub(crate) struct $Codec;
+
+        impl Codec<Vec<$Item>> for $Codec {
+            const TYPE: &'static str = $of;
+
+            fn write(value: &Vec<$Item>, key: &str, line: &mut impl Sink) {
+                line.list(key, value.iter(), |$list, $item| $write);
+            }
+
+            fn parse(key: &str, line: Fields<'_>) -> Result<Vec<$Item>, ParseError> {
+                Ok(line.each(key, $what, |$value| $parse)?)
+            }
+        }
+    )*};
+}
+
+list_codecs! {
+    /// Encodes a list of node sets.
+    GroupList: NodeSet = "groups", "a list of lists of nodes",
+        |list, group| list.nodes("", *group), |value| nodes(value);
+    /// Encodes a list of directed links, such as `n1>n3`.
+    LinkList: (NodeId, NodeId) = "links", "a list of links like \"n1>n3\"",
+        |list, link| list.name("", format_args!("n{}>n{}", link.0, link.1), [link.0, link.1]),
+        |value| {
+            let (from, to) = value.as_str()?.split_once('>')?;
+            Some((parse_tagged(from, 'n')?, parse_tagged(to, 'n')?))
+        };
+    /// Encodes fault parameters as `[name, value]` pairs.
+    SettingList: (Word, Setting) = "settings", "a list of [name, value] pairs",
+        |list, setting| list.list("", [true, false].into_iter(), |pair, is_name| {
+            match &setting.1 {
+                _ if is_name => pair.text("", &setting.0),
+                Setting::Number(number) => pair.value("", number, [number.cast_unsigned()]),
+                Setting::Word(word) => pair.text("", word),
+            }
+        }),
+        |value| {
+            let [name, value] = value.as_array()?.as_slice() else { return None };
+            let setting = match value.as_str() {
+                Some(word) => Setting::Word(word.to_owned().into()),
+                None => Setting::Number(value.as_i64()?),
+            };
+            Some((name.as_str()?.to_owned().into(), setting))
+        };
+    /// Encodes log entries as `[term, digest]` pairs.
+    LogEntries: (u64, u64) = "entries", "a list of [term, digest] pairs",
+        |list, entry| {
+            let (term, digest) = *entry;
+            list.value("", format_args!("[{term},\"{digest:016x}\"]"), [term, digest]);
+        },
+        |value| {
+            let [term, digest] = value.as_array()?.as_slice() else { return None };
+            Some((term.as_u64()?, hash_digits(digest.as_str()?, 16)?))
+        };
+    /// Encodes the terms in a log as `[first index, term]` pairs.
+    LogTerms: (u64, u64) = "terms", "a list of [index, term] pairs",
+        |list, run| list.value("", format_args!("[{},{}]", run.0, run.1), [run.0, run.1]),
+        |value| {
+            let [index, term] = value.as_array()?.as_slice() else { return None };
+            Some((index.as_u64()?, term.as_u64()?))
+        };
+}
+
+/// Encodes a list of node sets, omitting it if it is empty.
+pub(crate) type Groups = NonDefault<GroupList>;
+
+/// Encodes a list of links, omitting it if it is empty.
+pub(crate) type Links = NonDefault<LinkList>;
+
+/// Encodes fault parameters, omitting them if there are none.
+pub(crate) type Settings = NonDefault<SettingList>;
+
+/// Encodes named counters as a JSON object.
+pub(crate) struct Counts;
+
+impl Codec<BTreeMap<String, u64>> for Counts {
+    const TYPE: &'static str = "counts";
+
+    fn write(value: &BTreeMap<String, u64>, key: &str, line: &mut impl Sink) {
+        line.object(key, |counts| {
+            value.iter().for_each(|(name, number)| counts.number(name, *number));
+        });
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<BTreeMap<String, u64>, ParseError> {
+        let fields = line.need(key)?.as_object();
+        let fields = fields.ok_or_else(|| format!("field `{key}` should be an object"))?;
+        let number = |name: &String| Ok((name.clone(), Fields(fields).number(name)?));
+        fields.keys().map(number).collect()
+    }
+}
+
+/// Declares codecs for a message ID. They differ in whether the event's `node` is the sender or the
+/// receiver.
+macro_rules! message_id_codecs {
+    ($($(#[$doc:meta])* $Codec:ident: $node:ident $(, $to:ident)?;)*) => {$(
+        $(#[$doc])*
+        pub(crate) struct $Codec;
+
+        impl Codec<MessageId> for $Codec {
+            const TYPE: &'static str = "message";
+            const EXTRA_KEYS: &[[&'static str; 3]] = &[
+                ["node", "node", "The node on which the event occurs: the receiver for `msg.recv`, and \
+                     otherwise the sender."],
+                $([stringify!($to), "node", "The receiver of the message."],)?
+            ];
+
+            #[inline]
+            fn write(value: &MessageId, key: &str, line: &mut impl Sink) {
+                line.name("node", format_args!("n{}", value.$node), []);
+                line.name(key, value, [value.from << 32 ^ value.to, value.number]);
+                $(line.name("to", format_args!("n{}", value.$to), []);)?
+            }
+
+            fn parse(key: &str, line: Fields<'_>) -> Result<MessageId, ParseError> {
+                Ok(line.parsed(key, "a message ID like \"n1>n3#88\"", MessageId::parse)?)
+            }
+
+            fn add_subject(value: &MessageId, about: &mut About) {
+                (about.node, about.message) = (Some(value.$node), Some(*value));
+            }
+        }
+    )*};
+}
+
+message_id_codecs! {
+    /// Encodes a message ID and attributes the event to the sender.
+    Sent: from;
+    /// Encodes a message ID, attributes the event to the sender, and adds the receiver as `to`.
+    SentTo: from, to;
+    /// Encodes a message ID and attributes the event to the receiver.
+    Received: to;
+}
+
+/// Encodes the message type that `type:` filters match against.
+pub(crate) struct MessageType;
+
+impl Codec<MessageKind> for MessageType {
+    const TYPE: &'static str = "type";
+
+    #[inline]
+    fn write(value: &MessageKind, key: &str, line: &mut impl Sink) {
+        Name::write(value, key, line);
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<MessageKind, ParseError> {
+        Name::parse(key, line)
+    }
+
+    fn add_subject(value: &MessageKind, about: &mut About) {
+        about.message_kind = Some(*value);
+    }
+}
+
+/// Encodes a message summary. The type, term and size are top-level keys; the other fields go into
+/// a nested object, and are omitted if they are zero.
+pub(crate) struct SummaryFields;
+
+impl Codec<Summary> for SummaryFields {
+    const TYPE: &'static str = "summary";
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["type", "type", "The message type."],
+        ["term", "number", "The sender's term, or the proposed term in a pre-vote."],
+        ["bytes", "number", "The encoded size of the message, in bytes."],
+    ];
+
+    #[inline(always)]
+    fn write(value: &Summary, key: &str, line: &mut impl Sink) {
+        // Pack the type and the reject flag into one hash word, because this is the most frequent
+        // event.
+        let kind = (value.kind as u64) << 1 | u64::from(value.reject);
+        line.name("type", value.kind.name(), [kind]);
+        line.number("term", value.term);
+        line.number("bytes", value.bytes.into());
+        line.object(key, |d| {
+            d.nonzero("entries", value.entries.into());
+            d.nonzero("index", value.index);
+            d.nonzero("log_term", value.log_term);
+            d.nonzero("commit", value.commit);
+            if value.reject {
+                d.value("reject", true, []);
+            }
+        });
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<Summary, ParseError> {
+        let d = line.need(key)?;
+        let d = Fields(d.as_object().ok_or_else(|| wrong(key, "an object", d))?);
+        Ok(Summary {
+            kind: Name::parse("type", line)?,
+            reject: d.get("reject").is_some() && d.flag("reject")?,
+            entries: if d.get("entries").is_some() { d.small("entries")? } else { 0 },
+            bytes: line.small("bytes")?,
+            term: line.number("term")?,
+            index: d.number_or_zero("index")?,
+            log_term: d.number_or_zero("log_term")?,
+            commit: d.number_or_zero("commit")?,
+        })
+    }
+
+    fn add_subject(value: &Summary, about: &mut About) {
+        about.message_kind = Some(value.kind);
+        (about.term, about.index) = (Some(value.term), Some(value.index));
+    }
+}
+
+/// Encodes a field whose value determines the event kind: a Raft event, a disk operation or an
+/// operation's outcome.
+///
+/// The field's own [`KindTable`] supplies the kind name and any further keys.
+pub(crate) struct Nested;
+
+impl<T: KindTable> Codec<T> for Nested {
+    const TYPE: &'static str = "";
+
+    #[inline]
+    fn write(value: &T, _key: &str, line: &mut impl Sink) {
+        value.write(line);
+    }
+
+    fn parse(_key: &str, line: Fields<'_>) -> Result<T, ParseError> {
+        T::parse(line.text("k")?, line)
+    }
+
+    fn add_subject(value: &T, about: &mut About) {
+        value.add_subject(about);
+    }
+
+    fn add_schema(kind: &str, _: &'static str, _: &'static str, out: &mut Vec<FieldSchema>) {
+        let kinds = T::kinds().into_iter().filter(|each| each.name == kind);
+        out.extend(kinds.flat_map(|each| each.fields));
+    }
+}
+
+/// The event kind for each disk operation, indexed by its [`EffectKind`] discriminant.
+pub(crate) const DISK_KINDS: [(KindName, EffectKind); 7] = [
+    (KindName::new("disk.append"), EffectKind::Append),
+    (KindName::new("disk.write"), EffectKind::Write),
+    (KindName::new("disk.truncate"), EffectKind::Truncate),
+    (KindName::new("disk.sync"), EffectKind::Sync),
+    (KindName::new("disk.rename"), EffectKind::Rename),
+    (KindName::new("disk.remove"), EffectKind::Remove),
+    (KindName::new("disk.sync-dir"), EffectKind::SyncDir),
+];
+
+impl KindTable for EffectKind {
+    #[inline]
+    fn name(&self) -> KindName {
+        let (name, act) = DISK_KINDS[*self as usize];
+        debug_assert_eq!(act, *self, "the table must be in `EffectKind` order");
+        name
+    }
+
+    fn has_kind(kind: &str) -> bool {
+        DISK_KINDS.iter().any(|(name, _)| name.text == kind)
+    }
+
+    fn parse(kind: &str, _line: Fields<'_>) -> Result<Self, ParseError> {
+        let found = DISK_KINDS.iter().find(|(name, _)| name.text == kind);
+        found.map(|(_, act)| *act).ok_or(ParseError::UnknownKind)
+    }
+
+    fn kinds() -> Vec<KindSchema> {
+        const ABOUT: [&str; DISK_KINDS.len()] = [
+            "An append to a file completes or fails.",
+            "A write at an offset in a file completes or fails.",
+            "A file truncation completes or fails.",
+            "An fsync of a file completes or fails.",
+            "A file rename completes or fails.",
+            "A file removal completes or fails.",
+            "An fsync of a directory completes or fails.",
+        ];
+        let kinds = DISK_KINDS.iter().zip(ABOUT);
+        kinds.map(|((name, _), about)| KindSchema::new(name.text, about, [])).collect()
+    }
+}
+
+impl KindTable for Box<Outcome> {
+    #[inline]
+    fn name(&self) -> KindName {
+        match **self {
+            Outcome::Ok { .. } => const { KindName::new("op.ok") },
+            Outcome::Failed(_) => const { KindName::new("op.fail") },
+            Outcome::Unknown(_) => const { KindName::new("op.info") },
+        }
+    }
+
+    #[inline]
+    fn write(&self, line: &mut impl Sink) {
+        ops::write_outcome(line, self);
+    }
+
+    fn has_kind(kind: &str) -> bool {
+        matches!(kind, "op.ok" | "op.fail" | "op.info")
+    }
+
+    fn parse(kind: &str, line: Fields<'_>) -> Result<Self, ParseError> {
+        Ok(Box::new(ops::parse_outcome(kind.trim_start_matches("op."), line)?))
+    }
+
+    fn kinds() -> Vec<KindSchema> {
+        let answer = [
+            field("out", "answer?", "The return value, if the operation has one."),
+            field(
+                "serve",
+                "serve",
+                "The mechanism that served the operation, such as the log or a leader lease.",
+            ),
+            field("index", "number?", "The log index at which the operation took effect."),
+        ];
+        let why = || [field("err", "text", "The reason why the operation did not succeed.")];
+        vec![
+            KindSchema::new("op.ok", "A client operation succeeds.", answer),
+            KindSchema::new(
+                "op.fail",
+                "A client operation fails and is guaranteed to have no effect.",
+                why(),
+            ),
+            KindSchema::new(
+                "op.info",
+                "A client operation ends with an unknown outcome: it may have taken effect, or \
+                 may do so later.",
+                why(),
+            ),
+        ]
+    }
+}
+
+/// Encodes an operation ID, such as `c2.5`.
+pub(crate) struct OpRef;
+
+impl Codec<OpId> for OpRef {
+    const TYPE: &'static str = "op";
+
+    #[inline]
+    fn write(value: &OpId, _key: &str, line: &mut impl Sink) {
+        ops::write_id(line, *value);
+    }
+
+    fn parse(_key: &str, line: Fields<'_>) -> Result<OpId, ParseError> {
+        Ok(ops::parse_id(line)?)
+    }
+
+    fn add_subject(value: &OpId, about: &mut About) {
+        about.op = Some(*value);
+    }
+}
+
+/// Encodes an operation ID, and its client under a separate key.
+pub(crate) struct ClientOp;
+
+impl Codec<OpId> for ClientOp {
+    const TYPE: &'static str = "op";
+    const EXTRA_KEYS: &[[&'static str; 3]] =
+        &[["client", "client", "The client that invoked the operation."]];
+
+    #[inline]
+    fn write(value: &OpId, key: &str, line: &mut impl Sink) {
+        OpRef::write(value, key, line);
+        line.name("client", format_args!("c{}", value.client), []);
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<OpId, ParseError> {
+        OpRef::parse(key, line)
+    }
+
+    fn add_subject(value: &OpId, about: &mut About) {
+        OpRef::add_subject(value, about);
+    }
+}
+
+/// Encodes a request ID, and the operation that it belongs to under a separate key.
+pub(crate) struct Request;
+
+impl Codec<RequestId> for Request {
+    const TYPE: &'static str = "number";
+    const EXTRA_KEYS: &[[&'static str; 3]] =
+        &[["op", "op", "The operation that the request belongs to."]];
+
+    #[inline]
+    fn write(value: &RequestId, key: &str, line: &mut impl Sink) {
+        line.number(key, *value);
+        line.name("op", OpId::of(*value), []);
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<RequestId, ParseError> {
+        Ok(line.number(key)?)
+    }
+
+    fn add_subject(value: &RequestId, about: &mut About) {
+        about.op = Some(OpId::of(*value));
+    }
+}
+
+/// Encodes a client operation and its arguments.
+pub(crate) struct OpFields;
+
+impl Codec<Box<Op>> for OpFields {
+    const TYPE: &'static str = "text";
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["key", "bytes", "The key that the operation accesses."],
+        [
+            "expect",
+            "answer?",
+            "The value that a compare-and-swap expects, or null if it expects the key to be \
+             absent.",
+        ],
+        ["in", "bytes?", "The value to write."],
+    ];
+
+    #[inline]
+    fn write(value: &Box<Op>, _key: &str, line: &mut impl Sink) {
+        ops::write_op(line, value);
+    }
+
+    fn parse(_key: &str, line: Fields<'_>) -> Result<Box<Op>, ParseError> {
+        ops::parse_op(line)?.map(Box::new).ok_or(ParseError::UnknownKind)
+    }
+}
+
+/// Encodes a membership change or a leadership transfer.
+pub(crate) struct AdminFields;
+
+impl Codec<Box<Admin>> for AdminFields {
+    const TYPE: &'static str = "text";
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["to", "node?", "The target of a leadership transfer."],
+        ["changes", "changes?", "The membership changes, as [action, node] pairs."],
+        [
+            "transition",
+            "text?",
+            "`joint` if the change must use joint consensus, and otherwise `auto`.",
+        ],
+    ];
+
+    fn write(value: &Box<Admin>, key: &str, line: &mut impl Sink) {
+        match &**value {
+            Admin::Transfer { to } => {
+                line.text(key, "transfer");
+                line.node("to", *to);
+            }
+            Admin::Reconfigure { changes, transition } => {
+                line.text(key, "reconfigure");
+                line.list("changes", changes.iter(), |list, change| {
+                    let pair =
+                        format_args!("[\"{}\",\"n{}\"]", action_name(*change), change.node());
+                    list.value("", pair, [place(*change) as u64, change.node()]);
+                });
+                let is_joint = *transition == Transition::Joint;
+                line.text("transition", if is_joint { "joint" } else { "auto" });
+            }
+        }
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<Box<Admin>, ParseError> {
+        let admin = match line.text(key)? {
+            "transfer" => Admin::Transfer { to: line.node("to")? },
+            "reconfigure" => {
+                let changes = line.each("changes", "a list of [action, node] pairs", change)?;
+                let transition =
+                    line.parsed("transition", "`auto` or `joint`", |text| match text {
+                        "auto" => Some(Transition::Auto),
+                        "joint" => Some(Transition::Joint),
+                        _ => None,
+                    })?;
+                Admin::Reconfigure { changes, transition }
+            }
+            _ => return Err(ParseError::UnknownKind),
+        };
+        Ok(Box::new(admin))
+    }
+}
+
+/// The name of a membership change in traces, and its constructor.
+type Action = (&'static str, fn(u64) -> ConfChange);
+
+const ACTIONS: [Action; 3] = [
+    ("add-voter", ConfChange::AddVoter),
+    ("add-learner", ConfChange::AddLearner),
+    ("remove", ConfChange::Remove),
+];
+
+/// Returns the name of a membership change in traces, such as `add-voter`.
+pub(crate) fn action_name(change: ConfChange) -> &'static str {
+    ACTIONS[place(change)].0
+}
+
+fn place(change: ConfChange) -> usize {
+    let found = ACTIONS.iter().position(|(_, of)| of(change.node()) == change);
+    found.expect("every membership change is listed in `ACTIONS`")
+}
+
+fn change(value: &Value) -> Option<ConfChange> {
+    let [action_name, node] = value.as_array()?.as_slice() else { return None };
+    let (_, of) = ACTIONS.iter().find(|(name, _)| action_name == name)?;
+    Some(of(parse_tagged(node.as_str()?, 'n')?))
+}
+
+/// Encodes a violation and its evidence.
+pub(crate) struct ViolationFields;
+
+impl Codec<Box<Violation>> for ViolationFields {
+    const TYPE: &'static str = "text";
+    const EXTRA_KEYS: &[[&'static str; 3]] = &[
+        ["sig", "text", "The signature of the violation, in the form `check/kind`."],
+        ["msg", "text", "A one-sentence description of the violation."],
+        ["at", "number", "The virtual time at which the violation became certain, in nanoseconds."],
+        ["ops", "ops", "The operations involved."],
+        ["nodes", "nodes", "The nodes involved."],
+        ["indexes", "numbers", "The log indexes involved."],
+        [
+            "core",
+            "numbers",
+            "The evidence: the `seq` numbers of the events that contradict each other.",
+        ],
+    ];
+
+    fn write(value: &Box<Violation>, key: &str, line: &mut impl Sink) {
+        line.text(key, &value.check);
+        line.text("sig", &value.signature());
+        line.text("msg", &value.message);
+        line.number("at", value.at);
+        line.list("ops", value.ops.iter(), |list, id| list.name("", id, [id.client, id.number]));
+        line.list("nodes", value.nodes.iter(), |list, id| list.node("", *id));
+        line.list("indexes", value.indexes.iter(), |list, index| list.number("", *index));
+        line.list("core", value.core.iter(), |list, seq| list.number("", *seq));
+    }
+
+    fn parse(key: &str, line: Fields<'_>) -> Result<Box<Violation>, ParseError> {
+        let check = line.text(key)?;
+        let kind = line.parsed("sig", "a signature of the form `check/kind`", |sig| {
+            Some(sig.strip_prefix(check)?.strip_prefix('/')?.to_owned())
+        })?;
+        Ok(Box::new(Violation {
+            check: check.to_owned().into(),
+            kind,
+            message: line.text("msg")?.into(),
+            at: line.number("at")?,
+            ops: line.each("ops", "a list of operations", |value| parse_op_id(value.as_str()?))?,
+            nodes: line.each("nodes", "a list of nodes", |id| parse_tagged(id.as_str()?, 'n'))?,
+            indexes: line.each("indexes", "a list of numbers", Value::as_u64)?,
+            core: line.each("core", "a list of numbers", Value::as_u64)?,
+        }))
+    }
+}
