@@ -1,5 +1,5 @@
-# A nightly pipeline that sweeps on eight agents.
-# Build `squall`, or the binary that tests your own system, in the first step.
+# A nightly sweep on eight Buildkite agents. Each build runs a new range of seeds.
+# If you test your own system, build its binary instead of `squall` in the first step.
 env:
   SCENARIOS: chaos crashes partitions
   SEEDS_EACH_NIGHT: "100000"
@@ -30,7 +30,7 @@ steps:
       - chunks/**/*
     retry:
       automatic:
-        # The agent was lost, as on a spot instance; or the sweep was stopped early.
+        # Retry if the agent was lost (-1) or the sweep was interrupted (75).
         - exit_status: -1
           limit: 2
         - exit_status: 75

@@ -1,5 +1,6 @@
-# Every night other seeds, on eight machines. A re-run of the same number repeats the same seeds.
-# Build `squall`, or the binary that tests your own system, in the first job.
+# A nightly sweep on eight GitHub runners. Each workflow run uses a new range of seeds, and
+# rerunning it repeats that range.
+# If you test your own system, build its binary instead of `squall` in the first job.
 name: squall-nightly
 on:
   schedule:
@@ -19,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       - run: cargo build --locked --release --bin squall
-      - name: Plan the seeds of this night
+      - name: Plan the sweep
         run: |
           first=$((GITHUB_RUN_NUMBER * SEEDS_EACH_NIGHT))
           cp target/release/squall squall
@@ -36,7 +37,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 70
     strategy:
-      # One machine that fails must not end the others.
+      # Don't cancel the other shards if one fails.
       fail-fast: false
       matrix:
         shard: [1, 2, 3, 4, 5, 6, 7, 8]
@@ -68,7 +69,7 @@ jobs:
           pattern: squall-chunks-*
           path: chunks
           merge-multiple: true
-      - name: Say what was found
+      - name: Merge the results
         run: |
           chmod +x squall
           ./squall merge --plan plan.json --allow-partial chunks

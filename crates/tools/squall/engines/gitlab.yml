@@ -1,5 +1,5 @@
-# Include it, or paste it: a scheduled pipeline that sweeps on eight machines.
-# Build `squall`, or the binary that tests your own system, in the first job.
+# A scheduled sweep on eight GitLab runners. Include this file in .gitlab-ci.yml, or copy it.
+# If you test your own system, build its binary instead of `squall` in the first job.
 stages: [plan, sweep, merge]
 
 variables:
@@ -28,7 +28,7 @@ squall-sweep:
   needs: [squall-plan]
   parallel: 8
   timeout: 70m
-  # Lost machines and jobs that were stopped early; a sweep that found something ends with 0.
+  # Retry infrastructure failures only. With --worker, failing seeds don't fail this job.
   retry:
     max: 2
     when: [runner_system_failure, stuck_or_timeout_failure]

@@ -1,10 +1,10 @@
-# A sweep as an Indexed Job. Change in both places if it is to be more than 8: completions, and
-# --shards below. Plan and chunks lie on a volume that all pods share (ReadWriteMany):
+# A sweep as a Kubernetes Indexed Job. To change the number of shards, update `completions` and
+# `--shards` together. The plan and the results are stored on a ReadWriteMany volume:
 #
-#   squall plan chaos --seeds 0..1000000 --out plan.json      # onto the volume
+#   squall plan chaos --seeds 0..1000000 --out plan.json      # on the volume
 #   kubectl apply -f kubernetes.yaml
 #   kubectl wait --for=condition=Complete --timeout=24h job/squall-sweep
-#   squall merge --plan plan.json chunks                      # where the volume is mounted
+#   squall merge --plan plan.json chunks                      # on the volume
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -15,19 +15,19 @@ spec:
   completionMode: Indexed
   completions: 8
   parallelism: 8
-  # Out of memory, or stopped early (75): the index is tried again, and does what is missing.
+  # Retry a shard that runs out of memory or is interrupted (exit code 75). It resumes where it stopped.
   backoffLimitPerIndex: 5
   maxFailedIndexes: 8
-  # A pod that is being ended has ended before its successor starts. Two at once would do no harm.
+  # Wait for a terminating pod before replacing it. Overlap would be safe, but wasteful.
   podReplacementPolicy: Failed
   podFailurePolicy:
     rules:
-      # Drained, preempted, evicted: nobody's fault.
+      # Drains, preemptions and evictions don't count toward the retry limit.
       - action: Ignore
         onPodConditions:
           - type: DisruptionTarget
             status: "True"
-      # 2: bad arguments or another plan. 8: non-determinism. To try again would not help.
+      # Retrying can't fix invalid arguments (2) or nondeterminism (8).
       - action: FailJob
         onExitCodes:
           containerName: sweep

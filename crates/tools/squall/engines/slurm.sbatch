@@ -1,13 +1,13 @@
 #!/bin/bash
-# A sweep as a job array. Works on any cluster, without the administrator's help:
+# Runs a sweep as a Slurm job array. It needs no special privileges or cluster configuration:
 #
 #   squall plan chaos --seeds 0..1000000 --out plan.json
 #   job=$(sbatch --parsable --array=0-99 slurm.sbatch plan.json chunks)
 #   sbatch --dependency=afterany:$job --wrap 'squall merge --plan plan.json chunks'
 #
-# Plan and chunks lie on a file system that all nodes share. How many tasks there are changes
-# nothing in the result; `squall status --plan plan.json chunks` says how far they are. If some
-# gave up, submit again: what is there is not run twice.
+# The plan and the results must be on a shared file system. The number of tasks doesn't affect the
+# results. Use `squall status --plan plan.json chunks` to follow the progress. If some tasks fail,
+# submit the job again; completed chunks are skipped.
 #
 #SBATCH --job-name=squall
 #SBATCH --output=squall-%A_%a.log
@@ -21,20 +21,20 @@ requeues_max=5
 
 "${SQUALL:-squall}" sweep --plan "$plan" --out "$chunks" --shard auto --worker &
 worker=$!
-# Preemption, the time limit and scancel arrive here; the worker ends its seed and exits 75.
+# Forward preemption, the time limit and scancel to the worker, which then exits with 75.
 trap 'kill -TERM "$worker" 2>/dev/null' USR1 TERM INT
 wait "$worker"; code=$?
-# A signal ends `wait` before it ends the worker.
+# A trapped signal interrupts `wait`, so keep waiting until the worker has exited.
 while kill -0 "$worker" 2>/dev/null; do wait "$worker"; code=$?; done
 
-# 0: done, whatever was found. 2: bad plan, 8: non-determinism; to try again would not help.
-# 75: stopped early. 128 and more: killed, as for memory.
+# Requeue if the worker was interrupted (75) or killed (128 and above). Exit code 0 means that the
+# shard is complete, even if seeds failed. Retrying can't fix an invalid plan (2) or nondeterminism (8).
 if { [ "$code" -eq 75 ] || [ "$code" -ge 128 ]; } &&
   [ "${SLURM_RESTART_COUNT:-0}" -lt "$requeues_max" ]; then
   sleep 1
-  # After scancel, preemption or a requeue the task is not RUNNING any more: then Slurm decides.
+  # If the task is no longer RUNNING, Slurm has already canceled, preempted or requeued it.
   if [ "$(squeue -h -j "$SLURM_JOB_ID" -o %T)" = RUNNING ]; then
-    echo "exit code $code: back into the queue" >&2
+    echo "exit code $code: requeuing" >&2
     scontrol requeue "$SLURM_JOB_ID"
   fi
 fi

@@ -3,12 +3,12 @@ on:
   pull_request:
   workflow_dispatch:
 
-# The code of a pull request runs here: it may read the repository, and nothing else.
+# This workflow runs untrusted pull request code, so it only gets read access.
 permissions:
   contents: read
 
 env:
-  # Where squall comes from.
+  # The repository and revision to install squall from.
   SQUALL_GIT: SOURCE
   SQUALL_REV: REVISION
 
@@ -28,8 +28,8 @@ jobs:
       - name: Install squall
         if: ${{ steps.installed.outputs.cache-hit != 'true' }}
         run: cargo install --locked --git "$SQUALL_GIT" --rev "$SQUALL_REV" squall
-      # Here your tests run: each writes what its clients saw to a file in histories/.
-      - name: Judge every history
+      # Add a step here that runs your tests and writes their client histories to histories/.
+      - name: Check the histories
         run: |
           worst=0
           for history in histories/*; do squall check "$history" || worst=$?; done

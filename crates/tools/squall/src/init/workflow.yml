@@ -5,19 +5,18 @@ on:
     - cron: "17 2 * * *"
   workflow_dispatch:
 
-# The code of a pull request runs here: it may read the repository, and nothing else. What was found is
-# in the summary of the job. The command that runs it again is a comment of the pull request, too, which is
-# written by a job without foreign code.
+# The sweep runs untrusted pull request code, so it only gets read access. Its results appear in the
+# job summary. A separate job, which runs no repository code, comments on the pull request.
 permissions:
   contents: read
 
 defaults:
   run:
-    # A pipe fails if a part of it does.
+    # Naming the shell explicitly enables pipefail.
     shell: bash
 
 env:
-  # Where squall comes from. Another revision may run other events.
+  # The repository and revision to install squall from. Seeds only reproduce with the same revision.
   SQUALL_GIT: SOURCE
   SQUALL_REV: REVISION
 
@@ -39,13 +38,13 @@ jobs:
       - name: Install squall
         if: ${{ steps.installed.outputs.cache-hit != 'true' }}
         run: cargo install --locked --git "$SQUALL_GIT" --rev "$SQUALL_REV" squall
-      - name: What was found before
+      - name: Run the regression corpus
         if: ${{ hashFiles('traces/**') != '' }}
         run: squall corpus verify
-      - name: Other seeds for each commit
+      - name: Sweep seeds derived from the commit
         if: ${{ github.event_name == 'pull_request' }}
         run: squall sweep --profile pr --seed git | tee sweep.txt
-      - name: Other seeds for each night
+      - name: Sweep a new range of seeds
         if: ${{ github.event_name != 'pull_request' }}
         run: squall sweep --profile nightly --seed $((GITHUB_RUN_NUMBER * 10000000))
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
@@ -54,7 +53,7 @@ jobs:
           name: squall
           path: .squall
           include-hidden-files: true
-      - name: How to run it again
+      - name: Collect the reproduce commands
         id: again
         if: ${{ failure() && github.event_name == 'pull_request' }}
         run: |
@@ -67,17 +66,17 @@ jobs:
 
   comment:
     needs: sweep
-    # A pull request from a fork gets no such permission.
+    # Pull requests from forks can't be granted write permission.
     if: ${{ failure() && needs.sweep.outputs.again != '' && github.event.pull_request.head.repo.full_name == github.repository }}
     runs-on: ubuntu-latest
     permissions:
       pull-requests: write
     steps:
-      - name: Say how to run it again
+      - name: Comment with the reproduce commands
         env:
           GH_TOKEN: ${{ github.token }}
           PULL_REQUEST: ${{ github.event.pull_request.html_url }}
           COMMANDS: ${{ needs.sweep.outputs.again }}
         run: |
-          printf 'A sweep of this revision has failed. To run it again:\n\n```text\n%s\n```\n' "$COMMANDS" |
+          printf 'The Squall sweep failed for this revision. To reproduce:\n\n```text\n%s\n```\n' "$COMMANDS" |
             gh pr comment "$PULL_REQUEST" --body-file -
