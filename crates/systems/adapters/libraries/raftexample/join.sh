@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts the program $RAFTEXAMPLE. With --join its first start makes a log and panics; the second start joins.
+# Runs $RAFTEXAMPLE. With --join, the first start creates the log and panics, so start it twice.
 case "$*" in
 *--join*) [ -d "raftexample-$2" ] || "$RAFTEXAMPLE" "$@" ;;
 esac
