@@ -1,20 +1,21 @@
-//! Commands and snapshots as bytes: the wire format of `postcard`, read without copying keys and values.
+//! Binary encoding for commands and snapshots. Uses the `postcard` format, and decodes byte strings
+//! without copying them.
 
 use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Appends a value.
+/// Appends the encoding of `value` to `out`.
 ///
 /// # Panics
 ///
-/// If it is or holds a sequence of unknown length.
+/// Panics if `value` contains a sequence of unknown length.
 #[inline]
 pub fn put(out: &mut Vec<u8>, value: &impl Serialize) {
     postcard::serialize_with_flavor(value, Appender(out)).expect("the value has a known length");
 }
 
-/// Lets `postcard` write at the end of a buffer that it does not own.
+/// A `postcard` output that appends to a borrowed buffer.
 struct Appender<'a>(&'a mut Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for Appender<'_> {
@@ -31,35 +32,37 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
     }
 }
 
-/// Writes an integer in groups of seven bits, the lowest first.
+/// Appends an integer as a LEB128 varint.
 pub fn put_u64(out: &mut Vec<u8>, value: u64) {
     put(out, &value);
 }
 
-/// Writes the number of bytes, then the bytes.
+/// Appends a length-prefixed byte string.
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_u64(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// The integer at the beginning of `bytes`, as [`put_u64`] wrote it, and how many bytes it has.
+/// Decodes the varint at the start of `bytes`. Returns its value and its length in bytes, or `None`
+/// if it is truncated or invalid.
 #[must_use]
 pub fn read_u64(bytes: &[u8]) -> Option<(u64, usize)> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     Some((value, bytes.len() - rest.len()))
 }
 
-/// Reads what [`put_u64`] and [`put_bytes`] wrote. `None` means that the bytes are not of this form.
+/// A cursor that decodes values from a buffer. Each method returns `None` if the input is truncated
+/// or invalid.
 pub struct Reader(Bytes);
 
 impl Reader {
-    /// A reader at the first byte.
+    /// Creates a reader positioned at the start of `bytes`.
     #[must_use]
     pub fn new(bytes: Bytes) -> Self {
         Reader(bytes)
     }
 
-    /// What [`put`] wrote.
+    /// Reads a value written by [`put`].
     #[inline]
     pub fn take<T: DeserializeOwned>(&mut self) -> Option<T> {
         let (value, rest) = postcard::take_from_bytes(&self.0).ok()?;
@@ -68,23 +71,23 @@ impl Reader {
         Some(value)
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self) -> Option<u8> {
         self.take()
     }
 
-    /// What [`put_u64`] wrote.
+    /// Reads a varint written by [`put_u64`].
     pub fn u64(&mut self) -> Option<u64> {
         self.take()
     }
 
-    /// What [`put_bytes`] wrote, sharing its memory.
+    /// Reads a byte string written by [`put_bytes`], without copying it.
     pub fn bytes(&mut self) -> Option<Bytes> {
         let len = usize::try_from(self.u64()?).ok()?;
         (len <= self.0.len()).then(|| self.0.split_to(len))
     }
 
-    /// Whether all has been read.
+    /// Returns whether all input has been consumed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

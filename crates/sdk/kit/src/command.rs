@@ -1,4 +1,4 @@
-//! The content of an entry of the log: a command, and the proposal that it came from.
+//! State machine commands and their encoding as log entries.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,46 +7,47 @@ use squall_system::{Answer, NodeId, Op, OpKind, Refusal, Request, SessionSeq, Va
 use crate::codec::{Reader, put, put_bytes};
 use crate::machine::check_size;
 
-/// Names a proposal: unique over nodes, restarts and retries.
+/// Identifies a proposal uniquely across nodes, restarts and retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProposalId {
-    /// The node that took the request.
+    /// The node that received the client's request.
     pub origin: NodeId,
-    /// Random, one for each start of the node.
+    /// A random number chosen each time the node starts.
     #[serde(with = "postcard::fixint::le")]
     pub nonce: u64,
-    /// Counts the node's proposals since it started, from 1.
+    /// The proposal's sequence number within this incarnation, starting at 1.
     pub counter: u64,
 }
 
 impl ProposalId {
-    /// Appends the name to `out`.
+    /// Appends the encoded ID to `out`.
     pub fn encode(self, out: &mut Vec<u8>) {
         put(out, &self);
     }
 
-    /// Reads what [`ProposalId::encode`] wrote.
+    /// Decodes an ID written by [`ProposalId::encode`].
     pub fn decode(reader: &mut Reader) -> Option<Self> {
         reader.take()
     }
 }
 
-/// Makes commands of requests, and names them.
+/// Converts client requests into commands with unique proposal IDs.
 #[derive(Clone, Copy, Debug)]
 pub struct Proposals(ProposalId);
 
 impl Proposals {
-    /// Those of a node in a life that `nonce` names.
+    /// Creates a factory for the node `origin`. `nonce` must be different for each incarnation.
     #[must_use]
     pub fn new(origin: NodeId, nonce: u64) -> Self {
         Proposals(ProposalId { origin, nonce, counter: 0 })
     }
 
-    /// The command of a request.
+    /// Converts a request into a command with a new proposal ID.
     ///
     /// # Errors
     ///
-    /// Why it cannot be a command.
+    /// Returns [`Refusal::TooLarge`] if the operation exceeds the size limits, and
+    /// [`Refusal::Unsupported`] for an administrative request.
     pub fn command(&mut self, request: Request) -> Result<Command, Refusal> {
         let (session, action) = match request {
             Request::Op { op, session, .. } => {
@@ -61,23 +62,23 @@ impl Proposals {
     }
 }
 
-/// A command for the state machine.
+/// A state machine command: the payload of a normal log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// The proposal that it came from.
+    /// Lets the proposing node match the applied entry to the client's request.
     pub id: ProposalId,
-    /// The session that makes it take effect once.
+    /// The session and sequence number used to deduplicate retries.
     pub session: Option<SessionSeq>,
-    /// What is to be done.
+    /// The action to perform.
     pub action: Action,
 }
 
-/// What a command does.
+/// The action that a [`Command`] performs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// An operation on the store.
+    /// Executes an operation on the state machine.
     Op(Op),
-    /// Opens a session, named by the index of this entry.
+    /// Opens a session. The index of the log entry becomes the session ID.
     OpenSession,
 }
 
@@ -85,7 +86,7 @@ const OPEN_SESSION: u8 = 6;
 const WITH_SESSION: u8 = 0x80;
 
 impl Command {
-    /// The command as an entry's data.
+    /// Encodes the command as the payload of a log entry.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(40 + self.action.len());
@@ -104,7 +105,8 @@ impl Command {
         out
     }
 
-    /// Reads what [`Command::encode`] wrote, sharing its memory.
+    /// Decodes a payload written by [`Command::encode`], without copying keys and values. Returns
+    /// `None` if it is invalid.
     #[must_use]
     pub fn decode(data: &Bytes) -> Option<Command> {
         let mut reader = Reader::new(data.clone());
@@ -136,7 +138,7 @@ fn decode_op(code: u8, reader: &mut Reader) -> Option<Op> {
 }
 
 impl Action {
-    /// The first byte. An operation that expects an absent key has the one after that of its kind.
+    /// Returns the opcode. An operation that expects an absent key uses its kind's opcode plus one.
     fn code(&self) -> u8 {
         match self {
             Action::OpenSession => OPEN_SESSION,
@@ -148,7 +150,8 @@ impl Action {
         }
     }
 
-    /// Whether the answer is the same whatever the store holds.
+    /// Returns whether the action's result is a plain acknowledgment, and so is known without
+    /// applying it.
     pub fn needs_no_state(&self) -> bool {
         matches!(self, Action::Op(op) if op.answer() == Answer::Done)
     }
@@ -161,7 +164,7 @@ impl Action {
     }
 }
 
-/// Bytes of the values that an operation carries.
+/// Returns the total size in bytes of an operation's value and expected value.
 pub fn value_len(op: &Op) -> usize {
     op.expect().flatten().map_or(0, Bytes::len) + op.value().map_or(0, Bytes::len)
 }

@@ -1,63 +1,77 @@
-//! The place of a record in a segment: a frame with its offset, its predecessor, and the number of
-//! bytes before it that were already durable.
+//! Checksummed framing for write-ahead log records, which can tell a torn write from corruption.
+//!
+//! A log consists of numbered segment files, and each segment is a sequence of frames. All integers
+//! are little-endian.
 //!
 //! ```text
-//! 0  magic      4
-//! 4  length     4   of the payload, in bytes
-//! 8  watermark  8   the segment was synced up to here when this frame was written
-//! 16 chain      4   crc of the frame before, over segments
-//! 20 head crc   4   of sequence, offset and the bytes 0..20
-//! 24 crc        4   of sequence, offset, the bytes 0..20 and the payload
-//! 28 payload        padded with zeros to a multiple of 8
+//! offset  size  field
+//! 0       4     magic number
+//! 4       4     payload length in bytes
+//! 8       8     watermark: the synced length of the segment when this frame was written
+//! 16      4     chain: the CRC of the previous frame, which may be in the previous segment
+//! 20      4     header CRC: covers the segment number, the frame offset and bytes 0..20
+//! 24      4     CRC: covers all of the above and the payload
+//! 28            payload, zero-padded so that the frame ends on a multiple of 8
 //! ```
 //!
-//! The checksums cover the segment's sequence and the frame's offset, so a frame is valid in one
-//! place only: neither a misdirected write nor a frame inside of an entry's data passes for a
-//! record. The watermark separates a torn tail from a hole: damage below the watermark of a later
-//! frame hit bytes that were durable. Protocol-Aware Recovery (*FAST '18, §3.3*) needs this
-//! distinction, and a checksum alone cannot make it.
+//! Both checksums include the segment number and offset, so a frame is only valid where it was
+//! written. A misdirected write, or a frame embedded in an entry's payload, is never mistaken for a
+//! record.
+//!
+//! # Torn writes and corruption
+//!
+//! A bad checksum has two possible causes. If a crash interrupted the write, the data was never
+//! acknowledged and can be discarded. If synced data was corrupted later, discarding it may lose
+//! committed entries (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST
+//! '18, §3.3).
+//!
+//! The watermark distinguishes the two. Suppose that the frame at offset 64 is invalid. If a later
+//! frame has watermark 128, the bytes at 64 had been synced, so they are corrupt
+//! ([`find_sync_evidence`]). If there is no such frame and the damage looks like unwritten sectors
+//! ([`looks_torn`]), it is a torn write.
 
 use std::ops::Range;
 
-/// Bytes of a frame before its payload.
+/// The size of a frame header in bytes.
 pub const HEAD_BYTES: usize = 28;
 
-/// What a power loss keeps or loses as a whole, in bytes; disks with larger sectors do too.
+/// The unit that a power failure keeps or loses atomically. Assuming 512 is also correct for disks
+/// with larger sectors.
 const SECTOR_BYTES: usize = 512;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"SqWr");
-/// Frames begin at multiples of this.
+/// The alignment of frames within a segment, in bytes.
 pub const ALIGNMENT: usize = 8;
 
-/// Where a frame is, and what is before it.
+/// The location and log state at which a frame is written.
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
-    /// The segment.
+    /// The segment's sequence number.
     pub sequence: u64,
-    /// The frame's first byte in it.
+    /// The frame's byte offset within the segment.
     pub offset: u64,
-    /// How much of the segment is durable.
+    /// The number of bytes of the segment that have been synced.
     pub watermark: u64,
-    /// The crc of the frame before.
+    /// The CRC of the previous frame.
     pub chain: u32,
 }
 
-/// A frame that was read whole.
+/// A frame whose checksums are valid.
 #[derive(Debug)]
 pub struct Frame {
-    /// Where the payload lies in the segment.
+    /// The byte range of the payload within the segment.
     pub payload: Range<usize>,
-    /// The first byte after the frame.
+    /// The offset just past the frame's padding, where the next frame starts.
     pub end: usize,
-    /// How much of the segment was durable when the frame was written.
+    /// The number of bytes of the segment that had been synced when the frame was written.
     pub watermark: u64,
-    /// The crc of the frame before.
+    /// The CRC of the previous frame.
     pub chain: u32,
-    /// Its own crc.
+    /// The CRC of this frame.
     pub crc: u32,
 }
 
-/// The readable head of a frame.
+/// A header with a valid header CRC, and the hasher state needed to verify the payload.
 struct Head {
     length: usize,
     watermark: u64,
@@ -66,14 +80,20 @@ struct Head {
     hasher: crc32fast::Hasher,
 }
 
-/// An empty frame with room for a payload of `payload_bytes`, to be written after it.
+/// Allocates a frame with a blank header and capacity for the payload. Append the payload, then
+/// call [`seal`].
 pub fn begin(payload_bytes: usize) -> Vec<u8> {
     let mut frame = Vec::with_capacity(HEAD_BYTES + payload_bytes + ALIGNMENT);
     frame.resize(HEAD_BYTES, 0);
     frame
 }
 
-/// Completes a frame whose payload follows the space of [`begin`]; returns its crc.
+/// Fills in the header of a frame created by [`begin`], pads the frame, and returns its CRC.
+///
+/// # Panics
+///
+/// Panics if the offset is misaligned, the watermark is past the offset, or the payload is 4 GiB or
+/// larger.
 pub fn seal(frame: &mut Vec<u8>, at: Position) -> u32 {
     let Position { offset, watermark, .. } = at;
     assert!(frame.len() >= HEAD_BYTES, "a frame of {} bytes has no head", frame.len());
@@ -94,7 +114,8 @@ pub fn seal(frame: &mut Vec<u8>, at: Position) -> u32 {
     crc
 }
 
-/// The frame at `offset`, if it is there and undamaged.
+/// Reads the frame at `offset` in the segment numbered `sequence`. Returns `None` if it is
+/// truncated or fails a checksum.
 pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
     let mut head = read_head(segment, sequence, offset)?;
     let start = offset + HEAD_BYTES;
@@ -109,8 +130,12 @@ pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
     intact.then_some(Frame { payload, end, watermark, chain, crc })
 }
 
-/// Looks for evidence that the bytes at `bad` were durable: a later frame whose watermark lies
-/// beyond. Returns that frame's offset. A readable head is evidence enough.
+/// Searches for proof that the bytes at offset `bad` had been synced: a later frame whose watermark
+/// is greater than `bad`. Returns that frame's offset. Only its header has to be intact.
+///
+/// # Panics
+///
+/// Panics if `bad` is misaligned.
 pub fn durable_beyond(segment: &[u8], sequence: u64, bad: usize) -> Option<usize> {
     assert!(
         bad.is_multiple_of(ALIGNMENT),
@@ -122,9 +147,15 @@ pub fn durable_beyond(segment: &[u8], sequence: u64, bad: usize) -> Option<usize
     })
 }
 
-/// Whether losing unsynced sectors explains that there is no valid frame at `bad`: the file ends
-/// before the frame does, or the frame's part of some sector is all zeros, as in a file that grew
-/// but whose sector was never written. Other damage was done to bytes that had been written.
+/// Returns whether the invalid frame at offset `bad` is consistent with a torn write.
+///
+/// That is the case if the file ends before the frame does, or if the frame's part of some sector
+/// is all zeros, as happens when a file grows but the sector is never written. Any other damage
+/// affected bytes that did reach the disk.
+///
+/// # Panics
+///
+/// Panics if `bad` is misaligned.
 pub fn explained_by_tear(segment: &[u8], sequence: u64, bad: usize) -> bool {
     assert!(bad.is_multiple_of(ALIGNMENT), "no frame begins at {bad}");
     let length = read_head(segment, sequence, bad).map_or(0, |head| head.length);

@@ -1,8 +1,8 @@
-//! The disk of a node in the shape of [`std::fs`]: a storage engine that was written for an operating
-//! system runs on it if it imports this module instead.
+//! A replacement for [`std::fs`] that operates on a node's simulated disk.
 //!
-//! The names, the errors and what they mean are those of the standard library, as far as they are here. A
-//! node lends its disk for as long as the engine runs:
+//! To run an existing storage engine in the simulator, make it import this module instead of
+//! `std::fs`. The functions, types and error kinds match those of the standard library. Run the
+//! engine inside [`Disk::enter`]:
 //!
 //! ```
 //! # fn node(effects: &squall_system::Effects<()>) -> std::io::Result<()> {
@@ -12,16 +12,18 @@
 //! # }
 //! ```
 //!
-//! * Each operation takes its time, can fail, and can have a crash before, inside and after it: see
-//!   [`DiskHandle`].
-//! * Files are `Send` and `Sync`, for engines that ask for that. They are used by one thread all the same.
-//! * Outside of [`Disk::enter`] every operation fails. So what an engine does when it is dropped has no
-//!   effect: a node that crashes does not tidy up.
-//! * Paths are relative to the node's own directory. A directory exists if somebody made it or a file is in
-//!   it.
+//! * Every operation takes simulated time and can fail. The node can crash before, during or after
+//!   it. See [`DiskHandle`].
+//! * Files are `Send` and `Sync` to satisfy trait bounds, but only work on the node's thread.
+//! * Outside [`Disk::enter`], every operation fails. An engine's destructors therefore cannot flush
+//!   or clean up after a crash.
+//! * Paths are relative to the node's data directory. A directory exists if it was created
+//!   explicitly or contains a file.
 //!
-//! **Not here:** permissions, times, links, shared locks, and memory maps. `Path::exists` and what else asks
-//! an operating system without [`std::fs`] still asks the real one.
+//! # Limitations
+//!
+//! Permissions, timestamps, links, shared locks and memory maps are not supported. Calls that
+//! bypass this module, such as `Path::exists`, still access the real file system.
 
 mod at;
 mod dir;
@@ -39,47 +41,47 @@ pub use at::FileExt;
 pub use dir::{DirEntry, ReadDir, read_dir};
 pub use file::{File, Metadata, OpenOptions};
 
-/// A node's disk, to be lent to an engine.
+/// A node's disk, which this module's functions use during [`Disk::enter`].
 pub struct Disk(Rc<Mounted>);
 
-/// What is known of a disk beside its content.
+/// A disk together with the state that an operating system would keep in memory.
 struct Mounted {
     disk: DiskHandle,
     open: RefCell<OpenFiles>,
     made: RefCell<BTreeSet<String>>,
 }
 
-/// Where the open files are: a file keeps its content when it gets another name.
+/// The table of open files. It tracks each handle's current path, so that handles follow renames.
 #[derive(Default)]
 struct OpenFiles {
     next: u64,
-    /// `None`: it was removed, or another took its name.
+    /// The current path of each handle, or `None` if its file was removed or replaced.
     paths: BTreeMap<u64, Option<FilePath>>,
-    /// Those that hold the lock of their file.
+    /// The handles that hold an exclusive lock on their file.
     locked: BTreeSet<u64>,
 }
 
 thread_local! {
-    /// The disk of the node that runs.
+    /// The disk of the node that is currently running.
     static CURRENT: RefCell<Option<Rc<Mounted>>> = const { RefCell::new(None) };
 }
 
 impl Disk {
-    /// The disk behind a handle.
+    /// Wraps a node's disk handle.
     #[must_use]
     pub fn new(disk: DiskHandle) -> Self {
         let (open, made) = (RefCell::default(), RefCell::default());
         Disk(Rc::new(Mounted { disk, open, made }))
     }
 
-    /// Runs something that uses the functions and files of this module.
+    /// Calls `run` with this disk as the current thread's file system.
     pub fn enter<R>(&self, run: impl FnOnce() -> R) -> R {
         let _left = Entered(CURRENT.replace(Some(Rc::clone(&self.0))));
         run()
     }
 }
 
-/// Gives the place back to the disk that was there before, also after a panic.
+/// Restores the previous disk on drop, including during a panic.
 struct Entered(Option<Rc<Mounted>>);
 
 impl Drop for Entered {
@@ -88,13 +90,13 @@ impl Drop for Entered {
     }
 }
 
-/// The disk of the node that runs.
+/// Returns the current thread's disk, or an error outside [`Disk::enter`].
 fn current() -> io::Result<Rc<Mounted>> {
     let current = CURRENT.with_borrow(Clone::clone);
     current.ok_or_else(|| io::Error::other("no node lends its disk: see kit::fs::Disk::enter"))
 }
 
-/// An error as the operating system gives it.
+/// Converts a disk error to the error that an operating system would return.
 fn failed(error: DiskError) -> io::Error {
     match error {
         DiskError::Io => io::Error::from_raw_os_error(5),
@@ -103,7 +105,7 @@ fn failed(error: DiskError) -> io::Error {
     }
 }
 
-/// A path as the disk has it: `./data//log` is `data/log`.
+/// Normalizes a path, for example `./data//log` to `data/log`. Rejects `..` components.
 fn plain(path: &Path) -> io::Result<String> {
     let mut parts = Vec::new();
     for component in path.components() {
@@ -125,7 +127,7 @@ impl Mounted {
         Ok(is_made || !self.disk.list(path).map_err(failed)?.is_empty())
     }
 
-    /// Open files that had this path have another one now.
+    /// Updates the handles open at `from` after a rename, or after a removal if `to` is `None`.
     fn moved(&self, from: &str, to: Option<&str>) {
         for path in self.open.borrow_mut().paths.values_mut() {
             if path.as_deref() == Some(from) {
@@ -135,30 +137,30 @@ impl Mounted {
     }
 }
 
-/// Reads a whole file.
+/// Reads the entire contents of a file.
 ///
 /// # Errors
 ///
-/// As [`std::fs::read`].
+/// See [`std::fs::read`].
 pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     let content = current()?.disk.read(&plain(path.as_ref())?).map_err(failed)?;
     content.ok_or_else(|| failed(DiskError::NotFound))
 }
 
-/// Writes a whole file. It is not durable.
+/// Creates or overwrites a file with `content`. Does not sync it.
 ///
 /// # Errors
 ///
-/// As [`std::fs::write`].
+/// See [`std::fs::write`].
 pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()> {
     io::Write::write_all(&mut File::create(path)?, content.as_ref())
 }
 
-/// Gives a file another name, which another file may have.
+/// Renames a file, replacing any existing file at `to`. Both paths must be in the same directory.
 ///
 /// # Errors
 ///
-/// As [`std::fs::rename`]; the two names must be in one directory.
+/// See [`std::fs::rename`].
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (from, to) = (plain(from.as_ref())?, plain(to.as_ref())?);
     let mounted = current()?;
@@ -168,11 +170,11 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a file. Those who have it open get errors: it has no content without a name.
+/// Removes a file. Unlike on Unix, open handles to it become invalid and return errors.
 ///
 /// # Errors
 ///
-/// As [`std::fs::remove_file`].
+/// See [`std::fs::remove_file`].
 pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     let path = plain(path.as_ref())?;
     let mounted = current()?;
@@ -184,11 +186,11 @@ pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a directory and those that it is in.
+/// Creates a directory and any missing parents.
 ///
 /// # Errors
 ///
-/// As [`std::fs::create_dir_all`].
+/// See [`std::fs::create_dir_all`].
 pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     let path = plain(path.as_ref())?;
     let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
@@ -196,22 +198,22 @@ pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether there is a file or a directory.
+/// Returns whether a file or directory exists at `path`.
 ///
 /// # Errors
 ///
-/// As [`std::fs::exists`].
+/// See [`std::fs::exists`].
 pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
     let path = plain(path.as_ref())?;
     let mounted = current()?;
     Ok(mounted.disk.len(&path).map_err(failed)?.is_some() || mounted.is_dir(&path)?)
 }
 
-/// What is known of a file.
+/// Returns the metadata of a file or directory.
 ///
 /// # Errors
 ///
-/// As [`std::fs::metadata`].
+/// See [`std::fs::metadata`].
 pub fn metadata(path: impl AsRef<Path>) -> io::Result<Metadata> {
     let path = plain(path.as_ref())?;
     let mounted = current()?;

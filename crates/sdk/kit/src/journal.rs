@@ -1,10 +1,12 @@
-//! Term, vote and log of a node on its disk: one file, which only grows while the node runs.
+//! A minimal write-ahead log that stores a node's term, vote, snapshot and entries in one file.
 //!
-//! Each start writes what it has read into a new file, syncs it and gives it the name of the old one. So
-//! nothing relies on bytes that can be read but are not durable, as after a sync that failed (*Rebello et
-//! al., ATC '20*), and what was replaced takes no room.
+//! Records are appended while the node runs. On every start, and after every snapshot, the current
+//! state is written to a new file, which is synced and renamed over the old one. This reclaims
+//! space. It also ensures that the node never relies on data that is readable from the page cache
+//! but not durable, as happens after a failed fsync (Rebello et al., *Can Applications Recover from
+//! fsync Failures?*, ATC '20).
 //!
-//! **Not done here:** snapshots. The log of a run fits on a disk.
+//! Rewriting the whole file is only practical for the small logs of a simulation.
 
 use bytes::Bytes;
 use squall_system::{
@@ -17,28 +19,28 @@ use crate::frame::{self, Position};
 const LOG: &str = "wal/log";
 const NEXT: &str = "wal/next";
 
-/// Files are not numbered: each takes the place of the one before.
+/// The segment number used in frame checksums. There is only ever one segment.
 const SEQUENCE: u64 = 1;
 
-/// What a record begins with.
+/// Record tags, stored in the first byte of each record.
 const VOTE: u8 = 1;
 const ENTRIES: u8 = 2;
 const SNAPSHOT: u8 = 3;
 const COMMIT: u8 = 4;
 
-/// An entry of the log. Its index is its place.
+/// A log entry. Its index is implied by its position in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The term in which a leader took it.
+    /// The term in which the entry was created.
     pub term: u64,
-    /// What it is.
+    /// The kind of entry.
     pub kind: EntryKind,
-    /// A command, or what the library keeps in it.
+    /// An encoded command, or library-specific data.
     pub data: Bytes,
 }
 
 impl Entry {
-    /// Its term, and a hash of the rest.
+    /// Returns the entry's term and a digest of its kind and data.
     #[must_use]
     pub fn mark(&self) -> EntryMark {
         let digest = Digest::new().u64(self.kind as u64).bytes(&self.data).finish();
@@ -46,35 +48,35 @@ impl Entry {
     }
 }
 
-/// The state at an index. It takes the place of the log up to there.
+/// A snapshot of the state machine, which replaces the log up to and including `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The last index that it holds; 0 for none.
+    /// The last index covered by the snapshot, or 0 if there is no snapshot.
     pub index: u64,
-    /// The term of that entry.
+    /// The term of the entry at `index`.
     pub term: u64,
-    /// What the library keeps beside it, such as the members.
+    /// Opaque metadata for the Raft library, such as the cluster configuration.
     pub context: Bytes,
-    /// The state.
+    /// The serialized state machine.
     pub data: Bytes,
 }
 
-/// What a node has promised and holds.
+/// A node's persistent Raft state, as stored in its [`Wal`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    /// The latest term.
+    /// The current term.
     pub term: u64,
-    /// The vote in it; 0 for none.
+    /// The vote in the current term, or 0 for none.
     pub vote: NodeId,
-    /// What [`Journal::commit`] wrote last; 0 for nothing.
+    /// The last index written with [`Wal::write_commit`], or 0 if there is none.
     pub commit: u64,
-    /// The newest snapshot.
+    /// The latest snapshot.
     pub snapshot: Snapshot,
-    /// The log after it.
+    /// The entries that follow the snapshot.
     pub log: Vec<Entry>,
 }
 
-/// The file that is written.
+/// A writer for a single-file write-ahead log.
 #[derive(Debug)]
 pub struct Journal {
     offset: u64,
@@ -83,11 +85,13 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Reads what the disk holds, and begins a new file with it. `None` if this node has no past.
+    /// Recovers the log and rewrites it to a new file. Returns the writer and the recovered state,
+    /// which is `None` if there was no log file.
     ///
     /// # Errors
     ///
-    /// If the file is damaged in a way that no crash explains, or cannot be read.
+    /// Returns an error if the file is unreadable, or is damaged in a way that a torn write cannot
+    /// explain.
     pub fn open<M>(effects: &Effects<M>) -> Result<(Journal, Option<Recovered>), Halt> {
         let bytes = effects.read(LOG).map_err(|error| unreadable(&error))?;
         let recovered = bytes.map(|bytes| replay(&bytes)).transpose()?;
@@ -95,7 +99,8 @@ impl Journal {
         Ok((journal, recovered))
     }
 
-    /// Writes a new file with what a node holds now. It takes the place of the old one.
+    /// Atomically replaces the log file with one that contains the given state, and returns a
+    /// writer for it.
     pub fn begin<M>(now: &Recovered, effects: &Effects<M>) -> Journal {
         let mut journal = Journal { offset: 0, synced: 0, chain: 0 };
         effects.push(Effect::Remove { path: NEXT.into() });
@@ -115,22 +120,23 @@ impl Journal {
         journal
     }
 
-    /// Writes a new term or vote.
+    /// Appends a record with the current term and vote.
     pub fn vote<M>(&mut self, term: u64, vote: NodeId, effects: &Effects<M>) {
         self.write(LOG, &vote_record(term, vote), effects);
     }
 
-    /// Writes the commit index, for libraries that want it back.
+    /// Appends a record with the commit index, for libraries that expect it to be persisted.
     pub fn commit<M>(&mut self, index: u64, effects: &Effects<M>) {
         self.write(LOG, &commit_record(index), effects);
     }
 
-    /// Writes entries that follow those before `first`, and replace all others.
+    /// Appends entries starting at index `first`, replacing any existing entries at or after that
+    /// index.
     pub fn entries<M>(&mut self, first: u64, entries: &[Entry], effects: &Effects<M>) {
         self.write(LOG, &entries_record(first, entries), effects);
     }
 
-    /// Makes durable what was written. False, and nothing is done, if it is.
+    /// Syncs the file if it has unsynced records. Returns whether it did.
     pub fn sync<M>(&mut self, effects: &Effects<M>) -> bool {
         let is_dirty = self.synced < self.offset;
         if is_dirty {
@@ -184,7 +190,7 @@ fn entries_record(first: u64, entries: &[Entry]) -> Vec<u8> {
     record
 }
 
-/// Reads all records. What a crash explains is left out: the end of the file, if it was never synced.
+/// Replays all records in a file. Ignores a torn tail, and fails on any other damage.
 fn replay(bytes: &[u8]) -> Result<Recovered, Halt> {
     let mut recovered = Recovered::default();
     let (mut offset, mut chain) = (0, 0);
@@ -203,7 +209,8 @@ fn replay(bytes: &[u8]) -> Result<Recovered, Halt> {
     Ok(recovered)
 }
 
-/// Takes a record; `None` if it is none.
+/// Applies one record to `recovered`. Returns `None` if the record is malformed or leaves a gap in
+/// the log.
 fn take(recovered: &mut Recovered, mut reader: Reader) -> Option<()> {
     match reader.u8()? {
         VOTE => {
@@ -253,7 +260,7 @@ mod tests {
         Entry { term, kind: EntryKind::Command, data: data.into() }
     }
 
-    /// The records as a file, each synced before the next.
+    /// Builds a log file in which each record was synced before the next was written.
     fn file(records: &[Vec<u8>]) -> Vec<u8> {
         let (mut file, mut chain) = (Vec::new(), 0);
         for record in records {

@@ -1,20 +1,20 @@
-//! The key-value store: what the operations do.
+//! The default state machine: an ordered key-value store.
 //!
-//! The digest of the whole store is a sum over its pairs, so that a change costs only the pair
-//! that it touches.
+//! The store's digest is the sum of the hashes of its pairs. It can therefore be updated
+//! incrementally, and doesn't depend on the order of operations.
 
 use squall_system::{Calls, Digest, Key, Op, Output, Value};
 
 use crate::pages::{Pages, Pairs};
 use crate::state_machine::{Records, StateMachine};
 
-/// The store.
+/// An in-memory key-value store that supports every [`Op`].
 #[derive(Default)]
 pub struct Kv {
     pairs: Pages,
     /// The wrapping sum of [`pair_digest`] over `pairs`.
     digest: u64,
-    /// Bytes of all keys and values.
+    /// The total size of all keys and values, in bytes.
     bytes: u64,
 }
 
@@ -59,7 +59,7 @@ impl StateMachine for Kv {
 }
 
 impl Kv {
-    /// The pairs from a key on, as they are now.
+    /// Iterates over a point-in-time copy of the pairs whose keys are at or after `from`.
     pub(crate) fn pairs(&self, from: &[u8]) -> Pairs {
         self.pairs.from(from)
     }

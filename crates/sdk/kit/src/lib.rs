@@ -1,20 +1,28 @@
-//! What a node is built from, beside its Raft library.
+//! Building blocks for turning a Raft library into a system under test.
 //!
-//! An adapter of a library is glue: it hands inputs to the library and does what the library asks. The
-//! rest is the same for every Raft, and is here:
+//! Most Raft libraries implement only the consensus algorithm. A complete node also needs a durable
+//! log, a state machine, client sessions and request tracking. This crate provides those parts, so
+//! that an adapter only has to pass inputs to the library and act on its output.
 //!
-//! * [`codec`], [`command`], [`kv`], [`session`], [`machine`]: the replicated key-value store, with
-//!   sessions that make retries take effect once. [`stream`]: its state in pieces.
-//! * [`state_machine`]: the trait of that store, and of any other replicated state.
-//! * [`frame`]: records in a file, each in its place.
-//! * [`fs`]: the node's disk in the shape of `std::fs`, for storage engines that others wrote.
-//! * [`journal`]: term, vote and log of a node on its disk.
-//! * [`replica`]: all of that together, with the notes that checks are fed by. This is what an adapter
-//!   holds beside the library.
-//! * [`releases`]: two releases of a program in one cluster.
-//! * [`runtime`]: tasks, sleeps and channels, for programs that are async.
+//! Start with [`Replica`], which combines them and reports the Raft events that the checkers need:
 //!
-//! **Not done here:** Raft.
+//! ```text
+//!   Input --> adapter --> Raft library
+//!                |             |  new term, vote, entries, commit index
+//!                |             v
+//!                +--------> Replica --> Wal           --> file effects
+//!                  requests        \--> ReplicatedState --> replies
+//! ```
+//!
+//! The parts can also be used separately:
+//!
+//! * [`machine`]: the replicated state, made of a [`kv`] store and a [`session`] table, and driven
+//!   by [`command`]s. [`stream`] serializes it incrementally, and [`state_machine`] lets you plug
+//!   in your own state machine.
+//! * [`wal`]: a single-file write-ahead log, built on the checksummed records of [`frame`].
+//! * [`fs`]: a replacement for `std::fs` that runs existing storage engines on the node's disk.
+//! * [`releases`]: runs two releases of a system in one cluster, to test rolling upgrades.
+//! * [`runtime`]: a deterministic executor for async code.
 
 pub mod codec;
 pub mod command;

@@ -1,4 +1,4 @@
-//! The replicated state machine: the store and the sessions, and the snapshot of both.
+//! A node's complete replicated state, and its serialization in snapshots.
 
 use squall_system::{Digest, Key, ReadPath, Refusal, Reply, Response, Value};
 
@@ -8,7 +8,7 @@ use crate::state::State;
 use crate::state_machine::Factory;
 use crate::stream::{StateReader, StateWriter};
 
-/// The whole replicated state.
+/// The replicated state of a node: the state machine and the client session table.
 pub struct Machine {
     state: State,
     sessions: Sessions,
@@ -16,17 +16,19 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// The state before the first entry.
+    /// Creates an empty key-value store that retains at most `max_sessions` sessions.
     pub fn new(sessions_max: u64) -> Self {
         Machine::with(None, sessions_max)
     }
 
-    /// The same with a custom state machine, if there is a factory.
+    /// Creates an empty state that uses the `custom` state machine, or the key-value store if
+    /// `custom` is `None`.
     pub fn with(custom: Option<Factory>, sessions_max: u64) -> Self {
         Machine::of(State::new(custom), Sessions::new(sessions_max), sessions_max)
     }
 
-    /// Applies the command in the entry at `index`, and returns the reply to its client.
+    /// Applies the command at log index `index` and returns the reply for the client. A retry
+    /// within a session returns the original result without executing again.
     pub fn apply(&mut self, index: u64, command: &Command) -> Reply {
         let op = match &command.action {
             Action::OpenSession => {
@@ -55,30 +57,32 @@ impl Machine {
         }
     }
 
-    /// What a key holds.
+    /// Returns the current value of a key.
     pub fn get(&self, key: &Key) -> Option<Value> {
         self.state.get(key)
     }
 
-    /// All pairs from a key on, as they are now.
+    /// Iterates over a point-in-time copy of the key-value pairs whose keys are at or after `from`.
     pub fn pairs(&self, from: &[u8]) -> impl Iterator<Item = (Key, Value)> + Send + Sync + use<> {
         self.state.store.pairs(from)
     }
 
-    /// Bytes of all keys and values.
+    /// Returns the approximate size of the state machine in bytes, excluding sessions.
     #[inline]
     pub fn bytes(&self) -> u64 {
         self.state.bytes()
     }
 
-    /// A hash of the whole state.
+    /// Returns a digest of the state machine and the sessions.
     #[inline]
     pub fn digest(&self) -> u64 {
         Digest::new().u64(self.state.digest()).u64(self.sessions.digest()).finish()
     }
 
-    /// The state as a snapshot's data. `conf_index` is the entry that made the configuration in
-    /// force, which the library's own metadata do not name.
+    /// Serializes the state as snapshot data.
+    ///
+    /// `conf_index` is the index of the entry that introduced the current cluster configuration. It
+    /// is stored here because the snapshot metadata of Raft libraries doesn't include it.
     pub fn encode(&self, conf_index: u64) -> Vec<u8> {
         let out = self.writer(conf_index).next(usize::MAX);
         if cfg!(debug_assertions) {
@@ -87,17 +91,18 @@ impl Machine {
         out
     }
 
-    /// The same piece by piece, as the state is now.
+    /// Returns a writer that serializes a point-in-time copy of the state in chunks. The output is
+    /// identical to that of [`ReplicatedState::encode`].
     pub fn writer(&self, conf_index: u64) -> StateWriter {
         StateWriter::new(conf_index, &self.state, &self.sessions)
     }
 
-    /// A reader of what a state of this kind has written.
+    /// Returns an incremental reader for snapshots of the same type of state machine.
     pub fn reader(&self) -> StateReader {
         StateReader::new(self.state.empty(), self.sessions_max)
     }
 
-    /// A snapshot's data gives the same state again.
+    /// Asserts that restoring `data` reproduces the current state.
     fn assert_readable(&self, data: &[u8], conf_index: u64) {
         let mut copy = Machine::of(self.state.empty(), Sessions::new(0), self.sessions_max);
         let read = copy.restore(data);
@@ -105,14 +110,17 @@ impl Machine {
         assert_eq!(copy.digest(), self.digest(), "the data of a snapshot is another state");
     }
 
-    /// Takes the state of a snapshot's data, and returns its `conf_index`.
+    /// Replaces the state with the contents of a snapshot and returns its `conf_index`. Returns
+    /// `None`, leaving the state unchanged, if the data is invalid.
     pub fn restore(&mut self, data: &[u8]) -> Option<u64> {
         self.restore_parts([data])
     }
 
-    /// The same, but the data is freed part by part while the state grows: a large state is not in memory twice.
+    /// Works like [`ReplicatedState::restore`], but frees `data` as it is consumed, so that a large
+    /// state is not held in memory twice.
     pub fn restore_owned(&mut self, mut data: Vec<u8>) -> Option<u64> {
-        // Allocators return blocks of this size to the system. A block can shrink only at its end.
+        // Blocks this large are returned to the operating system when freed. An allocation can only
+        // shrink at its end, so split from the back.
         const PART_BYTES: usize = if cfg!(test) { 3 } else { 64 << 20 };
         let mut later = Vec::new();
         while data.len() > PART_BYTES {
@@ -137,12 +145,17 @@ impl Machine {
     }
 }
 
-/// Bytes of a key, at most.
+/// The maximum size of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 4 << 10;
-/// Bytes of the values of one operation, at most.
+/// The maximum combined size of an operation's values, in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// Whether an operation is within the limits.
+/// Checks an operation against the size limits.
+///
+/// # Errors
+///
+/// Returns [`Refusal::TooLarge`] if the key exceeds [`MAX_KEY_BYTES`] or the values exceed
+/// [`MAX_VALUE_BYTES`].
 pub fn check_size(op: &squall_system::Op) -> Result<(), Refusal> {
     let fits = op.key().len() <= KEY_BYTES_MAX && crate::command::value_len(op) <= VALUE_BYTES_MAX;
     if fits { Ok(()) } else { Err(Refusal::TooLarge) }

@@ -1,32 +1,33 @@
-//! The pairs of the store, in pages that copies share: a copy costs one step for each page, and a page
-//! is copied when it is changed while a copy exists. So the state as it was can be written out while the
-//! store goes on.
+//! An ordered map with cheap point-in-time copies.
 //!
-//! * Pairs ascend by key, within a page and from page to page.
-//! * No page is empty.
+//! Pairs are stored in reference-counted, copy-on-write pages. Copying the map clones one pointer
+//! per page, and a page is only duplicated if it is modified while shared. This lets a node write a
+//! snapshot in the background while it keeps applying entries.
+//!
+//! Keys are in ascending order within and across pages, and no page is empty.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use squall_system::{Key, Value};
 
-/// Pairs of a page, at most.
+/// The maximum number of pairs in a page.
 const PAGE_PAIRS: usize = 256;
 
 type Page = Vec<(Key, Value)>;
 
-/// An ordered map from keys to values.
+/// An ordered, copy-on-write map from keys to values.
 #[derive(Clone, Default)]
 pub(crate) struct Pages {
     pages: Vec<Arc<Page>>,
     len: usize,
 }
 
-/// The pairs in their order. Each page is let go when it is read.
+/// An owning iterator over a [`CowMap`] in key order. Releases each page after reading it.
 #[derive(Clone)]
 pub(crate) struct Pairs {
     pages: VecDeque<Arc<Page>>,
-    /// Pairs of the first page that are read.
+    /// The position within the first page.
     read: usize,
 }
 
@@ -41,7 +42,7 @@ impl Pages {
         Some(&self.pages[page][pair].1)
     }
 
-    /// Sets a value, and returns the one before. The key is made only if it is new.
+    /// Inserts a value and returns the previous one. Allocates the key only if it is new.
     pub(crate) fn insert(&mut self, key: &[u8], value: Value) -> Option<Value> {
         let (place, found) = self.find(key);
         if self.pages.is_empty() {
@@ -54,7 +55,8 @@ impl Pages {
                 page.insert(pair, (Key::copy_from_slice(key), value));
                 self.len += 1;
                 if page.len() > PAGE_PAIRS {
-                    // Keys that come in ascending order leave full pages behind.
+                    // If the key went at the end, split there, so that sequential inserts leave
+                    // full pages.
                     let at = if pair == PAGE_PAIRS { pair } else { PAGE_PAIRS / 2 };
                     let rest = page.split_off(at);
                     self.pages.insert(place + 1, Arc::new(rest));
@@ -76,7 +78,7 @@ impl Pages {
         Some(value)
     }
 
-    /// The pairs from a key on, as they are now.
+    /// Iterates over a point-in-time copy of the pairs whose keys are at or after `key`.
     pub(crate) fn from(&self, key: &[u8]) -> Pairs {
         let (mut page, found) = self.find(key);
         let mut read = found.unwrap_or_else(|place| place);
@@ -86,9 +88,9 @@ impl Pages {
         Pairs { pages: self.pages.iter().skip(page).cloned().collect(), read }
     }
 
-    /// The page where a key belongs, and its place there, or the one that it would get.
+    /// Returns the index of the page for `key`, and the result of a binary search within that page.
     fn find(&self, key: &[u8]) -> (usize, Result<usize, usize>) {
-        // The first page also takes the keys before its own.
+        // Skip the first page, which also receives keys that sort before its first key.
         let later = self.pages.get(1..).unwrap_or_default();
         let page = later.partition_point(|page| page[0].0 <= *key);
         let pairs = self.pages.get(page).map_or(&[][..], |page| page);
@@ -129,7 +131,7 @@ mod tests {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let key = Key::from((random >> 52).to_be_bytes().to_vec());
             let value = Value::from(step.to_string());
-            // First it grows, then it shrinks.
+            // Inserts dominate at first and removals later, so the map grows and then shrinks.
             if (random >> 20) % 40_000 > step {
                 assert_eq!(pages.insert(&key, value.clone()), map.insert(key, value));
             } else {

@@ -1,11 +1,13 @@
-//! Two releases of a program in one cluster: rolling upgrades, downgrades, and clusters that stay mixed.
+//! Runs two releases of a system in one cluster, to test rolling upgrades, downgrades and
+//! mixed-version clusters.
 //!
-//! The old release is a dependency under another name (`mine-1 = { package = "mine", version = "1" }`), with
-//! an adapter of its own. Nodes begin with it, and `restart = { setup = { release = 2 } }` brings one back
-//! with the new one, on the same disk; `release = 1` leads back.
+//! Add the old release as a renamed dependency (`mine-1 = { package = "mine", version = "1" }`) and
+//! write an adapter for it. In a scenario, `restart = { setup = { release = 2 } }` restarts a node
+//! with the new release on the same disk, and `release = 1` downgrades it again.
 //!
-//! Nodes of one release hand each other messages as they are. Between releases a message goes through
-//! [`System::encode`] and [`System::decode`], as on a wire; what the receiver cannot read is lost.
+//! Messages between nodes of the same release are passed directly. Messages between releases go
+//! through [`System::encode`] and [`System::decode`], and are dropped if the recipient cannot
+//! decode them.
 
 use std::rc::Rc;
 
@@ -14,46 +16,45 @@ use squall_system::{
     Nanos, Setup, Summary, System, Table, View,
 };
 
-/// The options of both releases.
+/// The configuration of a [`MixedVersion`] node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReleaseConfig<O, N> {
-    /// Those of the old one.
+    /// The configuration for the old release.
     pub old: O,
-    /// Those of the new one.
+    /// The configuration for the new release.
     pub new: N,
-    /// Whether a node starts with the new one, unless a restart says otherwise.
+    /// Whether the node runs the new release. A restart can override this.
     pub is_new: bool,
 }
 
-/// A node of one of two releases.
+/// A node that runs either the old release `O` or the new release `N` of a system.
 pub enum Releases<O: System, N: System> {
-    /// The old one, and what it asks for.
+    /// A node of the old release, with its effect queue.
     Old(O, Effects<O::Message>),
-    /// The new one, and what it asks for.
+    /// A node of the new release, with its effect queue.
     New(N, Effects<N::Message>),
 }
 
-/// A message of one of two releases.
+/// A message in a mixed-version cluster.
 #[derive(Clone, Debug)]
 pub enum ReleaseMessage<O, N> {
-    /// Of the old one.
+    /// A message sent by the old release.
     Old(O),
-    /// Of the new one.
+    /// A message sent by the new release.
     New(N),
-    /// Bytes from a wire.
+    /// A serialized message, which the recipient decodes with its own release.
     Bytes(Rc<[u8]>),
 }
 
 use ReleaseMessage as Message;
 
-/// The wire form of a message.
 fn bytes<S: System>(message: &S::Message) -> Rc<[u8]> {
     let mut out = Vec::new();
     S::encode(message, &mut out);
     out.into()
 }
 
-/// What both releases bear and offer.
+/// Returns the contract that both releases satisfy.
 fn common(old: Contract, new: Contract) -> Contract {
     let (a, b) = (old.capabilities, new.capabilities);
     assert!(a.calls == b.calls && old.restart == new.restart, "releases of two programs");
@@ -81,7 +82,7 @@ fn common(old: Contract, new: Contract) -> Contract {
     Contract { link, capabilities, voters_min, setup: &[Setup::RELEASE], ..new }
 }
 
-/// Does the same with the node of either release.
+/// Evaluates an expression on the wrapped node, whichever release it runs.
 macro_rules! either {
     ($node:expr, $one:pat => $act:expr) => {
         match $node {
@@ -91,7 +92,7 @@ macro_rules! either {
     };
 }
 
-/// An input for a program with messages `T`; `None` for a message that it cannot read.
+/// Converts an input to another message type. Returns `None` if `read` cannot convert the message.
 fn input<M, T>(input: Input<M>, read: impl FnOnce(M) -> Option<T>) -> Option<Input<T>> {
     Some(match input {
         Input::Message { from, message } => Input::Message { from, message: read(message)? },

@@ -1,16 +1,25 @@
-//! All of a node that is not its Raft library: the log on the disk, the store, the requests that wait,
-//! and the notes.
+//! The library-independent part of a Raft node: the durable log, the state machine, pending
+//! requests and event reporting.
 //!
-//! After each call of the library an adapter tells what has changed, in this order:
+//! An adapter owns a [`Replica`] alongside the Raft library's node. After each call into the
+//! library, it reports the changes in this order:
 //!
-//! 1. [`Replica::save`]: role, term, vote and the log. They are durable before anything that is
-//!    pushed later, such as the messages of that call.
-//! 2. [`Replica::commit`]: the commit index. Entries are applied, and clients answered.
+//! 1. [`Replica::save`] records the role, term, vote and log. They become durable before any effect
+//!    pushed afterwards, so send the library's messages after this call.
+//! 2. [`Replica::commit`] applies committed entries and replies to clients.
 //!
-//! A library that compacts its log gets the state from [`Replica::take_snapshot`], and hands over what a
-//! leader sent by [`Replica::install`]. Reads that it confirms without an entry of the log go through
-//! [`Replica::read`]. One that changes its members says so by [`Replica::enter`], and takes the requests for it
-//! as it takes others.
+//! # Optional features
+//!
+//! * **Snapshots** (*Raft §7*): call [`Replica::take_snapshot`] to compact the log, and
+//!   [`Replica::install_snapshot`] when the leader sends a snapshot.
+//! * **Reads that bypass the log** (*thesis §6.4*): register the request with
+//!   [`Replica::start_read`], and call [`Replica::confirm_read`] when the library provides a read
+//!   index.
+//! * **Membership changes** (*thesis §4*): call [`Replica::set_membership`] when the library
+//!   switches configuration. That is before [`Replica::commit`] if it switches on append (*Raft
+//!   §6*), and after it if it switches on apply.
+//! * **Leadership transfer** (*thesis §3.10*): call [`Replica::start_transfer`], and pass timers to
+//!   [`Replica::handle_timer`].
 
 mod members;
 mod reads;
@@ -32,49 +41,50 @@ use crate::command::Proposals;
 use crate::journal::{Entry, Journal, Recovered, Snapshot};
 use crate::machine::Machine;
 
-/// Sessions that are remembered.
 const SESSIONS_MAX: u64 = 1_000;
 
-/// What a Raft library says of its node.
+/// The role, term, vote and leader that a Raft library reports for its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RaftState {
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// Its vote in that term; 0 for none.
+    /// The vote in the current term, or 0 for none.
     pub vote: NodeId,
-    /// The leader that it knows; 0 for none.
+    /// The known leader, or 0 for none.
     pub leader: NodeId,
 }
 
-/// A node without its Raft library.
+/// Everything that a Raft node needs except the consensus algorithm. See the [module
+/// documentation](self) for usage.
 pub struct Replica {
     id: NodeId,
     proposals: Proposals,
     journal: Journal,
     snapshot: Snapshot,
-    /// The log after the snapshot.
+    /// The entries that follow the snapshot.
     log: Vec<Entry>,
     machine: Machine,
     raft_state: RaftState,
-    /// The last entry that is applied.
+    /// The index of the last applied entry.
     applied: u64,
-    /// The last entry that is known to be committed.
+    /// The highest index known to be committed.
     commit: u64,
-    /// A commit index that is to be written.
+    /// A commit index to write in the next [`Replica::save`].
     kept_commit: Option<u64>,
     cluster: Cluster,
-    /// Requests by the index and term of their entry.
+    /// Pending proposals by log index, each with the term in which it was proposed.
     waiting: BTreeMap<u64, (u64, RequestId)>,
-    /// Keys that are read, until the library has confirmed an index for each.
+    /// Reads that are waiting for the library to provide a read index.
     reads: BTreeMap<RequestId, Key>,
-    /// Reads by the index that must be applied.
+    /// Reads that are waiting for their read index to be applied, ordered by that index.
     confirmed: BTreeMap<(u64, RequestId), Key>,
 }
 
 impl Replica {
-    /// What its store offers, and that it answers every request while its library decides.
+    /// The capabilities that a replica provides: every operation, client sessions, and a reply to
+    /// every request as long as the library makes progress.
     pub const CAPABILITIES: Capabilities = Capabilities {
         delete: true,
         cas: true,
@@ -85,7 +95,8 @@ impl Replica {
         ..Capabilities::NONE
     };
 
-    /// What a Raft promises with it that bears every network, and restarts.
+    /// The contract for a Raft implementation that tolerates lost, duplicated and reordered
+    /// messages and recovers from crashes.
     pub const CONTRACT: Contract = Contract {
         link: LinkContract::DATAGRAMS,
         restart: RestartContract::Durable,
@@ -93,11 +104,13 @@ impl Replica {
         ..Contract::LEAST
     };
 
-    /// Starts on what the disk holds. `None` beside it if the node has no past.
+    /// Recovers a replica from disk. Also returns the persistent state for initializing the
+    /// library, which is `None` on the first start.
     ///
     /// # Errors
     ///
-    /// If the log is damaged, or if it is gone although the node has answered others.
+    /// Returns an error if the log is unreadable or corrupt, or if it is missing although
+    /// [`Boot::has_prior_state`] is set.
     pub fn open<M>(
         boot: &mut Boot,
         effects: &Effects<M>,
@@ -151,19 +164,21 @@ impl Replica {
         self.note_members(effects);
     }
 
-    /// The last index of the log.
+    /// Returns the last index of the log.
     #[must_use]
     pub fn last_index(&self) -> u64 {
         self.snapshot.index + self.log.len() as u64
     }
 
-    /// The content of an entry.
+    /// Returns the payload of the entry at `index`, or an empty buffer if the log has no such
+    /// entry.
     #[must_use]
     pub fn data(&self, index: u64) -> Bytes {
         self.get(index).map(|entry| entry.data.clone()).unwrap_or_default()
     }
 
-    /// Removes the entries after `last` from memory. On the disk they stay until others replace them.
+    /// Removes the entries after `last` from memory. They remain on disk until they are
+    /// overwritten.
     fn truncate<M>(&mut self, last: u64, effects: &Effects<M>) {
         if last >= self.last_index() {
             return;
@@ -176,8 +191,11 @@ impl Replica {
         }
     }
 
-    /// Takes what a call of the library has changed, and makes it durable: how the node stands, and its
-    /// log, which is now its first `kept` entries and then `entries`.
+    /// Records and persists the changes from a call into the library.
+    ///
+    /// `now` is the library's current state. The new log consists of the existing entries up to and
+    /// including index `kept`, followed by `entries`. If the node is no longer the leader, its
+    /// pending requests are abandoned.
     pub fn save<M>(
         &mut self,
         now: RaftState,
@@ -195,7 +213,8 @@ impl Replica {
         let of_role = |raft_state: RaftState| (raft_state.role, raft_state.term, raft_state.leader);
         let mut role = Some(Note::Role { role: now.role, term: now.term, leader: now.leader })
             .filter(|_| of_role(now) != of_role(before));
-        // Who no longer leads may lose entries. Who leads from now on held those of earlier terms before.
+        // Report a step-down before truncating, because a leader must never truncate its log.
+        // Report a new leader after appending the entries from earlier terms.
         if now.role != Role::Leader {
             role.take().into_iter().for_each(|note| effects.note(note));
         }
@@ -216,26 +235,28 @@ impl Replica {
         }
         if self.journal.sync(effects) {
             let RaftState { term, vote, .. } = now;
-            // The journal does not hold the commit index.
+            // Report commit index 0, because `open` doesn't recover one beyond the snapshot.
             let last_index = self.last_index();
             effects.note(Note::Persisted { term, vote, commit: 0, last_index });
         }
         if of_role(now) != of_role(before) {
             self.settle_changes(now, effects);
-            // A node may win, take requests and be deposed between two saves.
+            // Check both roles: a node can be elected, accept requests and step down between two
+            // saves.
             if before.role == Role::Leader || now.role != Role::Leader {
                 self.abandon_requests(effects);
             }
         }
     }
 
-    /// Keeps the commit index on the disk, for libraries that want it back ([`Recovered::commit`]). The next
-    /// [`Replica::save`] writes it, after the entries that it speaks of.
+    /// Persists the commit index, for libraries that expect it in [`DurableState::commit`] after a
+    /// restart. The next [`Replica::save`] writes it, after the entries that it covers.
     pub fn keep_commit(&mut self, index: u64) {
         self.kept_commit = Some(index);
     }
 
-    /// The library knows that the entries up to `index` are committed. It may hand them over later.
+    /// Advances the commit index without applying entries, for libraries that deliver committed
+    /// entries later.
     pub fn learn_commit<M>(&mut self, index: u64, effects: &Effects<M>) {
         if index > self.commit {
             self.commit = index;
@@ -243,19 +264,20 @@ impl Replica {
         }
     }
 
-    /// The snapshot that takes the place of the beginning of the log; index 0 for none.
+    /// Returns the latest snapshot. Its index is 0 if there is none.
     #[must_use]
     pub fn snapshot(&self) -> &Snapshot {
         &self.snapshot
     }
 
-    /// The entry at an index, without its content.
+    /// Returns the term and digest of the entry at `index`, for
+    /// [`System::entry`](squall_system::System::entry).
     #[must_use]
     pub fn entry(&self, index: u64) -> Option<EntryMark> {
         self.get(index).map(Entry::mark)
     }
 
-    /// The node's state.
+    /// Returns the node's state, for [`System::status`](squall_system::System::status).
     #[must_use]
     pub fn view(&self) -> View {
         let RaftState { role, term, vote, leader } = self.raft_state;

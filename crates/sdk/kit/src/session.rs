@@ -1,7 +1,11 @@
-//! Client sessions: a retried request takes effect once (*thesis §6.3*).
+//! Client sessions, which make retried requests take effect at most once (*thesis §6.3*).
 //!
-//! The table is replicated state. It changes only when entries are applied, so it is the same on
-//! every node at the same index; it is part of snapshots and of the state's digest.
+//! Each session stores the sequence number and result of its latest request. When a retry of that
+//! request is applied, the stored result is returned and the operation is not executed again.
+//!
+//! The table is part of the replicated state. It changes only when entries are applied, and
+//! eviction is based on log indexes instead of time, so all nodes have the same table at the same
+//! index.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +13,7 @@ use squall_system::{Digest, Output, Refusal, SessionSeq};
 
 use crate::codec::{Reader, put, put_bytes, put_u64};
 
-/// The table of open sessions.
+/// The table of open client sessions, with least-recently-used eviction.
 pub struct Sessions {
     max: u64,
     table: BTreeMap<u64, Session>,
@@ -17,41 +21,40 @@ pub struct Sessions {
     digest: u64,
 }
 
-/// What is remembered of one session.
 struct Session {
-    /// The last index that used it.
+    /// The index of the last entry that used this session.
     used: u64,
-    /// The sequence number of the last request that took effect; 0 for none.
+    /// The sequence number of the last executed request, or 0 for none.
     seq: u64,
-    /// Where that request took effect.
+    /// The log index at which that request was executed.
     index: u64,
-    /// What it answered.
+    /// The result of that request.
     answer: Output,
 }
 
-/// How the table classifies a request.
+/// The session table's decision on whether to execute a request.
 pub enum Admission {
-    /// It is new: carry it out, then [`Sessions::remember`] the answer.
+    /// The request is new. Execute it, then pass the result to [`Sessions::record_result`].
     Fresh,
-    /// It took effect at `index`, with this answer.
+    /// The request is a retry of one that was already executed.
     Remembered {
-        /// Where it took effect.
+        /// The log index at which the request was first executed.
         index: u64,
-        /// What it answered.
+        /// The result of the first execution.
         answer: Output,
     },
-    /// It did not happen.
+    /// The request must not be executed, because its session has expired or has moved on.
     Refused(Refusal),
 }
 
 impl Sessions {
-    /// An empty table for at most `max` sessions; 0 counts as 1.
+    /// Creates an empty table that holds at most `max` sessions, but at least one.
     pub fn new(max: u64) -> Self {
         Sessions { max: max.max(1), table: BTreeMap::new(), digest: 0 }
     }
 
-    /// Opens the session that is named by the entry at `index`, and expires the one that
-    /// was unused for the most entries if there are too many.
+    /// Opens a session whose ID is the log index `index`. Evicts the least recently used session if
+    /// the table is full.
     pub fn open(&mut self, index: u64) {
         let before = self.table.len() as u64;
         if self.table.len() as u64 >= self.max {
@@ -63,12 +66,13 @@ impl Sessions {
         let is_right = !self.table.is_empty() || self.digest == 0;
         assert!(is_right, "the empty table has the digest {:x}", self.digest);
         self.insert(index, Session { used: index, seq: 0, index: 0, answer: Output::Done });
-        // A snapshot may have brought more than the limit.
+        // A snapshot from a node with a higher limit may already have exceeded ours.
         let (open, max) = (self.table.len() as u64, self.max.max(before));
         assert!(open <= max, "{open} sessions are open, of at most {max}");
     }
 
-    /// Classifies a request in the entry at `index`, and marks its session as used.
+    /// Decides whether to execute the request at log index `index`. Marks the session as used
+    /// unless the request is refused.
     pub fn admit(&mut self, index: u64, request: SessionSeq) -> Admission {
         let name = request.session;
         let Some(session) = self.table.get_mut(&name) else {
@@ -87,7 +91,11 @@ impl Sessions {
         Admission::Fresh
     }
 
-    /// Keeps the answer of a request that was [`Admission::Fresh`] in the entry at `index`.
+    /// Stores the result of an [`Admission::Fresh`] request that was executed at log index `index`.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the request was not admitted as fresh.
     pub fn remember(&mut self, index: u64, request: SessionSeq, answer: Output) {
         let name = request.session;
         let session = self.table.get_mut(&name).expect("the request was admitted");
@@ -99,12 +107,12 @@ impl Sessions {
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(name, session));
     }
 
-    /// A hash of the whole table.
+    /// Returns a digest of the table.
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// Appends all sessions to `out`.
+    /// Appends the encoded table to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.table.len() as u64);
         for (name, session) in &self.table {
@@ -113,7 +121,7 @@ impl Sessions {
         }
     }
 
-    /// Reads what [`Sessions::encode`] wrote.
+    /// Decodes a table written by [`Sessions::encode`]. Returns `None` if the input is invalid.
     pub fn decode(max: u64, reader: &mut Reader) -> Option<Sessions> {
         let mut sessions = Sessions::new(max);
         for _ in 0..reader.u64()? {

@@ -1,22 +1,22 @@
-//! Which state machine gets an operation: the store, or a custom one beside it.
+//! Routes operations to the built-in store or to a custom state machine.
 //!
-//! Keys that begin with a zero byte belong to the host, which keeps the addresses of members there. They are
-//! always in the store, so a custom state machine never sees them.
+//! Keys that start with a zero byte are reserved for the host, which stores member addresses under
+//! them. They always go to the built-in store, so a custom state machine never sees them.
 //!
-//! The store is called directly and only a custom state machine through a pointer. So the node is compiled
-//! once, and the store pays one branch for the choice.
+//! Only a custom state machine uses dynamic dispatch. The node therefore needs no type parameter,
+//! and the built-in store costs only one branch.
 
 use squall_system::{Digest, Key, Op, Output, Value};
 
 use crate::kv::Kv;
 use crate::state_machine::{Factory, Records, StateMachine};
 
-/// The first byte of the host's keys.
+/// The first byte of keys that are reserved for the host.
 const HOST: u8 = 0;
-/// In a snapshot, the byte before the name of each record of a custom state machine.
+/// The prefix that marks a custom state machine's records in a snapshot.
 const CUSTOM: u8 = 1;
 
-/// The replicated state without the sessions. Its methods are those of [`StateMachine`].
+/// The built-in store and an optional custom state machine. Its methods mirror [`StateMachine`].
 pub(crate) struct State {
     pub(crate) store: Kv,
     custom: Option<Box<dyn StateMachine>>,
@@ -28,7 +28,7 @@ impl State {
         State { store: Kv::default(), custom: factory.map(|make| make()), factory }
     }
 
-    /// An empty state of the same kind.
+    /// Creates an empty state with the same type of state machine.
     pub(crate) fn empty(&self) -> Self {
         State::new(self.factory)
     }

@@ -1,55 +1,68 @@
-//! What a cluster replicates (*Raft §2*; raft-java's `apply`, `writeSnapshot` and `readSnapshot`).
+//! The interface for custom replicated state machines (*Raft §2*).
 //!
-//! A snapshot is a stream of records. The node takes a few of them at a time while it goes on applying
-//! entries, and a follower gets them as they arrive. Neither side holds all bytes of a snapshot.
+//! A snapshot is a stream of records. The node consumes a few records at a time while it keeps
+//! applying entries, and a follower restores them as they arrive, so neither has to buffer the
+//! whole snapshot.
 //!
-//! **Not done here:** files, checksums, sessions and members. The node has them for every state machine.
+//! The node handles files, checksums, sessions and membership; a state machine doesn't have to.
 
 use squall_system::{Calls, Key, Op, Output, Value};
 
-/// A state that changes only by the operations in the log. [`Kv`](crate::kv::Kv) is one.
+/// A deterministic state machine driven by committed operations. [`KvStore`](crate::kv::KvStore) is
+/// the default implementation.
 ///
-/// * Equal operations in equal order give equal answers, digests and records on every node. So it uses no
-///   clock, no random number, and no order of a hash table.
-/// * No operation makes it panic: every node would apply that entry again at every start.
-/// * Each method runs on the node's thread, and should take much less time than a heartbeat.
+/// # Requirements
+///
+/// * The same sequence of operations must produce the same outputs, digests and snapshot records on
+///   every node. Don't depend on clocks, random numbers or hash table iteration order.
+/// * No operation may cause a panic, because every node would replay the entry and panic again on
+///   each restart.
+/// * Methods run on the node's main thread, and should take much less time than a heartbeat
+///   interval.
 pub trait StateMachine: Send + Sync + 'static {
-    /// What clients may ask. With [`Calls::Only`] they call objects and read them, and do nothing else.
+    /// Returns the models that this state machine supports. With [`CallSupport::Only`], clients
+    /// only call and read that model's objects.
     fn calls() -> Calls
     where
         Self: Sized;
 
-    /// Carries out a committed operation. A read through the log arrives here too, as [`Op::Get`].
+    /// Executes a committed operation. Reads that go through the log also arrive here, as
+    /// [`Op::Get`].
     fn apply(&mut self, op: &Op) -> Output;
 
-    /// Answers a read that is not in the log. The node has made sure that the state is new enough.
+    /// Serves a read that bypasses the log. The node has already checked that the state is recent
+    /// enough.
     fn get(&self, key: &Key) -> Option<Value>;
 
-    /// A hash of the whole state, which replicas compare. It is asked for after every entry.
+    /// Returns a digest of the whole state, used to compare replicas. Called after every entry, so
+    /// maintain it incrementally.
     fn digest(&self) -> u64;
 
-    /// The approximate size of all records in bytes. It decides when a snapshot is due, and whether it is
-    /// written in pieces.
+    /// Returns the approximate size of a snapshot in bytes. The node uses this to decide when to
+    /// take a snapshot and whether to write it in chunks.
     fn bytes(&self) -> u64;
 
-    /// The state as it is now. Later operations must not change the records.
+    /// Returns a point-in-time snapshot of the state. Later operations must not affect the returned
+    /// records.
     fn write_snapshot(&self) -> Records;
 
-    /// Takes the next record of a snapshot; the first one finds the state empty. Returns false if the record
-    /// is not valid, and the node then refuses the snapshot.
+    /// Restores one snapshot record. The node calls this for each record in order, starting from an
+    /// empty state.
+    ///
+    /// Return false if the record is invalid; the node then rejects the snapshot.
     fn read_record(&mut self, name: &[u8], content: &[u8]) -> bool;
 }
 
-/// Makes a state machine as it is before the first entry.
+/// A function that creates a state machine in its initial state.
 pub type Factory = fn() -> Box<dyn StateMachine>;
 
-/// The records of one snapshot, each a name and a content. They are made when they are asked for.
+/// A lazy iterator over the records of a snapshot. Each record is a name and its contents.
 pub struct Records {
     left: u64,
     source: Box<dyn Source>,
 }
 
-/// An iterator that can be copied, because each follower reads at its own pace.
+/// A boxed iterator that can be cloned, so that each follower can read a snapshot at its own pace.
 trait Source: Iterator<Item = (Key, Value)> + Send + Sync {
     fn copy(&self) -> Box<dyn Source>;
 }
@@ -61,7 +74,8 @@ impl<I: Iterator<Item = (Key, Value)> + Clone + Send + Sync + 'static> Source fo
 }
 
 impl Records {
-    /// The records of `source`. Reading them panics unless there are exactly `count`.
+    /// Wraps an iterator that yields exactly `count` records. Iteration panics if the count is
+    /// wrong.
     pub fn new(
         count: u64,
         source: impl Iterator<Item = (Key, Value)> + Clone + Send + Sync + 'static,
@@ -69,7 +83,7 @@ impl Records {
         Records { left: count, source: Box::new(source) }
     }
 
-    /// How many are not read yet.
+    /// Returns the number of records not yet read.
     #[must_use]
     pub fn left(&self) -> u64 {
         self.left

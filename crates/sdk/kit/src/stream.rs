@@ -1,8 +1,8 @@
-//! The state as a stream of bytes: written from a copy, piece by piece, while the state goes on, and
-//! read as the pieces arrive. Neither side ever holds all of the bytes.
+//! Incremental serialization of the replicated state, so that neither the sender nor the recipient
+//! of a snapshot has to buffer all of it.
 //!
 //! ```text
-//! entry that made the configuration, number of pairs, pairs, sessions
+//! configuration index | record count | records (length-prefixed name and contents) | sessions
 //! ```
 
 use std::collections::VecDeque;
@@ -16,13 +16,13 @@ use crate::session::Sessions;
 use crate::state::State;
 use crate::state_machine::Records;
 
-/// Writes the state as it was when this was made.
+/// Serializes a point-in-time copy of the replicated state in chunks.
 #[derive(Clone)]
 pub struct StateWriter {
     pairs: Records,
-    /// What is written next.
+    /// Bytes to emit before the next record.
     open: VecDeque<Bytes>,
-    /// What comes after the last pair.
+    /// The encoded session table, which follows the last record.
     sessions: Option<Bytes>,
 }
 
@@ -37,9 +37,9 @@ impl StateWriter {
         StateWriter { pairs, open, sessions }
     }
 
-    /// The next bytes: as many as asked for, or fewer, which are the last ones.
+    /// Returns the next `bytes` bytes of the snapshot. Only the last chunk can be shorter.
     pub fn next(&mut self, bytes: usize) -> Vec<u8> {
-        // A snapshot keeps this buffer, and most states are small.
+        // Start small: the snapshot retains this buffer, and most states are small.
         let mut out = Vec::with_capacity(bytes.min(4096));
         while out.len() < bytes {
             if let Some(part) = self.open.front_mut() {
@@ -63,35 +63,35 @@ impl StateWriter {
         out
     }
 
-    /// Whether all has been written.
+    /// Returns whether the whole snapshot has been produced.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.sessions.is_none() && self.open.is_empty()
     }
 }
 
-/// Reads what [`StateWriter`] wrote.
+/// Rebuilds the replicated state from the chunks produced by a [`StateWriter`].
 pub struct StateReader {
     sessions_max: u64,
-    /// The entry that made the configuration, and the number of pairs that are still to come.
+    /// The configuration index and the number of remaining records, once the header has been read.
     head: Option<(u64, u64)>,
     state: State,
-    /// Whether the state has accepted every pair.
+    /// False if the state machine has rejected a record.
     is_valid: bool,
-    /// Bytes that are not read yet.
+    /// Bytes received but not yet parsed.
     rest: BytesMut,
-    /// As many must be there before the next pair can be read.
+    /// A lower bound on the buffer length needed to parse the next record.
     needed: usize,
 }
 
 impl StateReader {
-    /// A reader before the first byte, for a table of at most `sessions_max` sessions.
+    /// Creates a reader that restores records into the empty `state`.
     pub(crate) fn new(state: State, sessions_max: u64) -> Self {
         let rest = BytesMut::new();
         StateReader { sessions_max, head: None, state, is_valid: true, rest, needed: 0 }
     }
 
-    /// Takes the next bytes.
+    /// Consumes the next chunk. Chunks may have any size.
     pub fn push(&mut self, bytes: &[u8]) {
         self.rest.extend_from_slice(bytes);
         if self.head.is_none() {
@@ -116,7 +116,8 @@ impl StateReader {
         }
     }
 
-    /// The entry that made the configuration, and the state, if the bytes were those of a state.
+    /// Returns the configuration index and the restored state, or `None` if the snapshot was
+    /// incomplete or invalid.
     #[must_use]
     pub fn finish(self) -> Option<(u64, Machine)> {
         let (conf_index, 0) = self.head? else { return None };
@@ -127,8 +128,8 @@ impl StateReader {
     }
 }
 
-/// Where the first pair in `bytes` has its key and its value, or how many bytes must be there at least
-/// before that is known.
+/// Returns the byte ranges of the first record's key and value. If the record is incomplete,
+/// returns a lower bound on the number of bytes needed.
 fn pair(bytes: &[u8]) -> Result<[Range<usize>; 2], usize> {
     let counted = |start: usize| {
         let (length, digits) = read_u64(&bytes[start..]).ok_or(bytes.len() + 1)?;

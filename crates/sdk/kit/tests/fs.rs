@@ -1,4 +1,4 @@
-//! `squall_kit::fs` beside `std::fs`: the same random operations on both, and the same results.
+//! Differential tests that run the same random operations on `squall_kit::fs` and `std::fs`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -13,12 +13,12 @@ use squall_system::Effects;
 
 const NAMES: [&str; 3] = ["data/a", "data/b", "data/c"];
 
-/// What a result is, without the words of an error.
+/// Formats a result for comparison, keeping only the kind of an error.
 fn plain<T: Debug>(result: io::Result<T>) -> String {
     format!("{:?}", result.map_err(|error| error.kind()))
 }
 
-/// A file in both worlds, and its name.
+/// The same file opened in both file systems, and its index in `NAMES`.
 struct Pair {
     ours: fs::File,
     theirs: std::fs::File,
@@ -36,14 +36,14 @@ impl Both {
         self.root.join(NAMES[name])
     }
 
-    /// What one operation gave here and there.
+    /// Runs a random operation on both file systems and returns the two results.
     fn step(&mut self) -> [String; 2] {
         let name = self.draw.below(3) as usize;
         match self.draw.below(12) {
             0 | 1 => self.open(name),
             2 => {
                 let theirs = std::fs::remove_file(self.path(name));
-                // Without a name a file of ours has no content.
+                // Unlike on Unix, our handles to a removed file become invalid.
                 self.open.retain(|pair| pair.name != name);
                 [plain(fs::remove_file(NAMES[name])), plain(theirs)]
             }
@@ -79,7 +79,7 @@ impl Both {
         let choices: [bool; 5] = std::array::from_fn(|_| self.draw.below(3) == 0);
         let [append, truncate, create, create_new, write] = choices;
         if append && truncate || !(write || append) && (truncate || create || create_new) {
-            // The standard library refuses them.
+            // The standard library rejects these combinations.
             return Default::default();
         }
         let path = self.path(name);

@@ -1,4 +1,4 @@
-//! What is in a directory.
+//! Directory listings.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -9,11 +9,11 @@ use squall_system::DiskError;
 
 use super::{Metadata, current, failed, metadata, plain};
 
-/// The files in a directory, in ascending order: see [`read_dir`].
+/// An iterator over the files in a directory, sorted by name. Returned by [`read_dir`].
 #[derive(Debug)]
 pub struct ReadDir(vec::IntoIter<DirEntry>);
 
-/// A file in a directory.
+/// A file in a directory listing.
 #[derive(Debug)]
 pub struct DirEntry(PathBuf);
 
@@ -26,33 +26,33 @@ impl Iterator for ReadDir {
 }
 
 impl DirEntry {
-    /// The path of the directory as it was given, and the name.
+    /// Returns the path passed to [`read_dir`], joined with the file name.
     #[must_use]
     pub fn path(&self) -> PathBuf {
         self.0.clone()
     }
 
-    /// The name in the directory.
+    /// Returns the file name without its directory.
     #[must_use]
     pub fn file_name(&self) -> OsString {
         self.0.file_name().map(OsStr::to_owned).unwrap_or_default()
     }
 
-    /// What is known of the file.
+    /// Returns the file's metadata.
     ///
     /// # Errors
     ///
-    /// As [`std::fs::DirEntry::metadata`].
+    /// See [`std::fs::DirEntry::metadata`].
     pub fn metadata(&self) -> io::Result<Metadata> {
         metadata(&self.0)
     }
 }
 
-/// The files in a directory. Directories in it are left out.
+/// Lists the files in a directory. Subdirectories are not included.
 ///
 /// # Errors
 ///
-/// As [`std::fs::read_dir`].
+/// See [`std::fs::read_dir`].
 pub fn read_dir(path: impl AsRef<Path>) -> io::Result<ReadDir> {
     let path = path.as_ref();
     let (mounted, dir) = (current()?, plain(path)?);

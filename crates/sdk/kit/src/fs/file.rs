@@ -1,4 +1,4 @@
-//! An open file.
+//! Open files.
 
 use std::fs::TryLockError;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -10,18 +10,18 @@ use squall_system::{DiskError, FilePath};
 
 use super::{FileExt, Mounted, current, failed, plain};
 
-/// An open file, or a directory that is to be synced.
+/// An open file, or a directory opened for syncing. Mirrors [`std::fs::File`].
 #[derive(Debug)]
 pub struct File {
-    /// Names it among the open files of its node.
+    /// The key of this handle in [`OpenFiles`].
     id: u64,
-    /// Where the next byte is read or written.
+    /// The cursor for sequential reads and writes.
     at: AtomicU64,
     is_dir: bool,
     appends: bool,
 }
 
-/// How a file is opened: see [`std::fs::OpenOptions`].
+/// Options for opening a file. Mirrors [`std::fs::OpenOptions`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OpenOptions {
     write: bool,
@@ -31,7 +31,7 @@ pub struct OpenOptions {
     create_new: bool,
 }
 
-/// What is known of a file.
+/// The size and type of a file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metadata {
     pub(super) len: u64,
@@ -40,19 +40,19 @@ pub struct Metadata {
 
 #[expect(clippy::len_without_is_empty, reason = "the standard library has none either")]
 impl Metadata {
-    /// The length in bytes.
+    /// Returns the file's length in bytes.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether it is a directory.
+    /// Returns whether this is a directory.
     #[must_use]
     pub fn is_dir(&self) -> bool {
         self.is_dir
     }
 
-    /// Whether it is a file.
+    /// Returns whether this is a regular file.
     #[must_use]
     pub fn is_file(&self) -> bool {
         !self.is_dir
@@ -60,52 +60,52 @@ impl Metadata {
 }
 
 impl OpenOptions {
-    /// To be opened for nothing yet.
+    /// Creates options with every flag unset.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether it is read. Every file can be.
+    /// Has no effect, because every open file is readable.
     pub fn read(&mut self, _read: bool) -> &mut Self {
         self
     }
 
-    /// Whether it is written.
+    /// Sets whether to open the file for writing.
     pub fn write(&mut self, write: bool) -> &mut Self {
         self.write = write;
         self
     }
 
-    /// Whether it is written at its end alone.
+    /// Sets whether every write appends to the end of the file.
     pub fn append(&mut self, append: bool) -> &mut Self {
         self.append = append;
         self
     }
 
-    /// Whether it is emptied.
+    /// Sets whether to truncate an existing file to zero length.
     pub fn truncate(&mut self, truncate: bool) -> &mut Self {
         self.truncate = truncate;
         self
     }
 
-    /// Whether it is made if it is absent.
+    /// Sets whether to create the file if it doesn't exist.
     pub fn create(&mut self, create: bool) -> &mut Self {
         self.create = create;
         self
     }
 
-    /// Whether it is made, and must be absent.
+    /// Sets whether to create the file and fail if it already exists.
     pub fn create_new(&mut self, create_new: bool) -> &mut Self {
         self.create_new = create_new;
         self
     }
 
-    /// Opens it.
+    /// Opens the file at `path` with these options.
     ///
     /// # Errors
     ///
-    /// As [`std::fs::OpenOptions::open`].
+    /// See [`std::fs::OpenOptions::open`].
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let path = plain(path.as_ref())?;
         let mounted = current()?;
@@ -132,7 +132,7 @@ impl OpenOptions {
     }
 }
 
-/// Every error is as that of the method of [`std::fs::File`] with this name.
+/// Each method returns the same errors as its counterpart in [`std::fs::File`].
 #[expect(clippy::missing_errors_doc, reason = "stated once, above")]
 impl File {
     /// Opens a file for reading, or a directory for [`File::sync_all`].
@@ -140,18 +140,18 @@ impl File {
         OpenOptions::new().read(true).open(path)
     }
 
-    /// Opens an empty file for writing.
+    /// Opens a file for writing, creating or truncating it.
     pub fn create(path: impl AsRef<Path>) -> io::Result<File> {
         OpenOptions::new().write(true).create(true).truncate(true).open(path)
     }
 
-    /// How others are opened.
+    /// Returns a new [`OpenOptions`].
     #[must_use]
     pub fn options() -> OpenOptions {
         OpenOptions::new()
     }
 
-    /// Makes the content durable, or the names in the directory.
+    /// Makes the file's contents, or the directory's entries, durable.
     pub fn sync_all(&self) -> io::Result<()> {
         self.with(|mounted, path| match self.is_dir {
             true => mounted.disk.sync_dir(path),
@@ -159,12 +159,12 @@ impl File {
         })
     }
 
-    /// As [`File::sync_all`].
+    /// Equivalent to [`File::sync_all`].
     pub fn sync_data(&self) -> io::Result<()> {
         self.sync_all()
     }
 
-    /// Cuts the file, or adds zeros.
+    /// Truncates the file to `len` bytes, or extends it with zeros.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.with(|mounted, path| match mounted.disk.len(path)? {
             Some(now) if now < len => mounted.disk.write_at(path, len - 1, &[0]),
@@ -173,7 +173,8 @@ impl File {
         })
     }
 
-    /// Takes the lock of the file, unless another open file has it. Who ends, gives it back.
+    /// Acquires an exclusive lock on the file, unless another handle holds it. The lock is released
+    /// when the handle is dropped or the node exits.
     pub fn try_lock(&self) -> Result<(), TryLockError> {
         let is_free = self.with(|mounted, path| {
             let open = &mut *mounted.open.borrow_mut();
@@ -187,7 +188,7 @@ impl File {
         if is_free.map_err(TryLockError::Error)? { Ok(()) } else { Err(TryLockError::WouldBlock) }
     }
 
-    /// Gives the lock of the file back.
+    /// Releases this handle's lock, if it holds one.
     pub fn unlock(&self) -> io::Result<()> {
         self.with(|mounted, _| {
             mounted.open.borrow_mut().locked.remove(&self.id);
@@ -195,13 +196,13 @@ impl File {
         })
     }
 
-    /// What is known of it.
+    /// Returns the file's metadata.
     pub fn metadata(&self) -> io::Result<super::Metadata> {
         let len = self.with(|mounted, path| mounted.disk.len(path))?;
         Ok(super::Metadata { len: len.unwrap_or(0), is_dir: self.is_dir })
     }
 
-    /// Does something with the file under the name that it has now.
+    /// Calls `run` with the file's current path, which may have changed since it was opened.
     fn with<R>(
         &self,
         run: impl FnOnce(&Rc<Mounted>, &str) -> Result<R, DiskError>,

@@ -1,8 +1,4 @@
-//! Changes of the cluster: who its members are, and who leads it (*thesis §3.10, §4*).
-//!
-//! A library uses a configuration from the moment when its entry is in the log (*Raft §6*), or from when the
-//! entry is applied. The adapter calls [`Replica::enter`] when its library does: before
-//! [`Replica::commit`] in the first case, and after it in the second.
+//! Membership changes and leadership transfer.
 
 use squall_system::{
     ConfChange, Effects, EntryKind, Nanos, NodeId, NodeSet, Note, ReadPath, Refusal, Reply,
@@ -12,26 +8,26 @@ use squall_system::{
 use super::{RaftState, Replica};
 
 const TRANSFER: Timer = Timer("transfer");
-/// After so long a transfer has failed.
 const TRANSFER_NANOS: Nanos = 1_000_000_000;
 
-/// The members of a cluster.
+/// A cluster configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Those who vote.
+    /// The voting members.
     pub voters: NodeSet,
-    /// The voters of the configuration being left; empty unless joint.
+    /// The previous voters during joint consensus; empty otherwise.
     pub outgoing: NodeSet,
-    /// Those who do not vote.
+    /// The non-voting members.
     pub learners: NodeSet,
 }
 
 impl Members {
-    /// The members after `changes`.
+    /// Returns the configuration that results from applying `changes`.
     ///
     /// # Errors
     ///
-    /// If one of them changes nothing, or if no voter remains.
+    /// Returns [`Refusal::InvalidChange`] if any change has no effect, or if no voters would
+    /// remain.
     pub fn after(mut self, changes: &[ConfChange]) -> Result<Members, Refusal> {
         for change in changes {
             let before = self;
@@ -50,28 +46,29 @@ impl Members {
     }
 }
 
-/// What a node knows of its cluster, and who waits for a change of it.
+/// The current configuration and the pending administrative requests.
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
     pub(super) members: Members,
-    /// The entry that made them so; 0 for the founders.
+    /// The index of the entry that introduced `members`, or 0 for the initial configuration.
     index: u64,
-    /// The entry that made those in the snapshot.
+    /// The index of the entry that introduced the snapshot's configuration.
     pub(super) in_snapshot: u64,
-    /// A change that is committed, by the index of its entry.
+    /// The index and request of a membership change that is committed but not yet acknowledged.
     change: Option<(u64, RequestId)>,
-    /// To whom the leadership goes, and since which term.
+    /// The target, starting term and request of a pending leadership transfer.
     transfer: Option<(NodeId, u64, RequestId)>,
 }
 
 impl Replica {
-    /// The members that the library uses.
+    /// Returns the configuration that the library is currently using.
     #[must_use]
     pub fn members(&self) -> Members {
         self.cluster.members
     }
 
-    /// The last entry up to `last` that changed the members; 0 for the founders.
+    /// Returns the index of the last configuration entry at or before `last`, or 0 if there is
+    /// none.
     #[must_use]
     pub fn change_before(&self, last: u64) -> u64 {
         let log = &self.log[..(last - self.snapshot.index) as usize];
@@ -79,7 +76,7 @@ impl Replica {
         place.map_or(self.cluster.in_snapshot, |place| self.snapshot.index + 1 + place as u64)
     }
 
-    /// The library uses the members that the entry at `index` made.
+    /// Records that the library switched to the configuration introduced by the entry at `index`.
     pub fn enter<M>(&mut self, index: u64, members: Members, effects: &Effects<M>) {
         if (index, members) != (self.cluster.index, self.cluster.members) {
             (self.cluster.index, self.cluster.members) = (index, members);
@@ -95,8 +92,8 @@ impl Replica {
         }
     }
 
-    /// The change at `index`, for which a request waits, is committed. It is answered when it is in force,
-    /// and no longer as a joint configuration.
+    /// Records that the membership change for `request` committed at `index`. The reply is sent
+    /// once the final, non-joint configuration is applied.
     pub(super) fn changed(&mut self, index: u64, request: RequestId) {
         self.cluster.change = Some((index, request));
     }
@@ -111,7 +108,8 @@ impl Replica {
         }
     }
 
-    /// The library is about to hand the leadership over. The request is answered when another node leads.
+    /// Records the start of a leadership transfer. Replies to `request` when a leader of a later
+    /// term is known, or after a timeout of one second.
     pub fn transfer<M>(&mut self, to: NodeId, request: RequestId, effects: &Effects<M>) {
         if to == self.id {
             return effects.reply(request, done(0));
@@ -124,7 +122,7 @@ impl Replica {
         self.cluster.transfer = Some((to, self.raft_state.term, request));
     }
 
-    /// Whether a timer is the replica's own, which it has then dealt with.
+    /// Handles `timer` if it belongs to the replica. Returns false if the adapter must handle it.
     pub fn takes_timer<M>(&mut self, timer: Timer, effects: &Effects<M>) -> bool {
         if timer == TRANSFER {
             self.end_transfer(false, effects);
@@ -132,7 +130,7 @@ impl Replica {
         timer == TRANSFER
     }
 
-    /// The role, the term or the leader has changed.
+    /// Resolves the pending administrative requests after a change of role, term or leader.
     pub(super) fn settle_changes<M>(&mut self, now: RaftState, effects: &Effects<M>) {
         if let Some((_, request)) = self.cluster.change.take() {
             effects.reply(request, Reply::Unknown("the node no longer leads"));

@@ -1,17 +1,18 @@
-//! Reads without an entry of the log (*thesis §6.4*).
+//! Reads that bypass the log.
 
 use squall_system::{Effects, Key, Note, Output, ReadPath, Reply, RequestId, Response};
 
 use super::Replica;
 
 impl Replica {
-    /// Takes a request that only reads. It is answered when the library has confirmed an index for it, by
-    /// [`Replica::read_at`].
+    /// Registers a read of `key`. Call [`Replica::confirm_read`] when the library provides its read
+    /// index.
     pub fn read(&mut self, request: RequestId, key: Key) {
         self.reads.insert(request, key);
     }
 
-    /// Answers a read as soon as the entry at `index` is applied.
+    /// Sets the read index of a registered read. The reply is sent as soon as that index is
+    /// applied.
     pub fn read_at<M>(&mut self, index: u64, request: RequestId, effects: &Effects<M>) {
         if let Some(key) = self.reads.remove(&request) {
             self.confirmed.insert((index, request), key);

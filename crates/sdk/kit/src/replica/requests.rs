@@ -1,4 +1,4 @@
-//! Requests that become entries of the log, and wait until these are applied.
+//! Proposals and their replies.
 
 use bytes::Bytes;
 use squall_system::{Effects, EntryKind, Halt, Note, Refusal, Reply, Request, RequestId};
@@ -7,21 +7,23 @@ use super::Replica;
 use crate::command::Command;
 
 impl Replica {
-    /// The command of a request, to be proposed.
+    /// Encodes a request as the payload of a log entry, to be proposed to the library.
     ///
     /// # Errors
     ///
-    /// Why it cannot be a command.
+    /// Returns [`Refusal::TooLarge`] if the operation exceeds the size limits, and
+    /// [`Refusal::Unsupported`] for an administrative request.
     pub fn command(&mut self, request: Request) -> Result<Bytes, Refusal> {
         self.proposals.command(request).map(|command| command.encode().into())
     }
 
-    /// A request is answered when the entry at `index` of this term is applied.
+    /// Registers `request` as proposed at `index` in the current term. The reply is sent when that
+    /// entry is applied.
     pub fn answer_at(&mut self, index: u64, request: RequestId) {
         self.waiting.insert(index, (self.raft_state.term, request));
     }
 
-    /// The library did not take what was proposed for `index`.
+    /// Fails the request registered at `index`, because the library rejected the proposal.
     pub fn refuse<M>(&mut self, index: u64, refusal: Refusal, effects: &Effects<M>) {
         if let Some((_, request)) = self.waiting.remove(&index) {
             effects.reply(request, Reply::Failed(refusal));
@@ -37,7 +39,8 @@ impl Replica {
         }
     }
 
-    /// Applies the entries up to `index`, and answers the requests that wait for them.
+    /// Commits and applies all entries up to and including `index`, and replies to the requests
+    /// that were waiting for them.
     pub fn commit<M>(&mut self, index: u64, effects: &Effects<M>) {
         if index <= self.applied {
             return;

@@ -1,4 +1,4 @@
-//! Snapshots: the state in place of the log that led to it (*Raft §7*).
+//! Snapshots and log compaction.
 
 use bytes::Bytes;
 use squall_system::{Effects, Halt, HaltReason, Note, Reply};
@@ -8,14 +8,15 @@ use crate::journal::{Entry, Journal, Recovered, Snapshot};
 use crate::machine::Machine;
 
 impl Replica {
-    /// The state now, as a snapshot holds it.
+    /// Serializes the current state machine as snapshot data.
     #[must_use]
     pub fn state(&self) -> Bytes {
         self.machine.encode(self.change_before(self.applied)).into()
     }
 
-    /// Takes a snapshot of the state, which takes the place of the log that was applied. It is durable
-    /// before anything that is pushed later.
+    /// Takes a snapshot at the applied index and discards the entries that it covers. The snapshot
+    /// becomes durable before any effect pushed afterwards. `context` is stored with it for the
+    /// library.
     pub fn take_snapshot<M>(&mut self, context: Bytes, effects: &Effects<M>) -> Snapshot {
         let index = self.applied;
         let term = self.entry(index).map_or(self.snapshot.term, |mark| mark.term);
@@ -29,12 +30,14 @@ impl Replica {
         self.snapshot.clone()
     }
 
-    /// Takes the state of a leader's snapshot, and the log that the library has after it. It is durable
-    /// before anything that is pushed later.
+    /// Installs a snapshot from the leader, followed by the entries in `log`. Both become durable
+    /// before any effect pushed afterwards.
+    ///
+    /// If the log already contains the snapshot's last entry, this only commits up to that entry.
     pub fn install<M>(&mut self, snapshot: Snapshot, log: Vec<Entry>, effects: &Effects<M>) {
         let Snapshot { index, term, .. } = snapshot;
         if self.entry(index).is_some_and(|mark| mark.term == term) {
-            // The node has the log that led to it.
+            // The log already has every entry that the snapshot covers (Raft figure 13, rule 6).
             return self.commit(index, effects);
         }
         match restore(&mut self.machine, &snapshot) {
@@ -64,7 +67,7 @@ impl Replica {
     }
 }
 
-/// Gives a machine the state of a snapshot, and returns the entry that made the members in it.
+/// Restores `machine` from a snapshot, and returns the index of the snapshot's configuration entry.
 pub(super) fn restore(machine: &mut Machine, snapshot: &Snapshot) -> Result<u64, Halt> {
     let detail = format!("the state of the snapshot at {} cannot be read", snapshot.index);
     machine.restore(&snapshot.data).ok_or(Halt { reason: HaltReason::Corrupt, detail })
