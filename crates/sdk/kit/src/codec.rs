@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 /// Panics if `value` contains a sequence of unknown length.
 #[inline]
 pub fn put(out: &mut Vec<u8>, value: &impl Serialize) {
-    postcard::serialize_with_flavor(value, Appender(out)).expect("the value has a known length");
+    postcard::serialize_with_flavor(value, Appender(out)).expect("sequences have a known length");
 }
 
 /// A `postcard` output that appends to a borrowed buffer.

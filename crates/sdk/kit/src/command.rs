@@ -92,7 +92,7 @@ impl Command {
         let mut out = Vec::with_capacity(40 + self.action.len());
         let flag = if self.session.is_some() { WITH_SESSION } else { 0 };
         let code = self.action.code();
-        assert!(code & WITH_SESSION == 0, "{code} is the code of an operation and has the flag");
+        assert!(code & WITH_SESSION == 0, "opcode {code} collides with the session flag");
         out.push(code | flag);
         self.id.encode(&mut out);
         if let Some(SessionSeq { session, seq }) = self.session {
@@ -144,7 +144,7 @@ impl Action {
             Action::OpenSession => OPEN_SESSION,
             Action::Op(op) => {
                 let code = op.kind() as u8 + u8::from(op.expect() == Some(None));
-                assert!(code != OPEN_SESSION, "{op:?} has the code of a new session");
+                assert!(code != OPEN_SESSION, "the opcode of {op:?} collides with OPEN_SESSION");
                 code
             }
         }

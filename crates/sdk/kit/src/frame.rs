@@ -96,10 +96,10 @@ pub fn begin(payload_bytes: usize) -> Vec<u8> {
 /// larger.
 pub fn seal(frame: &mut Vec<u8>, at: Position) -> u32 {
     let Position { offset, watermark, .. } = at;
-    assert!(frame.len() >= HEAD_BYTES, "a frame of {} bytes has no head", frame.len());
-    assert!(offset % ALIGNMENT as u64 == 0, "no reader looks for a frame at {offset}");
-    assert!(watermark <= offset, "the frame at {offset} calls {watermark} bytes durable");
-    let length = u32::try_from(frame.len() - HEAD_BYTES).expect("a record is below 4 GiB");
+    assert!(frame.len() >= HEAD_BYTES, "frame of {} bytes is too short for a header", frame.len());
+    assert!(offset % ALIGNMENT as u64 == 0, "frame offset {offset} is misaligned");
+    assert!(watermark <= offset, "watermark {watermark} is past the frame offset {offset}");
+    let length = u32::try_from(frame.len() - HEAD_BYTES).expect("records are smaller than 4 GiB");
     frame[0..4].copy_from_slice(&MAGIC.to_le_bytes());
     frame[4..8].copy_from_slice(&length.to_le_bytes());
     frame[8..16].copy_from_slice(&at.watermark.to_le_bytes());
@@ -139,7 +139,7 @@ pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
 pub fn durable_beyond(segment: &[u8], sequence: u64, bad: usize) -> Option<usize> {
     assert!(
         bad.is_multiple_of(ALIGNMENT),
-        "no frame begins at {bad}, nor at any place counted from it"
+        "frame offset {bad} is misaligned"
     );
     let later = (bad + ALIGNMENT..segment.len()).step_by(ALIGNMENT);
     later.into_iter().find(|&offset| {
@@ -157,7 +157,7 @@ pub fn durable_beyond(segment: &[u8], sequence: u64, bad: usize) -> Option<usize
 ///
 /// Panics if `bad` is misaligned.
 pub fn explained_by_tear(segment: &[u8], sequence: u64, bad: usize) -> bool {
-    assert!(bad.is_multiple_of(ALIGNMENT), "no frame begins at {bad}");
+    assert!(bad.is_multiple_of(ALIGNMENT), "frame offset {bad} is misaligned");
     let length = read_head(segment, sequence, bad).map_or(0, |head| head.length);
     let Some(end) = bad.checked_add(HEAD_BYTES).and_then(|start| start.checked_add(length)) else {
         return true;
@@ -179,7 +179,7 @@ pub fn explained_by_tear(segment: &[u8], sequence: u64, bad: usize) -> bool {
 
 fn read_head(segment: &[u8], sequence: u64, offset: usize) -> Option<Head> {
     let head = segment.get(offset..)?.get(..HEAD_BYTES)?;
-    let word = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("four bytes"));
+    let word = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
     if word(0) != MAGIC {
         return None;
     }
@@ -190,7 +190,7 @@ fn read_head(segment: &[u8], sequence: u64, offset: usize) -> Option<Head> {
     }
     Some(Head {
         length: word(4) as usize,
-        watermark: u64::from_le_bytes(head[8..16].try_into().expect("eight bytes")),
+        watermark: u64::from_le_bytes(head[8..16].try_into().expect("slice is 8 bytes long")),
         chain: word(16),
         crc: word(24),
         hasher,

@@ -25,21 +25,17 @@
 //! Permissions, timestamps, links, shared locks and memory maps are not supported. Calls that
 //! bypass this module, such as `Path::exists`, still access the real file system.
 
-mod at;
-mod dir;
-mod file;
-
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::{Component, Path};
+use std::ffi::{OsStr, OsString};
+use std::fs::TryLockError;
+use std::io::{Read, Seek, SeekFrom, Write};
+use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{io, vec};
 
 use squall_system::{DiskError, DiskHandle, FilePath};
-
-pub use at::FileExt;
-pub use dir::{DirEntry, ReadDir, read_dir};
-pub use file::{File, Metadata, OpenOptions};
 
 /// A node's disk, which this module's functions use during [`Disk::enter`].
 pub struct Disk(Rc<Mounted>);
@@ -93,7 +89,7 @@ impl Drop for Entered {
 /// Returns the current thread's disk, or an error outside [`Disk::enter`].
 fn current() -> io::Result<Rc<Mounted>> {
     let current = CURRENT.with_borrow(Clone::clone);
-    current.ok_or_else(|| io::Error::other("no node lends its disk: see kit::fs::Disk::enter"))
+    current.ok_or_else(|| io::Error::other("no simulated disk is active; call this inside `squall_kit::fs::Disk::enter`"))
 }
 
 /// Converts a disk error to the error that an operating system would return.
@@ -106,14 +102,14 @@ fn failed(error: DiskError) -> io::Error {
 }
 
 /// Normalizes a path, for example `./data//log` to `data/log`. Rejects `..` components.
-fn plain(path: &Path) -> io::Result<String> {
+fn normalize(path: &Path) -> io::Result<String> {
     let mut parts = Vec::new();
     for component in path.components() {
         match component {
             Component::Normal(part) => parts.push(part.to_string_lossy().into_owned()),
             Component::CurDir | Component::RootDir => {}
             Component::ParentDir | Component::Prefix(_) => {
-                let message = format!("{}: a node has its own directory alone", path.display());
+                let message = format!("{}: path is outside the node's data directory", path.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             }
         }
@@ -143,7 +139,7 @@ impl Mounted {
 ///
 /// See [`std::fs::read`].
 pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    let content = current()?.disk.read(&plain(path.as_ref())?).map_err(failed)?;
+    let content = current()?.disk.read(&normalize(path.as_ref())?).map_err(failed)?;
     content.ok_or_else(|| failed(DiskError::NotFound))
 }
 
@@ -162,7 +158,7 @@ pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()
 ///
 /// See [`std::fs::rename`].
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
-    let (from, to) = (plain(from.as_ref())?, plain(to.as_ref())?);
+    let (from, to) = (normalize(from.as_ref())?, normalize(to.as_ref())?);
     let mounted = current()?;
     mounted.disk.rename(&from, &to).map_err(failed)?;
     mounted.moved(&to, None);
@@ -176,7 +172,7 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
 ///
 /// See [`std::fs::remove_file`].
 pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
-    let path = plain(path.as_ref())?;
+    let path = normalize(path.as_ref())?;
     let mounted = current()?;
     if mounted.disk.len(&path).map_err(failed)?.is_none() {
         return Err(failed(DiskError::NotFound));
@@ -192,7 +188,7 @@ pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
 ///
 /// See [`std::fs::create_dir_all`].
 pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
-    let path = plain(path.as_ref())?;
+    let path = normalize(path.as_ref())?;
     let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
     current()?.made.borrow_mut().extend(ends.map(|end| path[..end].to_owned()));
     Ok(())
@@ -204,7 +200,7 @@ pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
 ///
 /// See [`std::fs::exists`].
 pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
-    let path = plain(path.as_ref())?;
+    let path = normalize(path.as_ref())?;
     let mounted = current()?;
     Ok(mounted.disk.len(&path).map_err(failed)?.is_some() || mounted.is_dir(&path)?)
 }
@@ -215,11 +211,392 @@ pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
 ///
 /// See [`std::fs::metadata`].
 pub fn metadata(path: impl AsRef<Path>) -> io::Result<Metadata> {
-    let path = plain(path.as_ref())?;
+    let path = normalize(path.as_ref())?;
     let mounted = current()?;
     match mounted.disk.len(&path).map_err(failed)? {
         Some(len) => Ok(Metadata { len, is_dir: false }),
         None if mounted.is_dir(&path)? => Ok(Metadata { len: 0, is_dir: true }),
         None => Err(failed(DiskError::NotFound)),
     }
+}
+
+/// An open file, or a directory opened for syncing. Mirrors [`std::fs::File`].
+#[derive(Debug)]
+pub struct File {
+    /// The key of this handle in [`OpenFiles`].
+    id: u64,
+    /// The cursor for sequential reads and writes.
+    at: AtomicU64,
+    is_dir: bool,
+    appends: bool,
+}
+
+/// Options for opening a file. Mirrors [`std::fs::OpenOptions`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OpenOptions {
+    write: bool,
+    append: bool,
+    truncate: bool,
+    create: bool,
+    create_new: bool,
+}
+
+/// The size and type of a file or directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Metadata {
+    len: u64,
+    is_dir: bool,
+}
+
+#[expect(clippy::len_without_is_empty, reason = "mirrors std::fs::Metadata")]
+impl Metadata {
+    /// Returns the file's length in bytes.
+    #[must_use]
+    pub fn len(&self) -> u64 {
+        self.len
+    }
+
+    /// Returns whether this is a directory.
+    #[must_use]
+    pub fn is_dir(&self) -> bool {
+        self.is_dir
+    }
+
+    /// Returns whether this is a regular file.
+    #[must_use]
+    pub fn is_file(&self) -> bool {
+        !self.is_dir
+    }
+}
+
+impl OpenOptions {
+    /// Creates options with every flag unset.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Has no effect, because every open file is readable.
+    pub fn read(&mut self, _read: bool) -> &mut Self {
+        self
+    }
+
+    /// Sets whether to open the file for writing.
+    pub fn write(&mut self, write: bool) -> &mut Self {
+        self.write = write;
+        self
+    }
+
+    /// Sets whether every write appends to the end of the file.
+    pub fn append(&mut self, append: bool) -> &mut Self {
+        self.append = append;
+        self
+    }
+
+    /// Sets whether to truncate an existing file to zero length.
+    pub fn truncate(&mut self, truncate: bool) -> &mut Self {
+        self.truncate = truncate;
+        self
+    }
+
+    /// Sets whether to create the file if it doesn't exist.
+    pub fn create(&mut self, create: bool) -> &mut Self {
+        self.create = create;
+        self
+    }
+
+    /// Sets whether to create the file and fail if it already exists.
+    pub fn create_new(&mut self, create_new: bool) -> &mut Self {
+        self.create_new = create_new;
+        self
+    }
+
+    /// Opens the file at `path` with these options.
+    ///
+    /// # Errors
+    ///
+    /// See [`std::fs::OpenOptions::open`].
+    pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
+        let path = normalize(path.as_ref())?;
+        let mounted = current()?;
+        let len = mounted.disk.len(&path).map_err(failed)?;
+        let is_dir = len.is_none() && mounted.is_dir(&path)?;
+        let is_written = self.write || self.append;
+        match len {
+            Some(_) if self.create_new => {
+                return Err(io::Error::new(io::ErrorKind::AlreadyExists, path));
+            }
+            Some(1..) if self.truncate => mounted.disk.truncate(&path, 0).map_err(failed)?,
+            Some(_) => {}
+            None if is_dir && !is_written => {}
+            None if is_written && (self.create || self.create_new) => {
+                mounted.disk.append(&path, &[]).map_err(failed)?;
+            }
+            None => return Err(failed(DiskError::NotFound)),
+        }
+        let mut open = mounted.open.borrow_mut();
+        open.next += 1;
+        let id = open.next;
+        open.paths.insert(id, Some(path.into()));
+        Ok(File { id, at: AtomicU64::new(0), is_dir, appends: self.append })
+    }
+}
+
+/// Each method returns the same errors as its counterpart in [`std::fs::File`].
+#[expect(clippy::missing_errors_doc, reason = "documented on the impl block")]
+impl File {
+    /// Opens a file for reading, or a directory for [`File::sync_all`].
+    pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
+        OpenOptions::new().read(true).open(path)
+    }
+
+    /// Opens a file for writing, creating or truncating it.
+    pub fn create(path: impl AsRef<Path>) -> io::Result<File> {
+        OpenOptions::new().write(true).create(true).truncate(true).open(path)
+    }
+
+    /// Returns a new [`OpenOptions`].
+    #[must_use]
+    pub fn options() -> OpenOptions {
+        OpenOptions::new()
+    }
+
+    /// Makes the file's contents, or the directory's entries, durable.
+    pub fn sync_all(&self) -> io::Result<()> {
+        self.with(|mounted, path| match self.is_dir {
+            true => mounted.disk.sync_dir(path),
+            false => mounted.disk.sync(path),
+        })
+    }
+
+    /// Equivalent to [`File::sync_all`].
+    pub fn sync_data(&self) -> io::Result<()> {
+        self.sync_all()
+    }
+
+    /// Truncates the file to `len` bytes, or extends it with zeros.
+    pub fn set_len(&self, len: u64) -> io::Result<()> {
+        self.with(|mounted, path| match mounted.disk.len(path)? {
+            Some(now) if now < len => mounted.disk.write_at(path, len - 1, &[0]),
+            Some(now) if now == len => Ok(()),
+            _ => mounted.disk.truncate(path, len),
+        })
+    }
+
+    /// Acquires an exclusive lock on the file, unless another handle holds it. The lock is released
+    /// when the handle is dropped or the node exits.
+    pub fn try_lock(&self) -> Result<(), TryLockError> {
+        let is_free = self.with(|mounted, path| {
+            let open = &mut *mounted.open.borrow_mut();
+            let mut others = open.locked.iter().filter(|id| **id != self.id);
+            let is_free = !others.any(|id| open.paths[id].as_deref() == Some(path));
+            if is_free {
+                open.locked.insert(self.id);
+            }
+            Ok(is_free)
+        });
+        if is_free.map_err(TryLockError::Error)? { Ok(()) } else { Err(TryLockError::WouldBlock) }
+    }
+
+    /// Releases this handle's lock, if it holds one.
+    pub fn unlock(&self) -> io::Result<()> {
+        self.with(|mounted, _| {
+            mounted.open.borrow_mut().locked.remove(&self.id);
+            Ok(())
+        })
+    }
+
+    /// Returns the file's metadata.
+    pub fn metadata(&self) -> io::Result<Metadata> {
+        let len = self.with(|mounted, path| mounted.disk.len(path))?;
+        Ok(Metadata { len: len.unwrap_or(0), is_dir: self.is_dir })
+    }
+
+    /// Calls `run` with the file's current path, which may have changed since it was opened.
+    fn with<R>(
+        &self,
+        run: impl FnOnce(&Rc<Mounted>, &str) -> Result<R, DiskError>,
+    ) -> io::Result<R> {
+        let mounted = current()?;
+        let path: Option<FilePath> = mounted.open.borrow().paths.get(&self.id).cloned().flatten();
+        let path = path.ok_or_else(|| failed(DiskError::NotFound))?;
+        run(&mounted, &path).map_err(failed)
+    }
+
+    fn read_next(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let at = self.at.load(Ordering::Relaxed);
+        let read = self.read_at(buffer, at)?;
+        self.at.store(at + read as u64, Ordering::Relaxed);
+        Ok(read)
+    }
+
+    fn write_next(&self, data: &[u8]) -> io::Result<usize> {
+        if data.is_empty() {
+            return Ok(0);
+        }
+        if self.appends {
+            self.seek_to(SeekFrom::End(0))?;
+        }
+        let at = self.at.load(Ordering::Relaxed);
+        self.write_at(data, at)?;
+        self.at.store(at + data.len() as u64, Ordering::Relaxed);
+        Ok(data.len())
+    }
+
+    fn seek_to(&self, to: SeekFrom) -> io::Result<u64> {
+        let (from, by) = match to {
+            SeekFrom::Start(at) => (at, 0),
+            SeekFrom::End(by) => (self.metadata()?.len(), by),
+            SeekFrom::Current(by) => (self.at.load(Ordering::Relaxed), by),
+        };
+        let at = from.checked_add_signed(by);
+        let at = at.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
+        self.at.store(at, Ordering::Relaxed);
+        Ok(at)
+    }
+}
+
+impl Drop for File {
+    fn drop(&mut self) {
+        if let Ok(mounted) = current() {
+            let mut open = mounted.open.borrow_mut();
+            open.paths.remove(&self.id);
+            open.locked.remove(&self.id);
+        }
+    }
+}
+
+impl FileExt for File {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let read = self.with(|mounted, path| mounted.disk.read_at(path, offset, buffer))?;
+        read.ok_or_else(|| failed(DiskError::NotFound))
+    }
+
+    fn write_at(&self, data: &[u8], offset: u64) -> io::Result<usize> {
+        if !data.is_empty() {
+            self.with(|mounted, path| mounted.disk.write_at(path, offset, data))?;
+        }
+        Ok(data.len())
+    }
+}
+
+impl Read for &File {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.read_next(buffer)
+    }
+}
+
+impl Read for File {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.read_next(buffer)
+    }
+}
+
+impl Write for &File {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.write_next(data)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Write for File {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.write_next(data)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Seek for &File {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.seek_to(to)
+    }
+}
+
+impl Seek for File {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.seek_to(to)
+    }
+}
+
+/// Reads and writes at an explicit offset, like `std::os::unix::fs::FileExt`.
+#[expect(clippy::missing_errors_doc, reason = "errors match the standard library's")]
+pub trait FileExt {
+    /// Reads into `buffer`, starting at `offset`, and returns the number of bytes read.
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+
+    /// Writes `data` at `offset` and returns its length. Writes are never short.
+    fn write_at(&self, data: &[u8], offset: u64) -> io::Result<usize>;
+
+    /// Reads exactly enough bytes to fill `buffer`, starting at `offset`.
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let is_whole = self.read_at(buffer, offset)? == buffer.len();
+        if is_whole { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+
+    /// Writes all of `data` at `offset`.
+    fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        self.write_at(data, offset).map(drop)
+    }
+}
+
+/// An iterator over the files in a directory, sorted by name. Returned by [`read_dir`].
+#[derive(Debug)]
+pub struct ReadDir(vec::IntoIter<DirEntry>);
+
+/// A file in a directory listing.
+#[derive(Debug)]
+pub struct DirEntry(PathBuf);
+
+impl Iterator for ReadDir {
+    type Item = io::Result<DirEntry>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().map(Ok)
+    }
+}
+
+impl DirEntry {
+    /// Returns the path passed to [`read_dir`], joined with the file name.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.0.clone()
+    }
+
+    /// Returns the file name without its directory.
+    #[must_use]
+    pub fn file_name(&self) -> OsString {
+        self.0.file_name().map(OsStr::to_owned).unwrap_or_default()
+    }
+
+    /// Returns the file's metadata.
+    ///
+    /// # Errors
+    ///
+    /// See [`std::fs::DirEntry::metadata`].
+    pub fn metadata(&self) -> io::Result<Metadata> {
+        metadata(&self.0)
+    }
+}
+
+/// Lists the files in a directory. Subdirectories are not included.
+///
+/// # Errors
+///
+/// See [`std::fs::read_dir`].
+pub fn read_dir(path: impl AsRef<Path>) -> io::Result<ReadDir> {
+    let path = path.as_ref();
+    let (mounted, dir) = (current()?, normalize(path)?);
+    if !mounted.is_dir(&dir)? {
+        return Err(failed(DiskError::NotFound));
+    }
+    let files = mounted.disk.list(&dir).map_err(failed)?;
+    let names = files.iter().filter_map(|file| Path::new(&**file).file_name());
+    let entries: Vec<DirEntry> = names.map(|name| DirEntry(path.join(name))).collect();
+    Ok(ReadDir(entries.into_iter()))
 }

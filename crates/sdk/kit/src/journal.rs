@@ -287,7 +287,7 @@ mod tests {
         let log = vec![entry(1, "a"), entry(3, "d")];
         let expected = Recovered { term: 3, vote: 2, commit: 1, log, ..Recovered::default() };
         assert_eq!(replay(&file(&records)), Ok(expected));
-        assert!(replay(&file(&[entries_record(3, &[entry(1, "a")])])).is_err(), "there is a gap");
+        assert!(replay(&file(&[entries_record(3, &[entry(1, "a")])])).is_err(), "a gap in the log must be rejected");
     }
 
     #[test]
@@ -311,6 +311,6 @@ mod tests {
         assert_eq!(replay(&whole[..whole.len() - 1]).map(|recovered| recovered.term), Ok(3));
         let mut damaged = whole;
         damaged[first - 6] ^= 1;
-        assert!(replay(&damaged).is_err(), "a later record says that the first was durable");
+        assert!(replay(&damaged).is_err(), "the second record proves that the first was synced");
     }
 }

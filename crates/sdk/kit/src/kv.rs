@@ -31,7 +31,7 @@ impl StateMachine for Kv {
         let held = self.pairs.get(op.key());
         let (after, output) = op.apply(held);
         let is_kept = after.as_ref() == held;
-        assert!(is_kept || !op.is_read(), "a read changes what {:?} holds", op.key());
+        assert!(is_kept || !op.is_read(), "a read modified key {:?}", op.key());
         match after {
             _ if is_kept => {}
             Some(value) => self.set(op.key(), value),
@@ -82,7 +82,7 @@ impl Kv {
             self.bytes -= (key.len() + old.len()) as u64;
         }
         let is_right = self.pairs.len() > 0 || (self.digest, self.bytes) == (0, 0);
-        assert!(is_right, "the empty store has {} bytes, digest {:x}", self.bytes, self.digest);
+        assert!(is_right, "the store is empty but has size {} and digest {:x}", self.bytes, self.digest);
     }
 }
 

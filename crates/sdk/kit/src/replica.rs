@@ -21,27 +21,24 @@
 //! * **Leadership transfer** (*thesis §3.10*): call [`Replica::start_transfer`], and pass timers to
 //!   [`Replica::handle_timer`].
 
-mod members;
-mod reads;
-mod requests;
-mod snapshots;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use squall_system::{
-    Boot, Calls, Capabilities, Contract, Effects, EntryMark, Halt, HaltReason, Key, LinkContract,
-    NodeId, Note, Reply, RequestId, RestartContract, Role, Start, View,
+    Boot, Calls, Capabilities, ConfChange, Contract, Effects, EntryKind, EntryMark, Halt,
+    HaltReason, Key, LinkContract, Nanos, NodeId, NodeSet, Note, Output, ReadPath, Refusal, Reply,
+    Request, RequestId, Response, RestartContract, Role, Start, Timer, View,
 };
 
-use members::Cluster;
-pub use members::Members;
-
-use crate::command::Proposals;
+use crate::command::{Command, Proposals};
 use crate::journal::{Entry, Journal, Recovered, Snapshot};
 use crate::machine::Machine;
 
 const SESSIONS_MAX: u64 = 1_000;
+
+const TRANSFER: Timer = Timer("transfer");
+
+const TRANSFER_NANOS: Nanos = 1_000_000_000;
 
 /// The role, term, vote and leader that a Raft library reports for its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,7 +120,7 @@ impl Replica {
         let Recovered { term, vote, snapshot, log, .. } = recovered.clone().unwrap_or_default();
         let (mut machine, mut cluster) = (Machine::new(SESSIONS_MAX), Cluster::default());
         if snapshot.index > 0 {
-            cluster.in_snapshot = snapshots::restore(&mut machine, &snapshot)?;
+            cluster.in_snapshot = restore(&mut machine, &snapshot)?;
         } else if let Start::Found { voters, learners } = boot.start {
             cluster.members = Members { voters, learners, ..Members::default() };
         }
@@ -301,9 +298,323 @@ impl Replica {
     fn get(&self, index: u64) -> Option<&Entry> {
         self.log.get(usize::try_from(index.checked_sub(self.snapshot.index + 1)?).ok()?)
     }
+
+    /// Returns the configuration that the library is currently using.
+    #[must_use]
+    pub fn members(&self) -> Members {
+        self.cluster.members
+    }
+
+    /// Returns the index of the last configuration entry at or before `last`, or 0 if there is
+    /// none.
+    #[must_use]
+    pub fn change_before(&self, last: u64) -> u64 {
+        let log = &self.log[..(last - self.snapshot.index) as usize];
+        let place = log.iter().rposition(|entry| entry.kind == EntryKind::Conf);
+        place.map_or(self.cluster.in_snapshot, |place| self.snapshot.index + 1 + place as u64)
+    }
+
+    /// Records that the library switched to the configuration introduced by the entry at `index`.
+    pub fn enter<M>(&mut self, index: u64, members: Members, effects: &Effects<M>) {
+        if (index, members) != (self.cluster.index, self.cluster.members) {
+            (self.cluster.index, self.cluster.members) = (index, members);
+            self.note_members(effects);
+            self.answer_change(effects);
+        }
+    }
+
+    fn note_members<M>(&self, effects: &Effects<M>) {
+        let Members { voters, outgoing, learners } = self.cluster.members;
+        if !voters.is_empty() {
+            effects.note(Note::Conf { index: self.cluster.index, voters, outgoing, learners });
+        }
+    }
+
+    /// Records that the membership change for `request` committed at `index`. The reply is sent
+    /// once the final, non-joint configuration is applied.
+    fn changed(&mut self, index: u64, request: RequestId) {
+        self.cluster.change = Some((index, request));
+    }
+
+    fn answer_change<M>(&mut self, effects: &Effects<M>) {
+        let Cluster { members, index, change, .. } = &mut self.cluster;
+        let is_done = |(at, _): &mut (u64, RequestId)| {
+            members.outgoing.is_empty() && (*at..=self.applied).contains(index)
+        };
+        if let Some((index, request)) = change.take_if(is_done) {
+            effects.reply(request, done(index));
+        }
+    }
+
+    /// Records the start of a leadership transfer. Replies to `request` when a leader of a later
+    /// term is known, or after a timeout of one second.
+    pub fn transfer<M>(&mut self, to: NodeId, request: RequestId, effects: &Effects<M>) {
+        if to == self.id {
+            return effects.reply(request, done(0));
+        }
+        if self.cluster.transfer.is_some() {
+            return effects.reply(request, Reply::Failed(Refusal::ChangePending));
+        }
+        effects.note(Note::Transfer { to });
+        effects.set_timer(TRANSFER, TRANSFER_NANOS, false);
+        self.cluster.transfer = Some((to, self.raft_state.term, request));
+    }
+
+    /// Handles `timer` if it belongs to the replica. Returns false if the adapter must handle it.
+    pub fn takes_timer<M>(&mut self, timer: Timer, effects: &Effects<M>) -> bool {
+        if timer == TRANSFER {
+            self.end_transfer(false, effects);
+        }
+        timer == TRANSFER
+    }
+
+    /// Resolves the pending administrative requests after a change of role, term or leader.
+    fn settle_changes<M>(&mut self, now: RaftState, effects: &Effects<M>) {
+        if let Some((_, request)) = self.cluster.change.take() {
+            effects.reply(request, Reply::Unknown("the node no longer leads"));
+        }
+        if let Some((to, term, _)) = self.cluster.transfer
+            && now.term > term
+            && now.leader != 0
+        {
+            self.end_transfer(now.leader == to, effects);
+        }
+    }
+
+    fn end_transfer<M>(&mut self, moved: bool, effects: &Effects<M>) {
+        let Some((to, _, request)) = self.cluster.transfer.take() else { return };
+        effects.note(Note::TransferEnded { to, moved });
+        let failed = Reply::Failed(Refusal::TransferFailed);
+        effects.reply(request, if moved { done(0) } else { failed });
+    }
+
+    /// Encodes a request as the payload of a log entry, to be proposed to the library.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Refusal::TooLarge`] if the operation exceeds the size limits, and
+    /// [`Refusal::Unsupported`] for an administrative request.
+    pub fn command(&mut self, request: Request) -> Result<Bytes, Refusal> {
+        self.proposals.command(request).map(|command| command.encode().into())
+    }
+
+    /// Registers `request` as proposed at `index` in the current term. The reply is sent when that
+    /// entry is applied.
+    pub fn answer_at(&mut self, index: u64, request: RequestId) {
+        self.waiting.insert(index, (self.raft_state.term, request));
+    }
+
+    /// Fails the request registered at `index`, because the library rejected the proposal.
+    pub fn refuse<M>(&mut self, index: u64, refusal: Refusal, effects: &Effects<M>) {
+        if let Some((_, request)) = self.waiting.remove(&index) {
+            effects.reply(request, Reply::Failed(refusal));
+        }
+    }
+
+    fn abandon_requests<M>(&mut self, effects: &Effects<M>) {
+        for (_, request) in std::mem::take(&mut self.waiting).into_values() {
+            effects.reply(request, Reply::Unknown("the node no longer leads"));
+        }
+        for request in std::mem::take(&mut self.reads).into_keys() {
+            effects.reply(request, Reply::Failed(Refusal::Dropped));
+        }
+    }
+
+    /// Commits and applies all entries up to and including `index`, and replies to the requests
+    /// that were waiting for them.
+    pub fn commit<M>(&mut self, index: u64, effects: &Effects<M>) {
+        if index <= self.applied {
+            return;
+        }
+        self.learn_commit(index, effects);
+        let first = std::mem::replace(&mut self.applied, index) + 1;
+        for index in first..=index {
+            let Some(entry) = self.get(index).cloned() else {
+                let detail = format!("entry {index} is committed, and the log ends before it");
+                return effects.halt(Halt::library(&detail));
+            };
+            let command = Command::decode(&entry.data).filter(|_| entry.kind == EntryKind::Command);
+            let reply = command.map(|command| self.machine.apply(index, &command));
+            effects.note(Note::Apply { index, term: entry.term, digest: self.machine.digest() });
+            match (self.waiting.remove(&index), reply) {
+                (Some((term, request)), Some(reply)) if term == entry.term => {
+                    effects.reply(request, reply);
+                }
+                (Some((term, request)), None) if term == entry.term => self.changed(index, request),
+                (Some((_, request)), _) => {
+                    effects.reply(request, Reply::Unknown("another entry took its place"));
+                }
+                _ => {}
+            }
+        }
+        self.answer_change(effects);
+        self.answer_reads(effects);
+    }
+
+    /// Registers a read of `key`. Call [`Replica::confirm_read`] when the library provides its read
+    /// index.
+    pub fn read(&mut self, request: RequestId, key: Key) {
+        self.reads.insert(request, key);
+    }
+
+    /// Sets the read index of a registered read. The reply is sent as soon as that index is
+    /// applied.
+    pub fn read_at<M>(&mut self, index: u64, request: RequestId, effects: &Effects<M>) {
+        if let Some(key) = self.reads.remove(&request) {
+            self.confirmed.insert((index, request), key);
+            self.answer_reads(effects);
+        }
+    }
+
+    fn answer_reads<M>(&mut self, effects: &Effects<M>) {
+        let later = self.confirmed.split_off(&(self.applied + 1, 0));
+        for ((_, request), key) in std::mem::replace(&mut self.confirmed, later) {
+            let (index, path) = (self.applied, ReadPath::ReadIndex);
+            effects.note(Note::Read { request, path, index });
+            let response = Response::Output(Output::Value(self.machine.get(&key)));
+            effects.reply(request, Reply::Ok { response, index, path });
+        }
+    }
+
+    /// Serializes the current state machine as snapshot data.
+    #[must_use]
+    pub fn state(&self) -> Bytes {
+        self.machine.encode(self.change_before(self.applied)).into()
+    }
+
+    /// Takes a snapshot at the applied index and discards the entries that it covers. The snapshot
+    /// becomes durable before any effect pushed afterwards. `context` is stored with it for the
+    /// library.
+    pub fn take_snapshot<M>(&mut self, context: Bytes, effects: &Effects<M>) -> Snapshot {
+        let index = self.applied;
+        let term = self.entry(index).map_or(self.snapshot.term, |mark| mark.term);
+        let data = self.state();
+        self.cluster.in_snapshot = self.change_before(self.applied);
+        self.log.drain(..(index - self.snapshot.index) as usize);
+        self.snapshot = Snapshot { index, term, context, data };
+        self.begin_journal(effects);
+        effects.note(Note::SnapshotTaken { index, term, digest: self.machine.digest() });
+        effects.note(Note::Compact { first_index: index + 1 });
+        self.snapshot.clone()
+    }
+
+    /// Installs a snapshot from the leader, followed by the entries in `log`. Both become durable
+    /// before any effect pushed afterwards.
+    ///
+    /// If the log already contains the snapshot's last entry, this only commits up to that entry.
+    pub fn install<M>(&mut self, snapshot: Snapshot, log: Vec<Entry>, effects: &Effects<M>) {
+        let Snapshot { index, term, .. } = snapshot;
+        if self.entry(index).is_some_and(|mark| mark.term == term) {
+            // The log already has every entry that the snapshot covers (Raft figure 13, rule 6).
+            return self.commit(index, effects);
+        }
+        match restore(&mut self.machine, &snapshot) {
+            Ok(members_index) => self.cluster.in_snapshot = members_index,
+            Err(halt) => return effects.halt(halt),
+        }
+        (self.snapshot, self.log) = (snapshot, log);
+        (self.applied, self.commit) = (index, index);
+        effects.note(Note::SnapshotInstalled { index, term, digest: self.machine.digest() });
+        for (index, entry) in (index + 1..).zip(&self.log) {
+            effects.note(appended(index, entry));
+        }
+        self.begin_journal(effects);
+        for (_, request) in std::mem::take(&mut self.waiting).into_values() {
+            effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
+        }
+        self.answer_reads(effects);
+    }
+
+    fn begin_journal<M>(&mut self, effects: &Effects<M>) {
+        let RaftState { term, vote, .. } = self.raft_state;
+        let (snapshot, log) = (self.snapshot.clone(), self.log.clone());
+        let now = Recovered { term, vote, commit: 0, snapshot, log };
+        self.journal = Journal::begin(&now, effects);
+        let last_index = self.last_index();
+        effects.note(Note::Persisted { term, vote, commit: 0, last_index });
+    }
 }
 
 fn appended(index: u64, entry: &Entry) -> Note {
     let EntryMark { term, digest } = entry.mark();
     Note::Append { index, term, kind: entry.kind, digest }
+}
+
+/// A cluster configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Members {
+    /// The voting members.
+    pub voters: NodeSet,
+    /// The previous voters during joint consensus; empty otherwise.
+    pub outgoing: NodeSet,
+    /// The non-voting members.
+    pub learners: NodeSet,
+}
+
+impl Members {
+    /// Returns the configuration that results from applying `changes`.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Refusal::InvalidChange`] if any change has no effect, or if no voters would
+    /// remain.
+    pub fn after(mut self, changes: &[ConfChange]) -> Result<Members, Refusal> {
+        for change in changes {
+            let before = self;
+            self.voters.remove(change.node());
+            self.learners.remove(change.node());
+            match *change {
+                ConfChange::AddVoter(id) => self.voters.insert(id),
+                ConfChange::AddLearner(id) => self.learners.insert(id),
+                ConfChange::Remove(_) => {}
+            }
+            if self == before {
+                return Err(Refusal::InvalidChange);
+            }
+        }
+        if self.voters.is_empty() { Err(Refusal::InvalidChange) } else { Ok(self) }
+    }
+}
+
+/// The current configuration and the pending administrative requests.
+#[derive(Debug, Default)]
+struct Cluster {
+    members: Members,
+    /// The index of the entry that introduced `members`, or 0 for the initial configuration.
+    index: u64,
+    /// The index of the entry that introduced the snapshot's configuration.
+    in_snapshot: u64,
+    /// The index and request of a membership change that is committed but not yet acknowledged.
+    change: Option<(u64, RequestId)>,
+    /// The target, starting term and request of a pending leadership transfer.
+    transfer: Option<(NodeId, u64, RequestId)>,
+}
+
+fn done(index: u64) -> Reply {
+    Reply::Ok { response: Response::Changed, index, path: ReadPath::Log }
+}
+
+/// Restores `machine` from a snapshot, and returns the index of the snapshot's configuration entry.
+fn restore(machine: &mut Machine, snapshot: &Snapshot) -> Result<u64, Halt> {
+    let detail = format!("the state of the snapshot at {} cannot be read", snapshot.index);
+    machine.restore(&snapshot.data).ok_or(Halt { reason: HaltReason::Corrupt, detail })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_must_change_something_and_leave_a_voter() {
+        let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
+        let now = Members { voters: set(&[1, 2]), learners: set(&[3]), ..Members::default() };
+        let next = now.after(&[ConfChange::AddVoter(3), ConfChange::AddLearner(1)]);
+        let expected = Members { voters: set(&[2, 3]), learners: set(&[1]), ..now };
+        assert_eq!(next, Ok(expected));
+        for change in [ConfChange::AddVoter(1), ConfChange::AddLearner(3), ConfChange::Remove(4)] {
+            assert_eq!(now.after(&[change]), Err(Refusal::InvalidChange), "{change:?}");
+        }
+        let all = [ConfChange::Remove(1), ConfChange::Remove(2)];
+        assert_eq!(now.after(&all), Err(Refusal::InvalidChange));
+    }
 }

@@ -60,15 +60,15 @@ impl Sessions {
         if self.table.len() as u64 >= self.max {
             let oldest = self.table.iter().min_by_key(|(_, session)| session.used);
             let name = *oldest.expect("a full table is not empty").0;
-            let expired = self.table.remove(&name).expect("it was just found");
+            let expired = self.table.remove(&name).expect("the session was just found");
             self.digest = self.digest.wrapping_sub(session_digest(name, &expired));
         }
         let is_right = !self.table.is_empty() || self.digest == 0;
-        assert!(is_right, "the empty table has the digest {:x}", self.digest);
+        assert!(is_right, "the session table is empty but has digest {:x}", self.digest);
         self.insert(index, Session { used: index, seq: 0, index: 0, answer: Output::Done });
         // A snapshot from a node with a higher limit may already have exceeded ours.
         let (open, max) = (self.table.len() as u64, self.max.max(before));
-        assert!(open <= max, "{open} sessions are open, of at most {max}");
+        assert!(open <= max, "{open} open sessions exceed the limit of {max}");
     }
 
     /// Decides whether to execute the request at log index `index`. Marks the session as used
@@ -82,7 +82,7 @@ impl Sessions {
             return Admission::Refused(Refusal::Superseded);
         }
         let (old, used) = (session_digest(name, session), session.used);
-        assert!(used <= index, "session {name} is used at {index}, and was at {used}");
+        assert!(used <= index, "session {name} is used at index {index} after being used at index {used}");
         session.used = index;
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(name, session));
         if request.seq == session.seq {
@@ -100,9 +100,9 @@ impl Sessions {
         let name = request.session;
         let session = self.table.get_mut(&name).expect("the request was admitted");
         let (seq, last) = (request.seq, session.seq);
-        assert!(seq > last, "session {name}: request {seq} took effect after {last}");
+        assert!(seq > last, "session {name} executed request {seq} after request {last}");
         let (old, used) = (session_digest(name, session), session.used);
-        assert!(used <= index, "session {name} answers at {index}, and was used at {used}");
+        assert!(used <= index, "session {name} records a result at index {index} after being used at index {used}");
         *session = Session { used: index, seq: request.seq, index, answer };
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(name, session));
     }
@@ -135,7 +135,7 @@ impl Sessions {
     fn insert(&mut self, name: u64, session: Session) {
         self.digest = self.digest.wrapping_add(session_digest(name, &session));
         let before = self.table.insert(name, session);
-        assert!(before.is_none(), "session {name} is opened twice");
+        assert!(before.is_none(), "session {name} already exists");
     }
 }
 
@@ -189,7 +189,7 @@ mod tests {
         assert!(matches!(sessions.admit(6, request(5, 1)), Admission::Fresh));
         sessions.remember(6, request(5, 1), Output::Swapped(true));
         let Admission::Remembered { index: 6, answer } = sessions.admit(7, request(5, 1)) else {
-            panic!("a retry is remembered");
+            panic!("expected the retry to be recognized as a duplicate");
         };
         assert_eq!(answer, Output::Swapped(true));
         assert!(matches!(sessions.admit(8, request(5, 3)), Admission::Fresh));

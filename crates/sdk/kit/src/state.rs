@@ -92,6 +92,6 @@ mod tests {
         assert!(state.write_snapshot().all(|(name, content)| copy.read_record(&name, &content)));
         assert_eq!((copy.digest(), copy.bytes(), copy.store.bytes()), (state.digest(), 13, 6));
         assert_eq!(copy.get(&"client".into()), Some("v".into()));
-        assert!(!copy.read_record(b"client", b"v"), "it is a record of a plain store");
+        assert!(!copy.read_record(b"client", b"v"), "a record without a prefix must be rejected");
     }
 }

@@ -170,11 +170,11 @@ mod tests {
             let mut all = Vec::new();
             while !writer.has_ended() {
                 let piece = writer.next(size);
-                assert!(piece.len() == size || writer.has_ended(), "{} of {size}", piece.len());
+                assert!(piece.len() == size || writer.has_ended(), "got {} bytes, expected {size}", piece.len());
                 reader.push(&piece);
                 all.extend(piece);
             }
-            assert!(all == whole, "pieces of {size} bytes are other bytes");
+            assert!(all == whole, "output differs with chunks of {size} bytes");
             let (conf_index, read) = reader.finish().unwrap();
             assert_eq!((conf_index, read.digest()), (3, machine.digest()));
         }

@@ -14,7 +14,7 @@ use squall_system::Effects;
 const NAMES: [&str; 3] = ["data/a", "data/b", "data/c"];
 
 /// Formats a result for comparison, keeping only the kind of an error.
-fn plain<T: Debug>(result: io::Result<T>) -> String {
+fn outcome<T: Debug>(result: io::Result<T>) -> String {
     format!("{:?}", result.map_err(|error| error.kind()))
 }
 
@@ -28,7 +28,7 @@ struct Pair {
 struct Both {
     root: PathBuf,
     open: Vec<Pair>,
-    draw: Stream,
+    rng: Stream,
 }
 
 impl Both {
@@ -38,14 +38,14 @@ impl Both {
 
     /// Runs a random operation on both file systems and returns the two results.
     fn step(&mut self) -> [String; 2] {
-        let name = self.draw.below(3) as usize;
-        match self.draw.below(12) {
+        let name = self.rng.below(3) as usize;
+        match self.rng.below(12) {
             0 | 1 => self.open(name),
             2 => {
                 let theirs = std::fs::remove_file(self.path(name));
                 // Unlike on Unix, our handles to a removed file become invalid.
                 self.open.retain(|pair| pair.name != name);
-                [plain(fs::remove_file(NAMES[name])), plain(theirs)]
+                [outcome(fs::remove_file(NAMES[name])), outcome(theirs)]
             }
             3 => {
                 let to = (name + 1) % 3;
@@ -54,29 +54,29 @@ impl Both {
                     self.open.retain(|pair| pair.name != to);
                     self.open.iter_mut().filter(|p| p.name == name).for_each(|p| p.name = to);
                 }
-                [plain(fs::rename(NAMES[name], NAMES[to])), plain(theirs)]
+                [outcome(fs::rename(NAMES[name], NAMES[to])), outcome(theirs)]
             }
-            4 => [plain(fs::read(NAMES[name])), plain(std::fs::read(self.path(name)))],
+            4 => [outcome(fs::read(NAMES[name])), outcome(std::fs::read(self.path(name)))],
             5 => {
                 let mut theirs: Vec<String> = std::fs::read_dir(self.root.join("data"))
-                    .expect("it is there")
-                    .map(|entry| entry.expect("an entry"))
-                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("a file").len()))
+                    .expect("directory exists")
+                    .map(|entry| entry.expect("entry is readable"))
+                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("file exists").len()))
                     .collect();
                 theirs.sort();
                 let ours: Vec<String> = fs::read_dir("data")
-                    .expect("it is there")
-                    .map(|entry| entry.expect("an entry"))
-                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("a file").len()))
+                    .expect("directory exists")
+                    .map(|entry| entry.expect("entry is readable"))
+                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("file exists").len()))
                     .collect();
                 [format!("{ours:?}"), format!("{theirs:?}")]
             }
-            _ => self.use_one(),
+            _ => self.use_open_file(),
         }
     }
 
     fn open(&mut self, name: usize) -> [String; 2] {
-        let choices: [bool; 5] = std::array::from_fn(|_| self.draw.below(3) == 0);
+        let choices: [bool; 5] = std::array::from_fn(|_| self.rng.below(3) == 0);
         let [append, truncate, create, create_new, write] = choices;
         if append && truncate || !(write || append) && (truncate || create || create_new) {
             // The standard library rejects these combinations.
@@ -96,25 +96,25 @@ impl Both {
                 }
                 Default::default()
             }
-            (ours, theirs) => [plain(ours.map(drop)), plain(theirs.map(drop))],
+            (ours, theirs) => [outcome(ours.map(drop)), outcome(theirs.map(drop))],
         }
     }
 
-    fn use_one(&mut self) -> [String; 2] {
+    fn use_open_file(&mut self) -> [String; 2] {
         if self.open.is_empty() {
             return Default::default();
         }
-        let place = self.draw.below(self.open.len() as u64) as usize;
+        let place = self.rng.below(self.open.len() as u64) as usize;
         let Pair { ours, theirs, .. } = &mut self.open[place];
-        let number = self.draw.below(40);
-        match self.draw.below(8) {
+        let number = self.rng.below(40);
+        match self.rng.below(8) {
             0 | 1 => {
                 let data = vec![number as u8; number as usize];
-                [plain(ours.write_all(&data)), plain(theirs.write_all(&data))]
+                [outcome(ours.write_all(&data)), outcome(theirs.write_all(&data))]
             }
             2 => {
                 let mut read = [vec![0; number as usize], vec![0; number as usize]];
-                let ends = [plain(ours.read(&mut read[0])), plain(theirs.read(&mut read[1]))];
+                let ends = [outcome(ours.read(&mut read[0])), outcome(theirs.read(&mut read[1]))];
                 assert_eq!(read[0], read[1]);
                 ends
             }
@@ -124,17 +124,17 @@ impl Both {
                     1 => SeekFrom::End(-(number as i64)),
                     _ => SeekFrom::Current(number as i64 - 20),
                 };
-                [plain(ours.seek(to)), plain(theirs.seek(to))]
+                [outcome(ours.seek(to)), outcome(theirs.seek(to))]
             }
-            4 => [plain(ours.set_len(number)), plain(theirs.set_len(number))],
+            4 => [outcome(ours.set_len(number)), outcome(theirs.set_len(number))],
             5 => {
                 let locked = [ours.try_lock(), theirs.try_lock()];
-                locked.map(|result| plain(result.map_err(io::Error::from)))
+                locked.map(|result| outcome(result.map_err(io::Error::from)))
             }
-            6 => [plain(ours.unlock()), plain(theirs.unlock())],
+            6 => [outcome(ours.unlock()), outcome(theirs.unlock())],
             _ => {
                 let len = theirs.metadata().map(|about| about.len());
-                [plain(ours.metadata().map(|about| about.len())), plain(len)]
+                [outcome(ours.metadata().map(|about| about.len())), outcome(len)]
             }
         }
     }
@@ -144,26 +144,26 @@ impl Both {
 fn operations_end_as_in_the_standard_library() {
     let root = std::env::temp_dir().join(format!("squall-kit-fs-{}", std::process::id()));
     for seed in 0..300 {
-        std::fs::create_dir_all(root.join("data")).expect("a directory");
+        std::fs::create_dir_all(root.join("data")).expect("directory can be created");
         let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(seed));
         let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
-        let draw = Chance::new(seed).stream(StreamName::Other(1));
-        let mut both = Both { root: root.clone(), open: Vec::new(), draw };
+        let rng = Chance::new(seed).stream(StreamName::Other(1));
+        let mut both = Both { root: root.clone(), open: Vec::new(), rng };
         Disk::new(effects.disk()).enter(|| {
-            fs::create_dir_all("data").expect("a directory");
+            fs::create_dir_all("data").expect("directory can be created");
             for step in 0..60 {
                 let [ours, theirs] = both.step();
                 assert_eq!(ours, theirs, "seed {seed}, step {step}");
             }
         });
-        std::fs::remove_dir_all(&root).expect("it was made");
+        std::fs::remove_dir_all(&root).expect("directory can be removed");
     }
 }
 
 #[test]
 fn a_directory_is_there_after_it_was_made() {
     let root = std::env::temp_dir().join(format!("squall-kit-dir-{}", std::process::id()));
-    std::fs::create_dir_all(&root).expect("a directory");
+    std::fs::create_dir_all(&root).expect("directory can be created");
     let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
     Disk::new(effects.disk()).enter(|| {
@@ -175,13 +175,13 @@ fn a_directory_is_there_after_it_was_made() {
             for path in ["a", "a/b", "b"] {
                 let ours = fs::read_dir(path).map(drop);
                 let theirs = std::fs::read_dir(root.join(path)).map(drop);
-                assert_eq!(plain(ours), plain(theirs), "{path}, {is_made}");
+                assert_eq!(outcome(ours), outcome(theirs), "{path}, {is_made}");
                 let theirs = std::fs::exists(root.join(path));
-                assert_eq!(plain(fs::exists(path)), plain(theirs), "{path}, {is_made}");
+                assert_eq!(outcome(fs::exists(path)), outcome(theirs), "{path}, {is_made}");
             }
         }
     });
-    std::fs::remove_dir_all(&root).expect("it was made");
+    std::fs::remove_dir_all(&root).expect("directory can be removed");
 }
 
 #[test]
@@ -189,9 +189,9 @@ fn a_node_that_ended_changes_nothing() {
     let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
     let node = Disk::new(effects.disk());
-    let mut file = node.enter(|| fs::File::create("data/a")).expect("a file");
-    let error = file.write_all(b"late").expect_err("no node runs");
+    let mut file = node.enter(|| fs::File::create("data/a")).expect("file can be created");
+    let error = file.write_all(b"late").expect_err("writes outside `Disk::enter` fail");
     assert!(error.to_string().contains("Disk::enter"), "{error}");
-    assert_eq!(node.enter(|| fs::read("data/a")).expect("it is there"), b"");
-    assert_eq!(plain(node.enter(|| fs::read("../other"))), "Err(InvalidInput)");
+    assert_eq!(node.enter(|| fs::read("data/a")).expect("directory exists"), b"");
+    assert_eq!(outcome(node.enter(|| fs::read("../other"))), "Err(InvalidInput)");
 }
