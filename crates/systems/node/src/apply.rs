@@ -1,4 +1,4 @@
-//! Committed entries, on their way into the state machine and the configuration.
+//! Applying committed entries.
 
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType};
@@ -12,11 +12,12 @@ use crate::semantics::{Acknowledge, Apply};
 use crate::store::{Effects, entry_bytes};
 use squall_kit::command::Command;
 
-/// The answer to a request if another entry is committed at the index of its own.
+/// The reply to a proposal whose index was committed with a different entry.
 const OVERWRITTEN: Reply = Reply::Failed(Refusal::Dropped);
 
 impl RaftNode {
-    /// Takes committed entries to be applied, now or later.
+    /// Accepts committed entries from the library and applies them, immediately or on the next
+    /// tick.
     pub(crate) fn deliver(&mut self, entries: Vec<Entry>, effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let next = self.applied + self.waiting.len() as u64 + 1;
@@ -38,7 +39,7 @@ impl RaftNode {
         }
     }
 
-    /// Applies the entries that wait.
+    /// Applies the entries deferred by [`ApplyMode::NextTick`].
     pub(crate) fn apply_waiting(&mut self, effects: &Effects) {
         if !self.waiting.is_empty() {
             let entries = std::mem::take(&mut self.waiting);
@@ -48,7 +49,7 @@ impl RaftNode {
         }
     }
 
-    /// Answers the committed writes whose answer needs no state.
+    /// Acknowledges committed blind writes before they are applied.
     fn acknowledge(&mut self, entries: &[Entry], effects: &Effects) {
         for entry in entries {
             let Some(command) = format::command(&entry.data) else { continue };
@@ -60,7 +61,7 @@ impl RaftNode {
         }
     }
 
-    /// Applies committed entries. Never one twice, never with a gap.
+    /// Applies committed entries in order and replies to the requests that proposed them.
     pub(crate) fn apply(&mut self, entries: Vec<Entry>, effects: &Effects) {
         for entry in entries {
             let index = entry.index;
@@ -78,7 +79,7 @@ impl RaftNode {
             let context = if is_command { None } else { ChangeContext::decode(&entry.context) };
             let id = command.as_ref().map(|command| command.id).or(context.map(|c| c.id));
             let request = id.and_then(|id| self.proposals.take(id));
-            // What this node appended here in another term never will be committed.
+            // Any other proposal that this node appended at this index can no longer commit.
             self.proposals.take_overwritten(index, |request| effects.reply(request, OVERWRITTEN));
             if !is_command {
                 self.apply_change(&entry, context, request, effects);
@@ -88,15 +89,16 @@ impl RaftNode {
         }
     }
 
-    /// The command in an entry, unless it is one that this node passes over.
+    /// Decodes the command in an entry. Returns `None` if it has none or if this node skips its
+    /// format.
     fn command(&self, entry: &Entry) -> Option<Command> {
         let is_unknown =
             self.config.semantics.skip_newer && self.config.format < format::of(&entry.data);
         if is_unknown { None } else { format::command(&entry.data) }
     }
 
-    /// Applies a change of the configuration, for which `request` waits. One that the library
-    /// refuses changes nothing, on every node alike.
+    /// Applies a membership change and replies to `request` once it is complete. If the library
+    /// rejects the change, it does so on every node, and the entry is a no-op.
     fn apply_change(
         &mut self,
         entry: &Entry,
@@ -131,7 +133,7 @@ impl RaftNode {
         }
     }
 
-    /// A configuration is in force.
+    /// Switches to a new configuration, which invalidates the lease.
     pub(crate) fn enter_conf(&mut self, conf: Conf, effects: &Effects) {
         self.conf = conf;
         self.was_member |= self.conf.contains(self.id);
@@ -142,7 +144,8 @@ impl RaftNode {
         effects.note(self.conf.note());
     }
 
-    /// A snapshot replaced these proposals: it may hold what they did.
+    /// Abandons the proposals covered by an installed snapshot. Their outcome is unknown, because
+    /// the snapshot may or may not include them.
     pub(crate) fn give_up_covered(&mut self, index: u64, effects: &Effects) {
         let unknown = |request| {
             effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
@@ -165,8 +168,8 @@ fn answer(request: RequestId, command: &Command, reply: Reply, effects: &Effects
     effects.reply(request, reply);
 }
 
-/// The change in an entry. One without data leaves the joint configuration; those of the library's
-/// first form are never proposed.
+/// Decodes a membership change. An entry with no data decodes to the change that leaves a joint
+/// configuration. The legacy `ConfChange` type is never proposed.
 fn decode_change(entry: &Entry) -> Option<ConfChangeV2> {
     match entry.get_entry_type() {
         EntryType::EntryConfChangeV2 => ConfChangeV2::parse_from_bytes(&entry.data).ok(),

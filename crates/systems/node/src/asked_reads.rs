@@ -1,17 +1,19 @@
-//! Requests for a read index that other nodes have sent to this one.
-//!
-//! The library must not get one twice. It confirms reads in the order in which they were asked, and an
-//! answer to one confirms all before it. If a copy of a request arrives after its answer, the library
-//! puts it behind reads that came later, and then a copy of the old answer confirms those, too: they
-//! are answered although nobody was asked since. (`ReadOnly::add_request` and `advance` of `raft` 0.7,
-//! as in etcd's Raft.)
+//! Deduplication of read index requests.
 
 use std::collections::BTreeMap;
 
 use crate::reads::name_parts;
 
-/// The newest request of each start of each node, in this term. An older one that comes late is refused
-/// as well: its node asks again, under a new name.
+/// Drops duplicate and out-of-order read index requests from other nodes.
+///
+/// The library confirms reads in the order it received them, and an acknowledgment for one also
+/// confirms all earlier ones (`ReadOnly::add_request` and `advance` in `raft` 0.7, as in etcd). If
+/// a duplicate request arrives after its acknowledgment, it is queued behind newer reads. A
+/// duplicate of the old acknowledgment then confirms those reads without a fresh heartbeat round,
+/// so they may be stale.
+///
+/// To prevent this, the leader remembers the latest attempt number of each incarnation in the
+/// current term, and drops anything that isn't newer. The sender retries with a new number.
 #[derive(Default)]
 pub(crate) struct AskedReads {
     term: u64,
@@ -19,12 +21,13 @@ pub(crate) struct AskedReads {
 }
 
 impl AskedReads {
-    /// Whether the request with this name is newer than all of its node.
+    /// Records a request's context and returns whether it is newer than all earlier ones from its
+    /// sender.
     pub(crate) fn is_new(&mut self, term: u64, name: &[u8]) -> bool {
         if term != self.term {
             *self = AskedReads { term, newest: BTreeMap::new() };
         }
-        // Another program may have other names.
+        // Other implementations may use a different context format.
         let Some((start, number)) = name_parts(name) else { return true };
         let newest = self.newest.entry(start.to_vec()).or_default();
         let is_new = number > *newest;

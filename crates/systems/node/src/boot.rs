@@ -1,5 +1,4 @@
-//! The start of a node on what its files hold (*raftexample: replayWAL, loadSnapshot,
-//! startRaft*).
+//! Startup.
 
 use raft::RawNode;
 use slog::{Discard, Logger, o};
@@ -23,7 +22,8 @@ use crate::unsaved::Unsaved;
 use squall_kit::machine::Machine;
 use squall_kit::state_machine::Factory;
 
-/// Starts a node. It has applied all entries that its files hold as committed.
+/// Starts a node from its files and applies all entries known to be committed. Corresponds to
+/// `replayWAL`, `loadSnapshot` and `startRaft` in etcd's raftexample.
 pub(crate) fn boot(
     config: &Config,
     custom: Option<Factory>,
@@ -68,7 +68,7 @@ pub(crate) fn boot(
         config: *config,
         raw,
         machine,
-        // A snapshot does not hold the earlier members.
+        // Snapshots don't record past members, so assume that any known configuration had us.
         was_member: !conf.is_empty(),
         conf,
         election_timeout,
@@ -100,8 +100,8 @@ pub(crate) fn boot(
     Ok(node)
 }
 
-/// Moves the state out of the snapshot, if there is one. Returns the index of the configuration in
-/// it, and its own.
+/// Restores `machine` from the snapshot, if there is one, consuming its data. Returns the index of
+/// its configuration entry and the snapshot index.
 fn restore(machine: &mut Machine, snapshot: &mut Option<SnapshotFile>) -> Result<(u64, u64), Halt> {
     let Some(snapshot) = snapshot else {
         return Ok((0, 0));
@@ -116,7 +116,8 @@ fn restore(machine: &mut Machine, snapshot: &mut Option<SnapshotFile>) -> Result
     }
 }
 
-/// Reports what was recovered. Refuses a commit index that snapshot and log contradict.
+/// Reports the recovered state. Fails if the commit index is below the snapshot or past the end of
+/// the log.
 fn note_recovered(
     store: &Store,
     recovered: &Recovered,

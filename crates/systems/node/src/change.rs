@@ -1,4 +1,4 @@
-//! Changes that an administrator asks for: of the members, and of the leader.
+//! Membership changes and leadership transfer.
 
 use squall_system::{
     ConfChange, NodeId, NodeSet, Note, Refusal, Reply, RequestId, Response, Transition,
@@ -44,7 +44,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Whether a change must wait for another one.
+    /// Returns whether another membership change is still in progress.
     fn change_is_pending(&mut self) -> bool {
         let raft = &mut self.raw.raft;
         if self.config.semantics.overlapping_changes {
@@ -88,8 +88,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// The voter that a leader should hand over to before it stops: among `candidates`, the one with the
-    /// longest log. `None` if this node does not lead, or there is no such voter.
+    /// Picks the best target for a leadership transfer: the voter among `candidates` whose log is
+    /// most up to date. Returns `None` if there is none or if this node is not the leader.
     #[must_use]
     pub fn successor(&self, candidates: squall_system::NodeSet) -> Option<NodeId> {
         let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
@@ -97,7 +97,7 @@ impl RaftNode {
         others.max_by_key(matched).filter(|_| self.leads())
     }
 
-    /// Answers a transfer that has ended, one way or the other.
+    /// Replies to the pending leadership transfer if it has succeeded, failed or timed out.
     pub(crate) fn settle_transfer(&mut self, effects: &Effects) {
         let Some(transfer) = self.transfer else { return };
         let raft = &self.raw.raft;

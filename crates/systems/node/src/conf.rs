@@ -1,5 +1,4 @@
-//! The configuration in force: its voters, its learners, and which changes of it make sense (*Raft
-//! §6, thesis §4*).
+//! Cluster configurations and the validation of membership changes (*Raft §6, thesis §4*).
 
 use bytes::Bytes;
 use raft::eraftpb::{
@@ -11,23 +10,21 @@ use crate::store::sorted;
 use squall_kit::codec::{Reader, put_u64};
 use squall_kit::command::ProposalId;
 
-/// A configuration.
+/// A cluster configuration, in both the library's representation and ours.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Conf {
-    /// The entry that made it so; 0 for the founding one.
+    /// The index of the entry that introduced this configuration, or 0 for the initial one.
     pub(crate) index: u64,
-    /// As the library holds it, its vectors in ascending order.
+    /// The library's representation, with sorted member lists.
     pub(crate) state: ConfState,
-    /// Its voters.
     pub(crate) voters: NodeSet,
-    /// The voters of the configuration being left; empty unless joint.
+    /// The previous voters during joint consensus; empty otherwise.
     pub(crate) outgoing: NodeSet,
-    /// Its learners.
     pub(crate) learners: NodeSet,
 }
 
 impl Conf {
-    /// The configuration that the entry at `index` made.
+    /// Creates the configuration introduced by the entry at `index`.
     pub(crate) fn new(index: u64, state: ConfState) -> Self {
         let state = sorted(state);
         let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
@@ -38,7 +35,7 @@ impl Conf {
         Conf { index, state, voters, outgoing, learners }
     }
 
-    /// The configuration of a founding member.
+    /// Creates the initial configuration of a new cluster.
     pub(crate) fn founding(voters: NodeSet, learners: NodeSet) -> Self {
         assert!(!voters.is_empty(), "a cluster is founded without a voter");
         let both = voters.intersection(learners);
@@ -47,13 +44,14 @@ impl Conf {
         Conf::new(0, ConfState { voters, learners, ..ConfState::default() })
     }
 
-    /// What holds for a configuration that a change made of `old` (*thesis §4.3*).
+    /// Asserts that this configuration is a valid successor of `old` (*thesis §4.3*).
     pub(crate) fn assert_follows(&self, old: &Conf) {
         let Conf { index, voters, learners, outgoing, .. } = *self;
         assert!(!voters.is_empty(), "entry {index} leaves no voter");
         let both = voters.union(outgoing).intersection(learners);
         assert!(both.is_empty(), "entry {index} makes {both} voters and learners");
-        // A new node that gets the log from its first entry does not know the one before.
+        // A joining node that replays the log from the start may not know the previous
+        // configuration.
         if old.is_empty() {
             return;
         }
@@ -64,7 +62,8 @@ impl Conf {
         assert!(is_kept, "the joint configuration ends with {voters} instead of {was}");
     }
 
-    /// Whether there is no member: the node is new and has no log yet.
+    /// Returns whether there are no voters, as on a joining node that hasn't learned a
+    /// configuration yet.
     pub(crate) fn is_empty(&self) -> bool {
         self.voters.is_empty()
     }
@@ -86,8 +85,8 @@ impl Conf {
         Note::Conf { index, voters, outgoing, learners }
     }
 
-    /// Whether `changes` make sense here: each changes something, none names a node twice, and
-    /// a voter remains.
+    /// Validates a membership change: each step must have an effect, no node may appear twice, and
+    /// at least one voter must remain.
     pub(crate) fn check(&self, changes: &[ConfChange]) -> Result<(), Refusal> {
         let [mut voters, mut learners] = [self.voters, self.learners];
         let mut named = NodeSet::EMPTY;
@@ -114,7 +113,7 @@ impl Conf {
     }
 }
 
-/// The changes as the library wants them. A joint configuration is always left by itself.
+/// Converts changes to the library's type. A joint configuration is always left automatically.
 pub(crate) fn conf_change(changes: &[ConfChange], transition: Transition) -> ConfChangeV2 {
     assert!(!changes.is_empty(), "a change of nothing means to leave a joint configuration");
     let mut result = ConfChangeV2::default();
@@ -136,17 +135,17 @@ fn single(kind: ConfChangeType, id: NodeId) -> ConfChangeSingle {
     ConfChangeSingle { change_type: kind, node_id: id, ..ConfChangeSingle::default() }
 }
 
-/// The context of a change of the configuration.
+/// The context attached to a membership change entry.
 ///
-/// It holds the configuration before the change, because no entry holds the founding one: a new
-/// node that gets the log from its first entry would otherwise take itself for the only member.
+/// It includes the configuration before the change, because the initial configuration is not in any
+/// log entry. Without it, a joining node that replays the log from the start would conclude that it
+/// is the only member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChangeContext {
-    /// The proposal that it came from.
     pub(crate) id: ProposalId,
-    /// The voters before it.
+    /// The voters before the change.
     pub(crate) voters: NodeSet,
-    /// The learners before it.
+    /// The learners before the change.
     pub(crate) learners: NodeSet,
 }
 
@@ -167,7 +166,7 @@ impl ChangeContext {
         Some(ChangeContext { id, voters, learners })
     }
 
-    /// Single steps that lead from no configuration to the one before the change.
+    /// Returns single-node changes that build the previous configuration from an empty one.
     pub(crate) fn steps(&self) -> impl Iterator<Item = ConfChangeV2> {
         let voters = self.voters.iter().map(|id| single(ConfChangeType::AddNode, id));
         let learners = self.learners.iter().map(|id| single(ConfChangeType::AddLearnerNode, id));

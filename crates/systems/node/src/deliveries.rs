@@ -1,14 +1,14 @@
-//! Snapshots on their way to other nodes.
-//!
-//! While the library believes that a snapshot is on its way, it sends nothing else to that node,
-//! and it waits for a report forever. So every snapshot is sent with a token that the host
-//! answers, and one that was not answered in time is reported as lost.
+//! Tracking of snapshots in flight.
 
 use std::collections::BTreeMap;
 
 use squall_system::NodeId;
 
-/// The latest unanswered snapshot to each node.
+/// Tracks the latest unchunked snapshot in flight to each node.
+///
+/// After sending a snapshot, the library sends no more entries to that node until it is told the
+/// outcome, and it never times out. So each snapshot is sent with a delivery token, and is reported
+/// as failed if the host doesn't respond by a deadline.
 #[derive(Default)]
 pub(crate) struct Deliveries {
     last_token: u64,
@@ -21,20 +21,21 @@ struct Delivery {
 }
 
 impl Deliveries {
-    /// A snapshot is sent; its fate is awaited until the tick `deadline`. Returns its token.
+    /// Records a snapshot sent to `to` that expires at tick `deadline`, and returns its delivery
+    /// token.
     pub(crate) fn begin(&mut self, to: NodeId, deadline: u64) -> u64 {
         self.last_token += 1;
         self.under_way.insert(to, Delivery { token: self.last_token, deadline });
         self.last_token
     }
 
-    /// Whether a report is about the latest snapshot to that node, which it ends.
+    /// Handles a delivery report. Returns false if it refers to a superseded or expired snapshot.
     pub(crate) fn end(&mut self, to: NodeId, token: u64) -> bool {
         let is_latest = self.under_way.get(&to).is_some_and(|delivery| delivery.token == token);
         is_latest && self.under_way.remove(&to).is_some()
     }
 
-    /// A node whose snapshot was not answered by `tick`.
+    /// Removes a snapshot whose deadline has passed, and returns its recipient.
     pub(crate) fn take_expired(&mut self, tick: u64) -> Option<NodeId> {
         let expired =
             |(to, delivery): (&NodeId, &Delivery)| (delivery.deadline <= tick).then_some(*to);

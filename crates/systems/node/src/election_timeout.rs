@@ -1,17 +1,17 @@
-//! Election timeouts that a run can repeat.
-//!
-//! The library draws its timeout from the thread's generator whenever it is reset, and reads it
-//! in `tick` alone. If the library has drawn a new one, it is replaced just before the next tick
-//! by one from the node's own stream. The distribution is the library's own.
+//! Deterministic election timeouts.
 
 use raft::{Raft, Storage};
 use squall_system::Random;
 
-/// The election timeout of a node, in ticks.
+/// Makes the library's election timeouts deterministic.
+///
+/// The library picks a new timeout from the thread-local RNG on every reset, but only reads it in
+/// `tick`. Before each tick, we check whether it changed, and if so replace it with one from the
+/// node's own RNG, drawn from `election_ticks..2 * election_ticks`.
 pub(crate) struct ElectionTimeout {
     random: Box<dyn Random>,
     election_ticks: u64,
-    /// The timeout that was set last; 0 for none.
+    /// The timeout that we set last, or 0 for none.
     timeout: usize,
 }
 
@@ -21,7 +21,7 @@ impl ElectionTimeout {
         ElectionTimeout { random, election_ticks: u64::from(election_ticks), timeout: 0 }
     }
 
-    /// To be called before each tick.
+    /// Replaces the library's timeout if it has picked a new one. Must be called before every tick.
     pub(crate) fn before_tick<S: Storage>(&mut self, raft: &mut Raft<S>) {
         if raft.randomized_election_timeout() == self.timeout {
             return;

@@ -1,14 +1,15 @@
-//! Members that an operator forces, because a quorum of the others is gone for good (etcd
-//! `--force-new-cluster`, hashicorp/raft `RecoverCluster`).
+//! Disaster recovery: forcing a new membership after a quorum is permanently lost. Compare etcd's
+//! `--force-new-cluster` and hashicorp/raft's `RecoverCluster`.
 //!
-//! The log still names the old members. Until it names the forced ones, votes and commits are counted
-//! among the forced ones alone, and their leader proposes the changes that lead there, one by one.
+//! The log still contains the old configuration. Until it catches up, quorums are computed over the
+//! forced members only, and their leader proposes the necessary membership changes one at a time.
 //!
-//! **What this may break:** every promise that needs a quorum. What only the others held is lost, and if
-//! one of them still runs and reaches a majority of the old members, there are two clusters. So it is for one
-//! start: a node that starts again before the log names the new members counts the old ones.
+//! This gives up Raft's guarantees. Entries that only the other nodes had are lost, and if a
+//! majority of the old members is still running, the cluster splits in two. The override therefore
+//! lasts for one start only: a node that restarts before the log has caught up reverts to the old
+//! configuration.
 //!
-//! **Not done here:** a cluster within a joint configuration cannot be forced; its log decides.
+//! A cluster in a joint configuration cannot be forced; the override is ignored.
 
 use raft::eraftpb::{ConfChangeV2, ConfState};
 use squall_system::{ConfChange, NodeId, NodeSet, Transition};
@@ -17,7 +18,8 @@ use crate::conf::{ChangeContext, conf_change};
 use crate::raft_node::RaftNode;
 
 impl RaftNode {
-    /// Counts votes and commits among the forced members, unless the log already names just them.
+    /// Makes the library compute quorums over the forced members. Clears the override once the log
+    /// matches it, or if the configuration is joint.
     pub(crate) fn force_members(&mut self) {
         let forced = self.config.forced_members;
         if forced.is_empty() {
@@ -30,14 +32,15 @@ impl RaftNode {
         self.count_among(forced, NodeSet::EMPTY);
     }
 
-    /// Lets the library see the members that the log names, so that it can change them.
+    /// Temporarily restores the log's configuration in the library, so that a committed change can
+    /// be applied to it.
     pub(crate) fn count_as_logged(&mut self) {
         if !self.config.forced_members.is_empty() {
             self.count_among(self.conf.voters, self.conf.learners);
         }
     }
 
-    /// A leader of forced members brings the log one step closer to them.
+    /// On the leader, proposes the next change that moves the log toward the forced membership.
     pub(crate) fn log_forced_members(&mut self) {
         let forced = self.config.forced_members;
         if forced.is_empty() || !self.leads() || self.raw.raft.has_pending_conf() {
@@ -49,13 +52,13 @@ impl RaftNode {
         let change = newcomers.chain(others).next().expect("the log names other members");
         let (voters, learners) = (self.conf.voters, self.conf.learners);
         let context = ChangeContext { id: self.proposals.next_id(), voters, learners };
-        // One that is refused is proposed again with the next tick.
+        // A rejected proposal is retried on the next tick.
         let _ = self
             .raw
             .propose_conf_change(context.encode(), conf_change(&[change], Transition::Auto));
     }
 
-    /// Changes whom the library counts, step by step; the log does not change.
+    /// Changes the library's configuration one node at a time, without writing to the log.
     fn count_among(&mut self, voters: NodeSet, learners: NodeSet) {
         let now: &ConfState = &self.raw.raft.prs().conf().to_conf_state();
         assert!(voters.intersection(learners).is_empty(), "{voters} vote, and {learners} learn");

@@ -1,20 +1,20 @@
-//! The two forms of what a node writes: commands in messages and in the log, states in snapshots.
+//! The two serialization formats for commands and snapshots, used to test rolling upgrades.
 //!
-//! | format | a command or a state |
+//! | Format | Layout |
 //! |---|---|
-//! | 1 | a mark, a checksum, and then as in format 2 |
-//! | 2 | as `kit` encodes it: frames and snapshot files have checksums |
+//! | 1 | a marker, a CRC-32, then the format 2 bytes |
+//! | 2 | the `squall-kit` encoding, which relies on the checksums of WAL frames and snapshot files |
 //!
-//! A node writes the format of its options and reads both. So a cluster can be upgraded node by node, go
-//! back, or stay mixed.
+//! A node writes the format that it is configured with and reads both, so a cluster can be upgraded
+//! or downgraded one node at a time.
 
 use bytes::Bytes;
 use squall_kit::command::Command;
 
-/// What begins with this is of format 1: no integer of format 2 has ten such bytes.
+/// The prefix of format 1. Format 2 data never starts with it, because it is not a valid varint.
 const MARK: [u8; 10] = [0xff; 10];
 
-/// A command or a state in this format, given in format 2.
+/// Converts `data` from format 2 to `format`.
 pub(crate) fn write(format: u64, data: Vec<u8>) -> Vec<u8> {
     assert!(of(&data) == 2, "data of format 2 begins with the mark of format 1");
     match format {
@@ -23,19 +23,19 @@ pub(crate) fn write(format: u64, data: Vec<u8>) -> Vec<u8> {
     }
 }
 
-/// Which format something has.
+/// Returns the format of `data`.
 pub(crate) fn of(data: &[u8]) -> u64 {
     if data.starts_with(&MARK) { 1 } else { 2 }
 }
 
-/// What [`write`] was given; `None` if a checksum is wrong.
+/// Converts `data` from either format to format 2. Returns `None` if the checksum is wrong.
 pub(crate) fn read(data: &Bytes) -> Option<Bytes> {
     let Some(rest) = data.strip_prefix(&MARK) else { return Some(data.clone()) };
     let (sum, rest) = rest.split_first_chunk()?;
     (crc32fast::hash(rest) == u32::from_le_bytes(*sum)).then(|| data.slice_ref(rest))
 }
 
-/// The command in an entry.
+/// Decodes an entry's payload in either format.
 pub(crate) fn command(data: &Bytes) -> Option<Command> {
     Command::decode(&read(data)?)
 }

@@ -1,17 +1,21 @@
-//! When a leader may answer reads without asking the others (*thesis §6.4.1*).
+//! Leader leases, which let a leader serve reads without a heartbeat round (*thesis §6.4.1*).
 //!
-//! A quorum that answered a round of heartbeats has heard this leader no earlier than the round
-//! began. Every node that heard a leader, or has just started, gives no vote for `election_ticks`
-//! of its own clock, unless leadership is being transferred. So no other node leads before that
-//! time has passed, counted from the beginning of the round.
+//! A node that has just started or heard from a leader refuses to vote for `election_ticks`, except
+//! during a leadership transfer. If a quorum acknowledges a heartbeat round, each of its members
+//! heard from the leader after the round began. No other leader can therefore be elected until
+//! `election_ticks` after the *start* of that round.
 //!
-//! The lease is shorter than that promise: one tick, because the other's ticks do not begin with
-//! the heartbeat; and a fifth of the rest, for clocks that drift. It is safe while no clock runs
-//! faster than another by a quarter.
+//! The lease is shorter than that. One tick is subtracted because a follower's ticks are not
+//! aligned with the heartbeat, and a fifth of the remainder is subtracted for clock drift. With 11
+//! ticks of 10 ms, the lease lasts 80 ms. It is safe as long as no clock runs 25 % faster than
+//! another.
 //!
-//! There is no lease in a term in which a transfer was tried, since the message that makes the
-//! other campaign may arrive late; and a round that began before the configuration changed
-//! does not count, since its quorum may have no member in common with the next but one.
+//! Two events invalidate the lease:
+//!
+//! * A leadership transfer disables it for the rest of the term, because the `TimeoutNow` message
+//!   may be delayed arbitrarily.
+//! * A membership change invalidates the rounds that began before it, because after two changes
+//!   their quorum may not intersect a current one.
 
 use squall_system::Nanos;
 
@@ -19,15 +23,15 @@ use crate::config::Config;
 use crate::reads::Attempt;
 use crate::semantics::LeaseScope;
 
-/// A leader's lease.
+/// A leader's read lease.
 pub(crate) struct Lease {
     span: Nanos,
     term: u64,
     start: Nanos,
     is_held: bool,
-    /// No lease in this term; 0 for none.
+    /// The term in which the lease is disabled, or 0 for none.
     barred_term: u64,
-    /// Attempts up to this one do not count.
+    /// Attempts up to and including this number predate the last membership change.
     void_number: u64,
     scope: LeaseScope,
 }
@@ -41,7 +45,8 @@ impl Lease {
         Lease { span, term: 0, start: 0, is_held: false, barred_term: 0, void_number: 0, scope }
     }
 
-    /// A quorum answered an attempt to confirm reads, which counts if this node led.
+    /// Extends the lease after a quorum acknowledged `attempt`, provided that this node made the
+    /// attempt as leader.
     pub(crate) fn renew(&mut self, attempt: Attempt) {
         if !attempt.leads || attempt.number <= self.void_number {
             return;
@@ -53,7 +58,7 @@ impl Lease {
         }
     }
 
-    /// A transfer is tried in this term.
+    /// Disables the lease for the rest of `term`, because a leadership transfer started.
     pub(crate) fn bar(&mut self, term: u64) {
         if self.scope == LeaseScope::Configuration {
             let before = self.barred_term;
@@ -62,7 +67,8 @@ impl Lease {
         }
     }
 
-    /// The configuration changed; `number` was the last attempt before.
+    /// Revokes the lease after a membership change. `number` is the last attempt that began before
+    /// it.
     pub(crate) fn forget(&mut self, number: u64) {
         if self.scope == LeaseScope::Configuration {
             let void = self.void_number;
@@ -71,7 +77,7 @@ impl Lease {
         }
     }
 
-    /// Whether a leader of `term` holds the lease at `now`.
+    /// Returns whether the leader of `term` holds the lease at time `now`.
     pub(crate) fn holds(&self, now: Nanos, term: u64) -> bool {
         self.is_held
             && self.term == term

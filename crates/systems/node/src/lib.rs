@@ -1,22 +1,31 @@
-//! The program under test: a replicated key-value store on the `raft` crate's `RawNode`.
+//! The reference node: a replicated key-value store built on the `raft` crate.
 //!
-//! It is the store that etcd's `raftexample` describes, with what a program of this kind needs
-//! to be right: a write-ahead log and snapshots that survive crashes at any effect, writes
-//! acknowledged when applied, linearizable reads, client sessions, joint consensus. It does no
-//! IO: [`RaftNode`] takes one input at a time and returns an ordered list of effects.
+//! The design follows etcd's `raftexample` and adds what a production system needs: a write-ahead
+//! log and snapshots that survive a crash at any point, linearizable reads, client sessions, joint
+//! consensus and leadership transfer. [`RaftNode`] implements [`squall_system::System`] and
+//! performs no I/O, so the same code runs in the simulator and in the `raftkv` server.
 //!
-//! * [`config`]: how a node is set up; [`semantics`]: what it means by "done".
-//! * [`store`]: the durable memory; the library's `Storage`.
-//! * The replicated state machine and the frames of the log are in the crate `kit`.
-//! * [`Replicated`]: the same node with a [`StateMachine`] of your own.
-//! * `format`: the older form of commands and states, which a node can write and always reads.
-//! * `conf`, `election_timeout`, `lease`, `message`, `proposals`, `reads`, `transfer`,
-//!   `deliveries`: one concern of a node each, without the library or with little of it.
-//! * `pieces`, `taking`, `sending`, `receiving`: snapshots of large states, piece by piece.
-//! * `raft_node`, `boot`, `request`, `read_rounds`, `change`, `ready`, `persist`, `apply`, `snapshots`,
-//!   `notes`, `ticks`, `lifecycle`: the node, in the order in which a request passes through it.
+//! # Data flow
 //!
-//! **Not done here:** encoding of frames, scheduling, judging; see `sim`, `testbed`, `checker`.
+//! ```text
+//! request --> propose --> raft::RawNode <-- messages, ticks
+//!                              |
+//!                            Ready
+//!                              |
+//!           +------------------+-------------------+
+//!           v                  v                   v
+//!    Store (WAL, sync)    send messages    apply, reply to clients
+//! ```
+//!
+//! # Main types
+//!
+//! * [`RaftNode`] drives the library. [`Replicated`] is the same node with a custom
+//!   [`StateMachine`].
+//! * [`Config`] holds the node's settings. [`Semantics`] switches on the unsafe behaviors of other
+//!   systems, for use as injected bugs.
+//! * [`store::Store`] is the durable state: write-ahead log, snapshots and crash recovery.
+//!
+//! The state machine, client sessions and record framing come from `squall-kit`.
 
 pub mod config;
 pub mod semantics;

@@ -1,4 +1,4 @@
-//! How a node ends: by a failure, on request, or because it was removed from the cluster.
+//! Shutdown.
 
 use raft::eraftpb::{Message, MessageType};
 use squall_system::{Effect, Halt, HaltReason, Note, Refusal, Reply};
@@ -7,8 +7,11 @@ use crate::raft_node::{Lifecycle, RaftNode};
 use crate::store::Effects;
 
 impl RaftNode {
-    /// Ends the node when its own removal is applied: at once if it learned of the commit from
-    /// others, else when it has had time to report it to them (see [`Lifecycle::Leaving`]).
+    /// Shuts the node down if it has applied its own removal.
+    ///
+    /// A follower halts immediately, because it learned of the commit from another node. A leader
+    /// or a freshly restarted node may be the only one that knows, so it lingers; see
+    /// [`Lifecycle::Leaving`].
     pub(crate) fn leave_if_removed(&mut self, effects: &Effects) {
         let removed = self.was_member && !self.conf.contains(self.id);
         if !removed || self.lifecycle != Lifecycle::Member {
@@ -25,7 +28,7 @@ impl RaftNode {
         }
     }
 
-    /// The last ticks of a node that was removed.
+    /// Advances the shutdown of a removed node by one tick.
     pub(crate) fn leave(&mut self, yields: u64, halts: u64, effects: &Effects) {
         assert!(self.ticks <= halts, "tick {} of a node that ends at {halts}", self.ticks);
         if self.ticks >= halts {
@@ -37,9 +40,12 @@ impl RaftNode {
         }
     }
 
-    /// Ends the node if a leader takes entries for saved here that are not in the log, and returns whether
-    /// it did. A leader commits no further in a heartbeat than the receiver has confirmed (*Raft §5.3*), so
-    /// the disk has lost them. The library panics on such a heartbeat.
+    /// Halts the node if a heartbeat shows that its disk has lost entries. Returns whether it
+    /// halted.
+    ///
+    /// A leader never sends a commit index beyond what the recipient has acknowledged (*Raft
+    /// §5.3*). If the index is past the end of our log, acknowledged entries are gone, and the
+    /// library would panic.
     pub(crate) fn has_lost_entries(&mut self, message: &Message, effects: &Effects) -> bool {
         let last = self.raw.raft.raft_log.last_index();
         let is_lost = message.get_msg_type() == MessageType::MsgHeartbeat
@@ -56,14 +62,13 @@ impl RaftNode {
         is_lost
     }
 
-    /// Ends the node.
     pub(crate) fn halt(&mut self, reason: HaltReason, detail: String, effects: &Effects) {
         assert!(self.lifecycle != Lifecycle::Halted, "a node ends once");
         self.lifecycle = Lifecycle::Halted;
         effects.push(Effect::Halt(Halt { reason, detail }));
     }
 
-    /// Answers all requests that wait, because the node ends.
+    /// Fails or abandons every pending request, because the node is shutting down.
     pub(crate) fn refuse_all(&mut self, effects: &Effects) {
         let unknown = |request| effects.reply(request, Reply::Unknown("the node stops"));
         self.proposals.take_all(unknown);

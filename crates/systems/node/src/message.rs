@@ -1,11 +1,11 @@
-//! Messages between nodes: which are accepted, their size, their wire form.
+//! Validation, summaries and serialization of Raft messages and entries.
 
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use squall_system::{Digest, EntryKind, EntryMark, MessageKind, NodeId, NodeSet, Note, Summary};
 
-/// Whether a message from the network may be stepped: the library panics on some that no node
-/// sends, and trusts local ones.
+/// Returns whether a message from the network is safe to pass to the library. The library trusts
+/// local message types, and panics on some malformed messages.
 pub(crate) fn is_acceptable(message: &Message, to: NodeId) -> bool {
     if message.to != to || message.from == to || !(1..=NodeSet::MAX).contains(&message.from) {
         return false;
@@ -16,7 +16,7 @@ pub(crate) fn is_acceptable(message: &Message, to: NodeId) -> bool {
         | MessageType::MsgUnreachable
         | MessageType::MsgSnapStatus
         | MessageType::MsgCheckQuorum
-        // Never sent: a transfer is asked of the leader itself.
+        // Our nodes never forward this; transfers are requested on the leader.
         | MessageType::MsgTransferLeader => false,
         MessageType::MsgPropose => {
             let is_command = |entry: &Entry| {
@@ -49,7 +49,7 @@ pub(crate) fn is_acceptable(message: &Message, to: NodeId) -> bool {
     }
 }
 
-/// Whether the sender claims to lead.
+/// Returns whether only a leader would send this message.
 pub(crate) fn is_from_leader(message: &Message) -> bool {
     matches!(
         message.get_msg_type(),
@@ -57,13 +57,12 @@ pub(crate) fn is_from_leader(message: &Message) -> bool {
     )
 }
 
-/// Whether the sender wants to lead without the present leader's consent.
+/// Returns whether this is a vote or pre-vote request that is not part of a leadership transfer.
 pub(crate) fn is_unforced_vote(message: &Message) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
         && message.context != raft::CAMPAIGN_TRANSFER
 }
 
-/// What an entry is.
 fn kind(entry: &Entry) -> EntryKind {
     match entry.get_entry_type() {
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => EntryKind::Conf,
@@ -72,19 +71,19 @@ fn kind(entry: &Entry) -> EntryKind {
     }
 }
 
-/// An entry without its content.
+/// Returns the term and digest of an entry.
 pub(crate) fn mark(entry: &Entry) -> EntryMark {
     let digest = Digest::new().u64(kind(entry) as u64).bytes(&entry.data).bytes(&entry.context);
     EntryMark { term: entry.term, digest: digest.finish() }
 }
 
-/// The note of an entry that joins the log.
+/// Returns the event that reports appending `entry` to the log.
 pub(crate) fn appended(entry: &Entry) -> Note {
     let EntryMark { term, digest } = mark(entry);
     Note::Append { index: entry.index, term, kind: kind(entry), digest }
 }
 
-/// A message in a few numbers, for people.
+/// Summarizes a message for the trace. The size is an estimate.
 pub(crate) fn summary(message: &Message) -> Summary {
     let content: usize = message.entries.iter().map(|entry| entry.data.len() + 24).sum();
     let snapshot = message.snapshot.as_ref();
@@ -125,12 +124,11 @@ fn message_kind(kind: MessageType) -> MessageKind {
     }
 }
 
-/// Writes the wire form at the end of `out`.
+/// Appends the protobuf encoding of `message` to `out`.
 pub(crate) fn encode(message: &Message, out: &mut Vec<u8>) {
     message.write_to_vec(out).expect("a message in memory can be written to memory");
 }
 
-/// Reads the wire form.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Message, String> {
     Message::parse_from_bytes(bytes).map_err(|error| error.to_string())
 }

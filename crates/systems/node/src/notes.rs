@@ -1,4 +1,4 @@
-//! What a node reports of itself: each role, vote, entry and commit, once.
+//! Event reporting.
 
 use raft::eraftpb::Entry;
 use squall_system::{NodeId, Note, Role};
@@ -7,7 +7,7 @@ use crate::message;
 use crate::raft_node::{Lifecycle, RaftNode};
 use crate::store::Effects;
 
-/// What the notes have reported so far.
+/// The state that has been reported as Raft events so far, used to report each change exactly once.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Reported {
     pub(crate) role: (Role, u64, NodeId),
@@ -17,8 +17,8 @@ pub(crate) struct Reported {
 }
 
 impl RaftNode {
-    /// Reports a new role or vote. To be called after each call of the library, so that none is
-    /// missed.
+    /// Reports any change of role, term, leader or vote. Must be called after every call into the
+    /// library, or an intermediate state could be missed.
     #[inline]
     pub(crate) fn observe(&mut self, effects: &Effects) {
         let raft = &self.raw.raft;
@@ -54,8 +54,8 @@ impl RaftNode {
         }
     }
 
-    /// Reports a higher commit index. To be called after [`RaftNode::note_entries`], because the
-    /// entries up to there may be new.
+    /// Reports an increase of the commit index. Must be called after [`RaftNode::report_entries`],
+    /// because the committed entries may be new.
     pub(crate) fn note_commit(&mut self, effects: &Effects) {
         let committed = self.raw.raft.raft_log.committed;
         let before = self.reported.commit;
@@ -66,7 +66,7 @@ impl RaftNode {
         }
     }
 
-    /// Reports which entries join the log, and from which index they replace others.
+    /// Reports appended entries, preceded by a truncation if they overwrite existing ones.
     pub(crate) fn note_entries(&mut self, entries: &[Entry], effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let Reported { commit, last_index: end, .. } = self.reported;
@@ -80,8 +80,8 @@ impl RaftNode {
         self.reported.last_index = last.index;
     }
 
-    /// What holds when the node waits for input: the library, the files, the state machine and
-    /// the notes agree.
+    /// Asserts that the library, the store, the state machine and the reported events agree. This
+    /// holds at the end of every turn.
     pub(crate) fn assert_settled(&self) {
         let (log, store) = (&self.raw.raft.raft_log, self.raw.store());
         let (applied, committed, last) = (self.applied, log.committed, store.last_index());

@@ -1,14 +1,4 @@
-//! Saving while the node goes on, if `async-persist` is set (*thesis §10.2.1*; the library's
-//! `advance_append_async` and `on_persist_ready`).
-//!
-//! What a Ready wants saved is submitted to the disk. The messages that promise it are held until it is
-//! durable, and so are those of later ones, because a promise of an index promises all before it.
-//!
-//! The node still waits for the disk, and for all that was submitted before, when it saves
-//! * a snapshot, which replaces the log;
-//! * the commit of a change of the configuration: a node that learns of it may end, and the library
-//!   looks for this node in its tables when entries become durable;
-//! * anything, if the node is a quorum by itself: it leads without a message that could be held.
+//! Asynchronous persistence.
 
 use raft::Ready;
 
@@ -18,7 +8,14 @@ use crate::store::Effects;
 use crate::unsaved::Held;
 
 impl RaftNode {
-    /// Whether the node may go on while a Ready is saved.
+    /// Returns whether `ready` can be persisted in the background. Even with `async-persist`, the
+    /// node blocks on the disk in these cases:
+    ///
+    /// * The `Ready` has a snapshot, which replaces the log.
+    /// * It commits a membership change, or the node is leaving. The change may remove this node,
+    ///   and the library looks the node up in its progress table when entries become durable.
+    /// * The node is the only voter. It then becomes leader without any message that could be held
+    ///   back.
     pub(crate) fn may_go_on(&self, ready: &Ready) -> bool {
         self.config.async_persist
             && self.lifecycle == Lifecycle::Member
@@ -27,12 +24,13 @@ impl RaftNode {
             && !has_change(ready.committed_entries())
     }
 
-    /// Handles a Ready, and does not wait for the disk.
+    /// Handles a `Ready` asynchronously: submits its writes, and holds the messages that depend on
+    /// them.
     pub(crate) fn submit(&mut self, mut ready: Ready, effects: &Effects) {
         assert!(ready.snapshot().is_empty(), "the node goes on while its log is replaced");
         let number = ready.number();
         self.begin_ready(&mut ready, effects);
-        // A leader's own messages promise nothing but its vote, which is durable since it was elected.
+        // A leader's messages only depend on its vote, which was durable before it was elected.
         let messages = ready.take_messages();
         assert!(messages.is_empty() || self.leads(), "messages leave before what they promise");
         self.send(messages, effects);
@@ -61,8 +59,8 @@ impl RaftNode {
         }
     }
 
-    /// A submission is durable: the messages that promise it may leave. Nothing happens if the node
-    /// has waited for it meanwhile.
+    /// Handles the completion of the submission for `Ready` `number` by releasing the held
+    /// messages. Does nothing if a synchronous save has already released them.
     pub(crate) fn persisted(&mut self, number: u64, effects: &Effects) {
         let mut last = None;
         while let Some(held) = self.unsaved.take_saved(number) {
@@ -76,9 +74,11 @@ impl RaftNode {
         }
     }
 
-    /// The node has waited for the disk: all is durable that was submitted before. The library
-    /// learns that from the Ready that the node waited for. With `is_reported` the node has just
-    /// reported what is durable, and the older reports are dropped.
+    /// Releases all held messages after a synchronous save, which waits for every earlier
+    /// submission. The library learns of their completion from the synchronous `Ready`.
+    ///
+    /// If `is_reported`, a newer `Persisted` event has just been reported, so the held ones are
+    /// dropped.
     pub(crate) fn release_held(&mut self, is_reported: bool, effects: &Effects) {
         while let Some(held) = self.unsaved.take_saved(u64::MAX) {
             let note = held.note.filter(|_| !is_reported);

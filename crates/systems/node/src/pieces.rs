@@ -1,11 +1,13 @@
-//! Snapshots of large states are written and travel in pieces.
+//! The state machines for writing, sending and receiving large snapshots in chunks.
 //!
-//! The library sends a snapshot as one message. A state above `snapshot-piece-bytes` would hold up all
-//! others, or be too long for a frame. Its pieces are messages of the same kind with a context, which the
-//! library never sees; the receiver answers how far it has come.
+//! The library sends a snapshot as a single message. A large one would block other traffic or
+//! exceed the transport's size limit, so a state larger than `snapshot-chunk-bytes` is split up.
+//! Each chunk is a `MsgSnapshot` with a [`ChunkHeader`] in its context, and is acknowledged by a
+//! `MsgSnapStatus` with a [`ChunkAck`]. The library never sees these messages.
 //!
-//! Here is what is known of such snapshots, without the node; [`sending`] and [`receiving`] are the
-//! two ends of the way. The node's part is in the files `taking`, `sending` and `receiving` beside this one.
+//! The sender keeps a small window of chunks in flight, and resends the whole window if the
+//! recipient reports a gap (go-back-N). The recipient acknowledges a chunk only when it is durable,
+//! which limits the sender to the speed of the recipient's disk.
 
 mod receiving;
 mod sending;
@@ -22,56 +24,57 @@ use crate::store::{Draft, Place};
 pub(crate) use receiving::{Arrived, Receiving};
 pub(crate) use sending::Sending;
 
-/// Submissions whose names have this bit take long, and are about files that the node relies on only when it
-/// has heard of their end, or no more: a host may let later file effects begin before they have ended. They
-/// are performed in their order.
+/// The bit that marks the token of a long-running background submission.
+///
+/// The node doesn't depend on the files of such a submission until it completes, so a host may let
+/// later file effects overtake it. Background submissions must still run in order relative to each
+/// other.
 pub const BACKGROUND: u64 = 1 << 63;
 
-/// Snapshots that are written, sent or received piece by piece.
+/// A node's chunked snapshots in progress.
 #[derive(Default)]
 pub(crate) struct InPieces {
-    /// The node's own one.
+    /// The local snapshot being written.
     pub(crate) taking: Option<Taking>,
-    /// The state that goes to those whom the library sends a snapshot now.
+    /// The state to send if the library emits a snapshot message in this turn.
     pub(crate) offered: Option<StateWriter>,
-    /// Those on their way, by follower.
+    /// Outgoing snapshots, by follower.
     pub(crate) sending: BTreeMap<NodeId, Sending>,
-    /// The one that arrives.
+    /// The incoming snapshot.
     pub(crate) receiving: Option<Receiving>,
-    /// The one that the library is about to take.
+    /// A fully received snapshot that the library is about to install.
     pub(crate) arrived: Option<Arrived>,
-    /// The log is about to begin here: what is before it is dropped little by little.
+    /// The index up to which the log is being compacted incrementally.
     pub(crate) first_kept: u64,
-    /// Counts the submissions about all of these.
+    /// The counter for background submission tokens.
     pub(crate) last_submission: u64,
 }
 
-/// A snapshot of the own state that is being written.
+/// A local snapshot that is being written to disk in chunks.
 pub(crate) struct Taking {
     pub(crate) draft: Draft,
     pub(crate) state: StateWriter,
     pub(crate) is_sealed: bool,
-    /// The digest of the state that is written.
+    /// The digest of the state being written.
     pub(crate) digest: u64,
-    /// The name of the submission that is under way.
+    /// The token of the submission in flight.
     pub(crate) token: u64,
 }
 
-/// Where a piece belongs.
+/// The position of a chunk within a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PiecePlace {
-    /// Bytes of the state before it.
+    /// The byte offset of the chunk.
     pub(crate) offset: u64,
-    /// Whether the state ends with it.
     pub(crate) is_last: bool,
 }
 
-/// How far a receiver has come with a snapshot.
+/// A recipient's progress report for a chunked snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// So many bytes are durable.
+    /// The first `n` bytes are durable.
     Durable(u64),
-    /// The piece at this offset is missing, and a later one has come.
+    /// A later chunk arrived while the one at this offset is missing.
     Missing(u64),
 }
 
@@ -89,7 +92,7 @@ impl PiecePlace {
 }
 
 impl Progress {
-    /// The message that says so about the snapshot at `about`.
+    /// Builds the message that carries this report for the given snapshot.
     pub(crate) fn message(self, about: Place) -> Message {
         let (kind, offset) = match self {
             Progress::Durable(offset) => (0, offset),

@@ -1,8 +1,8 @@
-//! Requests that wait for an entry of the log to be applied.
+//! Client requests that are waiting for their log entry to be applied.
 //!
-//! A proposal that this node itself appended to the log has one index and one term. If another
-//! entry is committed at that index, the proposal never will be, so it is known not to have
-//! happened. The fate of a proposal that was forwarded to a leader cannot be known like this.
+//! If this node appended a proposal itself, it knows the entry's index. When a different entry
+//! commits at that index, the proposal has definitely failed. A forwarded proposal has no known
+//! index, so it can only succeed or time out with an unknown outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,23 +10,23 @@ use squall_system::{NodeId, RequestId};
 
 use squall_kit::command::ProposalId;
 
-/// How many proposals may wait on one node.
+/// The maximum number of pending proposals per node.
 const WAITING_MAX: usize = 4_096;
 
-/// The waiting requests of one node.
+/// A node's pending proposals, keyed by the counter in their ID.
 pub(crate) struct Proposals {
     origin: NodeId,
     nonce: u64,
     counter: u64,
     waiting: BTreeMap<u64, Waiting>,
-    /// Index and counter of the proposals that this node appended itself, above the last applied
-    /// index. Several terms may have appended at one index. Some may be answered already.
+    /// The index and counter of each unapplied proposal that this node appended itself. An index
+    /// can appear once per term. May include proposals that have already been answered.
     appended: BTreeSet<(u64, u64)>,
 }
 
 struct Waiting {
     request: RequestId,
-    /// The tick at which the wait ends.
+    /// The tick at which the request times out.
     deadline: u64,
 }
 
@@ -36,13 +36,12 @@ impl Proposals {
         Proposals { origin, nonce, counter: 0, waiting, appended }
     }
 
-    /// A name for one more proposal.
+    /// Allocates a new proposal ID.
     pub(crate) fn next_id(&mut self) -> ProposalId {
         self.counter += 1;
         ProposalId { origin: self.origin, nonce: self.nonce, counter: self.counter }
     }
 
-    /// How many requests wait.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }
@@ -51,15 +50,15 @@ impl Proposals {
         self.len() >= WAITING_MAX
     }
 
-    /// Lets a request wait until the tick `deadline`. `index` is that of the entry if this node
-    /// appended it itself, and 0 if the proposal was forwarded.
+    /// Registers a request that times out at tick `deadline`. `index` is the index of its entry, or
+    /// 0 if the proposal was forwarded.
     pub(crate) fn wait(&mut self, id: ProposalId, request: RequestId, index: u64, deadline: u64) {
         let own = (self.origin, self.nonce);
         assert!(
             (id.origin, id.nonce) == own,
             "{id:?} waits in {own:?}, where it will not be found"
         );
-        // `take_expired` looks at the first one alone.
+        // Deadlines must be in order, because `take_expired` only checks the first.
         if let Some((&last, waiting)) = self.waiting.last_key_value() {
             let (counter, until) = (id.counter, waiting.deadline);
             assert!(counter > last, "proposal {counter} waits after {last}");
@@ -71,7 +70,7 @@ impl Proposals {
         }
     }
 
-    /// The request that waits for the proposal, if it waits here.
+    /// Removes and returns the request for a proposal, if it is pending on this node.
     pub(crate) fn take(&mut self, id: ProposalId) -> Option<RequestId> {
         if id.origin != self.origin || id.nonce != self.nonce {
             return None;
@@ -79,8 +78,8 @@ impl Proposals {
         self.waiting.remove(&id.counter).map(|waiting| waiting.request)
     }
 
-    /// Takes the requests whose entry would be at or before `index`. To be called when the entries
-    /// up to there are applied and those that waited for them are answered.
+    /// Removes the requests that were appended at or before `index` and passes them to the
+    /// callback. Call this after applying `index` and replying to its own request.
     pub(crate) fn take_overwritten(&mut self, index: u64, mut taken: impl FnMut(RequestId)) {
         while self.first_appended().is_some_and(|first| first <= index) {
             let (_, counter) = self.appended.pop_first().expect("it was just found");
@@ -90,12 +89,12 @@ impl Proposals {
         }
     }
 
-    /// The lowest index at which an entry of this node may still be applied.
+    /// Returns the lowest index at which one of this node's proposals may still be applied.
     pub(crate) fn first_appended(&self) -> Option<u64> {
         self.appended.first().map(|&(index, _)| index)
     }
 
-    /// Takes the requests that have waited long enough. Deadlines rise with the counter.
+    /// Removes the requests whose deadline has passed and passes them to the callback.
     pub(crate) fn take_expired(&mut self, tick: u64, mut taken: impl FnMut(RequestId)) {
         while let Some(first) = self.waiting.first_entry() {
             if first.get().deadline > tick {
@@ -105,7 +104,7 @@ impl Proposals {
         }
     }
 
-    /// Takes all.
+    /// Removes all requests and passes them to the callback.
     pub(crate) fn take_all(&mut self, taken: impl FnMut(RequestId)) {
         self.appended.clear();
         std::mem::take(&mut self.waiting)

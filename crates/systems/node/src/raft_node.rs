@@ -1,4 +1,7 @@
-//! The node: its parts, its inputs, and what others can see of it.
+//! [`RaftNode`]: startup, input handling, client requests and shutdown.
+//!
+//! The `ready` submodule processes the library's output, `snapshots` manages snapshots and
+//! compaction, and `forced` implements disaster recovery.
 
 use raft::eraftpb::{Entry, Message};
 use raft::{RawNode, SnapshotStatus, StateRole};
@@ -24,72 +27,77 @@ use crate::transfer::Transfer;
 use crate::unsaved::Unsaved;
 use squall_kit::machine::Machine;
 
-/// The table of a leader that is bounded by [`Config::uncommitted_bytes_max`].
+/// The name of the memory usage report that is limited by [`Config::uncommitted_bytes_max`].
 const OPEN_BYTES: &str = "bytes of open proposals";
 
 /// The node's only timer.
 pub(crate) const TICK: Timer = Timer("tick");
 
-/// Whether a node takes part, leaves, or has ended.
+/// Whether a node is running normally, leaving the cluster, or halted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifecycle {
-    /// It takes part.
+    /// The node is running normally.
     Member,
-    /// Its removal is committed, and perhaps no other node knows that: it led, or it has restarted.
-    /// It leads for one more election timeout. It sends heartbeats then and ignores the answers,
-    /// because the library panics on answers to a leader that is no member. Afterwards it follows
-    /// for a while: as long as the others do not know the commit, they may need its vote and log.
+    /// The node's removal is committed, but it may be the only node that knows, because it was the
+    /// leader or has just restarted.
+    ///
+    /// A leader keeps sending heartbeats for one more election timeout, to spread the commit index.
+    /// It ignores the responses, because the library panics if a non-member leader handles them. It
+    /// then remains a follower for a while, since the others may need its vote and log until they
+    /// learn of the commit.
     Leaving {
-        /// The tick at which it no longer leads.
+        /// The tick at which the node steps down.
         yields: u64,
-        /// The tick at which it halts.
+        /// The tick at which the node halts.
         halts: u64,
     },
-    /// It has ended itself.
+    /// The node has halted.
     Halted,
 }
 
 /// A node of the replicated key-value store.
 ///
-/// * Nothing touches the library between `ready` and `advance`.
-/// * An entry is applied once, in order, without a gap.
-/// * A message that promises something is sent after the sync of what it promises.
+/// The node maintains these invariants:
+///
+/// * The library is not stepped between taking a `Ready` and advancing past it.
+/// * Entries are applied exactly once, in order and without gaps.
+/// * A message that acknowledges a vote or an entry is only sent after that state is synced.
 pub struct RaftNode {
     pub(crate) id: NodeId,
     pub(crate) config: Config,
     pub(crate) raw: RawNode<Store>,
     pub(crate) machine: Machine,
     pub(crate) conf: Conf,
-    /// Whether a configuration has had this node as a member. Until then it learns of older ones.
+    /// Whether this node has been in any configuration. A joining node first replays configurations
+    /// that don't include it, which must not be mistaken for its removal.
     pub(crate) was_member: bool,
     pub(crate) election_timeout: ElectionTimeout,
-    /// Ticks since the node started.
+    /// The number of ticks since the node started.
     pub(crate) ticks: u64,
-    /// The last index that the state machine has applied.
+    /// The index of the last applied entry.
     pub(crate) applied: u64,
-    /// Bytes of the entries that were applied since the last snapshot.
+    /// The total size of the entries applied since the last snapshot.
     pub(crate) applied_bytes: u64,
-    /// Committed entries that are not applied yet.
+    /// Committed entries that are waiting for the next tick to be applied.
     pub(crate) waiting: Vec<Entry>,
-    /// What the notes have reported so far.
     pub(crate) reported: Reported,
     pub(crate) proposals: Proposals,
     pub(crate) reads: Reads,
     pub(crate) asked_reads: AskedReads,
     pub(crate) lease: Lease,
-    /// The tick at which a leader was last heard; the start counts as hearing one.
+    /// The tick at which the node last heard from a leader. Starting up counts as hearing from one.
     pub(crate) leader_heard: u64,
     pub(crate) transfer: Option<Transfer>,
-    /// The request that waits for the end of the present joint configuration.
+    /// The request that is waiting for the current joint configuration to end.
     pub(crate) joint: Option<RequestId>,
-    /// The tick at which that wait ends: a node that was removed may never learn of the end.
+    /// The tick at which that request times out. A removed node may never see the transition
+    /// finish.
     pub(crate) joint_deadline: u64,
     pub(crate) deliveries: Deliveries,
     pub(crate) lifecycle: Lifecycle,
-    /// What was submitted to the disk and is not known to be durable.
     pub(crate) unsaved: Unsaved,
     pub(crate) pieces: InPieces,
-    /// Nodes to which no connection is up.
+    /// The peers that the transport has reported as disconnected.
     pub(crate) unreachable: NodeSet,
 }
 
@@ -133,7 +141,8 @@ impl System for RaftNode {
     fn handle(&mut self, now: Nanos, input: Input<Box<Message>>, effects: &Effects) {
         let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
         match input {
-            // A halted node halts again: the failure has dropped its waiting effects, the halt among them.
+            // Halt even if already halted: the failure discarded the queued effects, including any
+            // halt.
             Input::DiskFailed(failure) => self.lose_disk(&failure, effects),
             _ if self.lifecycle == Lifecycle::Halted => {}
             Input::Completed { failure: Some(failure), .. } => self.lose_disk(&failure, effects),
@@ -219,8 +228,8 @@ impl System for RaftNode {
 }
 
 impl RaftNode {
-    /// Bytes of the proposals that this leader took and that are not committed. The oldest of them does
-    /// not count: a leader without proposals may take one of any size.
+    /// Returns the total size of this leader's uncommitted proposals, excluding the oldest. The
+    /// library accepts one proposal of any size when none are pending.
     fn open_bytes(&self) -> u64 {
         if !self.leads() {
             return 0;
@@ -229,24 +238,24 @@ impl RaftNode {
         let open = (log.committed + 1..=log.last_index()).rev();
         let entries = open.map_while(|index| self.raw.store().entry(index));
         let own = entries.take_while(|entry| entry.term == term);
-        // Those without data, such as a leader's first one, are never refused.
+        // Empty entries, such as a new leader's no-op, are exempt from the limit.
         let sizes = own.map(|entry| entry.data.len() as u64).filter(|&bytes| bytes > 0);
         let (all, oldest) = sizes.fold((0, 0), |(sum, _), bytes| (sum + bytes, bytes));
         all - oldest
     }
 
-    /// Bytes of all keys and values.
+    /// Returns the approximate size of the state machine in bytes.
     #[must_use]
     pub fn state_bytes(&self) -> u64 {
         self.machine.bytes()
     }
 
-    /// All pairs from a key on, as they are now.
+    /// Iterates over a point-in-time copy of the key-value pairs whose keys are at or after `from`.
     pub fn pairs(&self, from: &[u8]) -> impl Iterator<Item = (Key, Value)> + Send + Sync + use<> {
         self.machine.pairs(from)
     }
 
-    /// What the log takes in memory, about.
+    /// Returns the approximate memory used by the log, in bytes.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.raw.store().log_bytes()
@@ -257,7 +266,7 @@ impl RaftNode {
         effects.halt(Halt::disk_failed(failure));
     }
 
-    /// Hands a message to the library, unless it must not be.
+    /// Filters an incoming message and passes it to the library.
     fn step(&mut self, message: Box<Message>, effects: &Effects) {
         let Some(message) = self.take_piece_message(message, effects) else { return };
         if !message::is_acceptable(&message, self.id) || self.is_repeated_read(&message) {
@@ -279,16 +288,15 @@ impl RaftNode {
             && self.ticks - self.leader_heard < u64::from(self.config.election_ticks)
             && message::is_unforced_vote(&message)
         {
-            // Leases rely on this promise. The library forgets it on a restart, and when a message
-            // of a higher term makes it forget the leader.
+            // Leases require ignoring this vote request. The library does so too, but forgets the
+            // leader on restart and when it sees a higher term.
             return;
         }
-        // What the library refuses was meant for another configuration.
+        // The library only rejects messages meant for another configuration.
         let _ = self.raw.step(*message);
         self.observe(effects);
     }
 
-    /// The role of the node.
     pub(crate) fn role(&self) -> Role {
         match self.raw.raft.state {
             StateRole::Leader => Role::Leader,

@@ -1,4 +1,4 @@
-//! How a node answers reads without an entry of the log (*thesis §6.4*).
+//! Reads that bypass the log.
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
@@ -34,7 +34,7 @@ impl RaftNode {
         }
     }
 
-    /// Answers the reads whose index is applied.
+    /// Replies to the confirmed reads whose read index has been applied.
     pub(crate) fn answer_reads(&mut self, effects: &Effects) {
         let index = self.applied;
         while let Some((path, ready)) = self.reads.take_ready(index) {
@@ -46,7 +46,7 @@ impl RaftNode {
         }
     }
 
-    /// Begins a round for the reads that wait for one, if the library would not drop it.
+    /// Starts a read index round for the new reads, if the library can serve it now.
     pub(crate) fn begin_reads(&mut self, now: Nanos) {
         if self.reads.has_new() && self.can_confirm_reads() {
             let retry = self.ticks + self.read_retry_ticks();
@@ -55,13 +55,14 @@ impl RaftNode {
         }
     }
 
-    /// Whether a message asks for a read index that it has asked for before.
+    /// Returns whether a message is a duplicate or outdated read index request.
     pub(crate) fn is_repeated_read(&mut self, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgReadIndex
             && !self.asked_reads.is_new(self.raw.raft.term, &message.entries[0].data)
     }
 
-    /// Whether the library would answer an attempt to confirm reads.
+    /// Returns whether the library would serve a read index request instead of silently dropping
+    /// it.
     fn can_confirm_reads(&self) -> bool {
         let raft = &self.raw.raft;
         match raft.state {
@@ -71,7 +72,6 @@ impl RaftNode {
         }
     }
 
-    /// Ticks after which an unanswered round of reads is tried again.
     fn read_retry_ticks(&self) -> u64 {
         u64::from(self.config.read_retry_ticks)
     }

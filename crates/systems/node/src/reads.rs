@@ -1,52 +1,52 @@
-//! Linearizable reads without a log entry (*thesis §6.4*).
+//! Bookkeeping for linearizable reads that bypass the log (*thesis §6.4*).
 //!
-//! A round of heartbeats confirms an index for a read, and the read is answered when that index is
-//! applied. All reads that arrive before one flush share one round. The library silently drops a
-//! round that it cannot serve, so the round is tried again, each time under a new name. Names are
-//! unique over nodes, restarts and retries, so that a late answer to an old attempt is not taken
-//! for an answer to a new one.
+//! A read moves through three stages. It is *fresh* until the end of the turn, when all fresh reads
+//! are batched into one *round*. The round is *confirmed* when the library returns a read index for
+//! it, after a quorum acknowledges a heartbeat. Its reads are served once that index is applied.
+//!
+//! The library silently drops requests that it cannot serve, so rounds are retried. Each attempt
+//! has its own context, made of the node ID, a per-incarnation nonce and an attempt number. A late
+//! response can therefore never confirm a newer round.
 
 use std::collections::VecDeque;
 
 use squall_system::{Key, Nanos, NodeId, ReadPath, RequestId};
 
-/// Bytes of a name that belong to a start of a node.
+/// The length of the context prefix that identifies an incarnation.
 const START_BYTES: usize = 16;
 
-/// The start of a node that a name of an attempt belongs to, and the attempt's number; `None` if it is
-/// no such name.
+/// Splits a read index context into its incarnation prefix and attempt number. Returns `None` if it
+/// has another format.
 pub(crate) fn name_parts(name: &[u8]) -> Option<(&[u8], u64)> {
     let (start, number) = name.split_at_checked(START_BYTES)?;
     Some((start, u64::from_le_bytes(number.try_into().ok()?)))
 }
 
-/// A read that waits.
+/// A read that has not been served yet.
 pub(crate) struct PendingRead {
-    /// The request to be answered.
     pub(crate) request: RequestId,
-    /// What is read.
     pub(crate) key: Key,
-    /// The tick at which it is given up.
+    /// The tick at which the read times out.
     pub(crate) deadline: u64,
 }
 
-/// One attempt to get a round confirmed.
+/// One attempt to get a read index for a round.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt {
-    /// Counts the attempts since the node started; the attempt is named by it.
+    /// The attempt's sequence number within this incarnation.
     pub(crate) number: u64,
-    /// When it began, by the node's clock.
+    /// The local time at which the attempt began.
     pub(crate) at: Nanos,
-    /// In which term.
+    /// The term in which the attempt began.
     pub(crate) term: u64,
-    /// Whether the node led then.
+    /// Whether this node was the leader when the attempt began.
     pub(crate) leads: bool,
 }
 
 struct Round {
     reads: Vec<PendingRead>,
     attempts: Vec<Attempt>,
-    /// The tick of the next attempt.
+    /// The tick at which to retry.
     retry: u64,
 }
 
@@ -56,7 +56,7 @@ struct ConfirmedReads {
     reads: Vec<PendingRead>,
 }
 
-/// The waiting reads of one node.
+/// A node's pending reads.
 pub(crate) struct Reads {
     prefix: [u8; START_BYTES],
     last_number: u64,
@@ -79,31 +79,31 @@ impl Reads {
         }
     }
 
-    /// Lets a read wait for the next round.
+    /// Queues a read for the next round.
     pub(crate) fn push(&mut self, read: PendingRead) {
         let last = self.fresh.last().map_or(0, |last| last.deadline);
         assert!(last <= read.deadline, "a deadline of {} after one of {last}", read.deadline);
         self.fresh.push(read);
     }
 
-    /// Whether a read waits for a round to begin.
+    /// Returns whether any read is waiting for a round to begin.
     pub(crate) fn has_new(&self) -> bool {
         !self.fresh.is_empty()
     }
 
-    /// How many reads wait.
+    /// Returns the number of pending reads in all stages.
     pub(crate) fn len(&self) -> usize {
         let asked = self.rounds.iter().map(|round| round.reads.len());
         let confirmed = self.confirmed.iter().map(|confirmed| confirmed.reads.len());
         self.fresh.len() + asked.chain(confirmed).sum::<usize>()
     }
 
-    /// The number of the last attempt.
+    /// Returns the number of the latest attempt.
     pub(crate) fn last_number(&self) -> u64 {
         self.last_number
     }
 
-    /// Begins a round for all reads that wait for one, and returns its name.
+    /// Starts a round with all fresh reads, and returns the context to pass to the library.
     pub(crate) fn begin(&mut self, retry: u64, at: Nanos, term: u64, leads: bool) -> Vec<u8> {
         let reads = std::mem::take(&mut self.fresh);
         assert!(!reads.is_empty(), "a round begins for no read");
@@ -113,7 +113,8 @@ impl Reads {
         self.name(attempt.number)
     }
 
-    /// Gives a round that was not answered by `tick` a further name, and returns it.
+    /// Starts a new attempt for a round that is due for a retry at `tick`, and returns its context.
+    /// The following retry is scheduled for tick `next`.
     pub(crate) fn retry(
         &mut self,
         tick: u64,
@@ -129,7 +130,8 @@ impl Reads {
         Some(self.name(attempt.number))
     }
 
-    /// Takes the library's answer to the attempt called `name`.
+    /// Confirms a round with the read index that the library returned for one of its attempts.
+    /// Returns that attempt, or `None` if the context is unknown.
     pub(crate) fn confirm(&mut self, name: &[u8], index: u64) -> Option<Attempt> {
         let (_, number) = name_parts(name).filter(|(start, _)| *start == self.prefix)?;
         let is_it = |attempt: &Attempt| attempt.number == number;
@@ -141,12 +143,13 @@ impl Reads {
         Some(attempt)
     }
 
-    /// Lets a read be answered as soon as `index` is applied.
+    /// Confirms a read without a round. It is served as soon as `index` is applied.
     pub(crate) fn confirm_at_once(&mut self, read: PendingRead, index: u64, path: ReadPath) {
         self.confirmed.push_back(ConfirmedReads { index, path, reads: vec![read] });
     }
 
-    /// Takes reads that can be answered now that `applied` is applied.
+    /// Removes and returns the oldest batch of confirmed reads, if its read index is at most
+    /// `applied`.
     pub(crate) fn take_ready(&mut self, applied: u64) -> Option<(ReadPath, Vec<PendingRead>)> {
         if self.confirmed.front()?.index > applied {
             return None;
@@ -156,7 +159,8 @@ impl Reads {
         Some((path, reads))
     }
 
-    /// Takes the reads whose deadline is `tick` or earlier; `u64::MAX` takes all.
+    /// Removes the reads whose deadline is at or before `tick` and passes them to the callback.
+    /// `u64::MAX` removes all of them.
     pub(crate) fn take_expired(&mut self, tick: u64, mut taken: impl FnMut(RequestId)) {
         let mut keep = |read: &PendingRead| {
             let waits = read.deadline > tick;
@@ -172,7 +176,7 @@ impl Reads {
         self.rounds.retain(|round| !round.reads.is_empty());
     }
 
-    /// Each round has reads, and attempts that no other round has.
+    /// Asserts that no round is empty and that rounds are ordered by their first attempt.
     fn assert_rounds(&self) {
         let count = self.rounds.iter().filter(|round| round.reads.is_empty()).count();
         assert!(count == 0, "{count} rounds have no read");

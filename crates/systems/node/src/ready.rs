@@ -1,13 +1,19 @@
-//! The Ready cycle: what the library wants sent, saved and applied, in the order that it must
-//! happen (*thesis §10.2.1 for the leader's head start*).
+//! The `Ready` loop: persists, sends and applies the library's output, and reports it as Raft
+//! events.
 //!
-//! 1. A leader's messages, which promise nothing of its own disk but its vote.
-//! 2. Committed entries are applied; they are durable already.
-//! 3. Snapshot, entries and HardState are saved, and synced where they must be.
-//! 4. The other messages, which promise what was just synced.
-//! 5. What saving made possible: a commit, more messages, more committed entries.
+//! Each `Ready` is handled in this order:
 //!
-//! Where the node need not wait for the disk, `persist` takes the place of 3 to 5.
+//! 1. Send a leader's messages. They depend only on its vote, so the followers can write in
+//!    parallel with the leader (*thesis §10.2.1*).
+//! 2. Apply the committed entries, which are already durable.
+//! 3. Save the snapshot, entries and hard state, and sync if required.
+//! 4. Send the remaining messages, which acknowledge what was just synced.
+//! 5. Handle the consequences of saving: a higher commit index, more messages and more committed
+//!    entries.
+//!
+//! With `async-persist`, step 3 is submitted in the background, and steps 4 and 5 run when it
+//! completes. Messages of later `Ready`s are held as well, because acknowledging an index
+//! acknowledges all earlier ones.
 
 use raft::Ready;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -18,7 +24,7 @@ use crate::snapshots::Halted;
 use crate::store::Effects;
 
 impl RaftNode {
-    /// Does all that can be done without a further input.
+    /// Processes the library's output until there is none left, then does end-of-turn housekeeping.
     pub(crate) fn drain(&mut self, now: Nanos, effects: &Effects) {
         while self.lifecycle != Lifecycle::Halted {
             self.begin_reads(now);
@@ -50,7 +56,8 @@ impl RaftNode {
         self.leave_if_removed(effects);
     }
 
-    /// Whether all is durable, and a Ready would hold nothing but messages. Most turns are like this.
+    /// Returns whether everything is durable and the next `Ready` would contain only messages. This
+    /// is the common case.
     fn has_only_messages(&mut self) -> bool {
         let messages = std::mem::take(&mut self.raw.raft.msgs);
         let has_more = self.raw.has_ready();
@@ -58,13 +65,13 @@ impl RaftNode {
         !has_more && self.unsaved.is_empty()
     }
 
-    /// Sends the library's messages.
+    /// Sends the library's messages without the overhead of building a `Ready`.
     fn send_without_ready(&mut self, effects: &Effects) {
         self.assert_saved();
         let messages = std::mem::take(&mut self.raw.raft.msgs);
         self.send(messages, effects);
         assert!(self.raw.raft.msgs.is_empty(), "sending made new messages");
-        // A new leader may leave a joint configuration in this call.
+        // This call is also where a new leader automatically leaves a joint configuration.
         self.raw.advance_apply_to(self.applied);
     }
 
@@ -78,7 +85,8 @@ impl RaftNode {
         }
     }
 
-    /// What a Ready tells that needs no disk.
+    /// Handles the parts of a `Ready` that need no I/O: reports new entries and the commit index,
+    /// and confirms pending reads.
     pub(crate) fn begin_ready(&mut self, ready: &mut Ready, effects: &Effects) {
         if ready.snapshot().is_empty() {
             self.note_entries(ready.entries(), effects);
@@ -92,22 +100,23 @@ impl RaftNode {
         }
     }
 
-    /// Handles a Ready and waits for the disk.
+    /// Handles a `Ready` synchronously: later effects wait until its writes are durable.
     fn save_and_send(&mut self, mut ready: Ready, effects: &Effects) {
         self.begin_ready(&mut ready, effects);
         self.save_commit_of_change(ready.committed_entries());
         let mut messages = ready.take_messages();
         let early = messages.len();
         assert!(early == 0 || self.leads(), "{early} messages leave before what they promise");
-        // A node that needs no vote but its own leads before that is durable.
+        // A sole voter becomes leader before its vote is durable, and must not send anything yet.
         if self.raw.store().hard_state().term == self.raw.raft.term {
             self.send(std::mem::take(&mut messages), effects);
         }
         let mut committed = ready.take_committed_entries();
         let is_apart = committed.is_empty() || ready.snapshot().is_empty();
         assert!(is_apart, "{} entries are committed beside a snapshot", committed.len());
-        // A change of the configuration may remove this node from the library's tables, where it
-        // still looks for itself while entries become durable. So it waits for `advance`.
+        // A membership change may remove this node from the library's progress table, which the
+        // library still needs when entries become durable. Apply such entries after
+        // `advance_append`.
         if !has_change(&committed) {
             self.deliver(std::mem::take(&mut committed), effects);
         }
@@ -133,7 +142,8 @@ impl RaftNode {
         self.raw.advance_apply_to(self.applied);
     }
 
-    /// What messages may promise is saved: the term, the vote and the log.
+    /// Asserts that the store has the library's current term, vote and log, which outgoing messages
+    /// may acknowledge.
     pub(crate) fn assert_saved(&self) {
         let (raft, store) = (&self.raw.raft, self.raw.store());
         let (now, saved) = ((raft.term, raft.vote), store.hard_state());
@@ -143,9 +153,11 @@ impl RaftNode {
         assert!(last == end, "entry {last} would be promised, but the saved log ends at {end}");
     }
 
-    /// Makes the commit of a change of the configuration durable before anybody hears of it: a
-    /// member that is removed halts when it does, and with it goes a vote that this node would
-    /// need if it forgot the commit.
+    /// Syncs the commit index if `committed` includes a membership change, before other nodes learn
+    /// of it.
+    ///
+    /// A removed member halts as soon as it learns of the commit. If this node then crashed and
+    /// forgot the commit, it would wait forever for that member's vote.
     fn save_commit_of_change(&mut self, committed: &[Entry]) {
         let Some(last) = committed.last().filter(|_| has_change(committed)) else { return };
         let commit = self.raw.raft.raft_log.committed;
@@ -155,12 +167,12 @@ impl RaftNode {
             last.index
         );
         let mut hard_state = self.raw.raft.hard_state();
-        // Entries that are not saved yet may be committed too.
+        // The library's commit index may cover entries that are not saved yet.
         hard_state.commit = last.index.max(self.raw.store().hard_state().commit);
         self.raw.mut_store().save(Vec::new(), Some(&hard_state), true);
     }
 
-    /// Makes durable what the library wants durable.
+    /// Saves the snapshot, entries and hard state of a `Ready`, and syncs them if required.
     fn save(&mut self, ready: &mut Ready, effects: &Effects) {
         let entries = ready.take_entries();
         let hard_state = ready.hs().cloned();
@@ -194,15 +206,15 @@ impl RaftNode {
         }
     }
 
-    /// Reports that all which is saved now is durable.
+    /// Returns the event that reports the library's current state as durable.
     pub(crate) fn saved(&self) -> Note {
         let raft = &self.raw.raft;
         let (commit, last_index) = (raft.raft_log.committed, raft.raft_log.last_index());
         Note::Persisted { term: raft.term, vote: raft.vote, commit, last_index }
     }
 
-    /// Sends messages in the order of their receivers; the library's own order is that of a map. The library
-    /// gets its buffer back.
+    /// Sends messages, sorted by recipient because the library emits them in hash map order.
+    /// Returns the empty buffer to the library for reuse.
     #[inline]
     pub(crate) fn send(&mut self, mut messages: Vec<Message>, effects: &Effects) {
         if !messages.is_empty() {
@@ -215,7 +227,7 @@ impl RaftNode {
 
     fn send_each(&mut self, messages: &mut Vec<Message>, effects: &Effects) {
         messages.sort_by_key(|message| message.to);
-        // A message is large. If its box is there first, it is copied only once.
+        // Messages are large. Allocating the box first lets each one be copied only once.
         let boxes = (0..messages.len()).map(|_| Box::new_uninit());
         for (empty, message) in boxes.zip(messages.drain(..)) {
             let message = Box::write(empty, message);
@@ -239,7 +251,8 @@ impl RaftNode {
         }
     }
 
-    /// Whether the node leads although its vote was taken from it: the library lets it.
+    /// Returns whether this node is still the leader after being demoted to a learner, which the
+    /// library allows.
     fn leads_without_vote(&self) -> bool {
         self.leads()
             && self.lifecycle == Lifecycle::Member

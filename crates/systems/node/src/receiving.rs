@@ -1,9 +1,4 @@
-//! The follower's end of a snapshot that travels in pieces.
-//!
-//! * Each piece goes into the file and into the new state when it arrives, so neither needs the whole.
-//! * The leader learns of a piece when it is durable; this also slows it down to what the disk can take.
-//! * The library hears of the snapshot when all of it is there. It takes the metadata, and the node
-//!   the state.
+//! Receiving chunked snapshots.
 
 use raft::eraftpb::{Message, MessageType};
 use squall_system::{HaltReason, NodeId, NodeSet};
@@ -13,7 +8,8 @@ use crate::raft_node::RaftNode;
 use crate::store::{Effects, Place};
 
 impl RaftNode {
-    /// Takes a message about pieces. Gives back one that is for the library.
+    /// Handles a snapshot chunk or a chunk acknowledgment. Returns the message if it should go to
+    /// the library instead.
     pub(crate) fn take_piece_message(
         &mut self,
         message: Box<Message>,
@@ -25,7 +21,7 @@ impl RaftNode {
             return Some(message);
         }
         let is_known = message.to == self.id && (1..=NodeSet::MAX).contains(&message.from);
-        // What another term says will be said again.
+        // Drop messages from other terms; the leader will resend.
         if !is_known || message.from == self.id || message.term != self.raw.raft.term {
             return None;
         }
@@ -38,8 +34,8 @@ impl RaftNode {
         None
     }
 
-    /// Takes a piece. Gives the message back, without the piece, if the node has all that the snapshot
-    /// holds: the library will say so.
+    /// Handles a snapshot chunk. If the node doesn't need the snapshot, returns the message without
+    /// its data, so that the library can tell the leader.
     fn take_piece(
         &mut self,
         mut message: Message,
@@ -77,7 +73,8 @@ impl RaftNode {
         None
     }
 
-    /// A piece is durable.
+    /// Acknowledges a received chunk that has become durable, and installs the snapshot if it is
+    /// complete.
     pub(crate) fn piece_saved(&mut self, token: u64, effects: &Effects) {
         let Some(receiving) = &mut self.pieces.receiving else { return };
         let Some(durable) = receiving.saved(token) else { return };
@@ -88,8 +85,9 @@ impl RaftNode {
         self.install_received(effects);
     }
 
-    /// Hands a snapshot that is complete to the library, as soon as a leader is known who hears the
-    /// answer. What is committed in one term is so in all later ones.
+    /// Passes a complete snapshot to the library, once a leader is known that can receive the
+    /// response. It need not be the leader that sent it, because committed state stays committed in
+    /// later terms.
     pub(crate) fn install_received(&mut self, effects: &Effects) {
         let leader = self.raw.raft.leader_id;
         let is_due = |receiving: &mut Receiving| receiving.is_complete() && leader != 0;
@@ -104,7 +102,8 @@ impl RaftNode {
         message.set_msg_type(MessageType::MsgSnapshot);
         (message.from, message.to, message.term) = (leader, self.id, self.raw.raft.term);
         message.set_snapshot(snapshot);
-        // A leader of the same term has no use for it; nor has a node that is no member.
+        // The library ignores the snapshot if this node is the leader or is not in its
+        // configuration.
         let _ = self.raw.step(message);
         self.observe(effects);
         if self.raw.raft.raft_log.unstable_snapshot().is_none() {
@@ -113,7 +112,7 @@ impl RaftNode {
         }
     }
 
-    /// Forgets a snapshot that is not needed.
+    /// Discards the incoming snapshot, if there is one.
     fn give_up_receiving(&mut self, effects: &Effects) {
         if let Some(receiving) = self.pieces.receiving.take() {
             effects.submit(self.next_submission(), receiving.discard());

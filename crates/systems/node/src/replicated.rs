@@ -1,4 +1,4 @@
-//! The node with a custom state machine, as a system that the simulator and the server can run.
+//! The reference node with a custom state machine.
 
 use std::marker::PhantomData;
 
@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::raft_node::RaftNode;
 use crate::store::Effects;
 
-/// A [`RaftNode`] that replicates `M`. The default of `M` is the state before the first entry.
+/// A [`RaftNode`] that replicates the state machine `M`, starting from `M::default()`.
 pub struct Replicated<M>(RaftNode, PhantomData<M>);
 
 impl<M> From<Replicated<M>> for RaftNode {

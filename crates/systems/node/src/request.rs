@@ -1,4 +1,4 @@
-//! What clients and administrators ask, until it is in the log or in a round of reads.
+//! Client requests.
 
 use raft::{Error, StateRole};
 use squall_system::{
@@ -15,7 +15,7 @@ use squall_kit::command::{Action, Command};
 use squall_kit::machine::check_size;
 
 impl RaftNode {
-    /// Takes a request. It is answered here only if it ends here.
+    /// Handles a client request. Replies now if it is refused or can be served immediately.
     pub(crate) fn request(
         &mut self,
         now: Nanos,
@@ -51,7 +51,7 @@ impl RaftNode {
         self.answer_reads(effects);
     }
 
-    /// Hands a command to the log, here or through the leader.
+    /// Proposes a command, either directly or by forwarding it to the leader.
     fn propose(
         &mut self,
         request: RequestId,
@@ -88,12 +88,12 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Whether the semantics call this done as soon as it is proposed.
+    /// Returns whether the configured semantics acknowledge this action as soon as it is proposed.
     fn acknowledges_now(&self, action: &Action) -> bool {
         self.config.semantics.acknowledge == Acknowledge::Proposed && action.needs_no_state()
     }
 
-    /// Why the library dropped a proposal of `len` bytes.
+    /// Works out why the library dropped a proposal of `len` bytes.
     fn dropped(&self, len: u64) -> Refusal {
         let raft = &self.raw.raft;
         let has_room = raft.uncommitted_size() as u64 + len <= self.config.uncommitted_bytes_max;
@@ -121,7 +121,7 @@ impl RaftNode {
     }
 }
 
-/// A success at an index of the log, or at 0.
+/// Builds a successful reply. `index` is 0 if the request has no log entry.
 pub(crate) fn ok(response: Response, index: u64) -> Reply {
     Reply::Ok { response, index, path: ReadPath::Log }
 }

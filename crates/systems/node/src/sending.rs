@@ -1,12 +1,4 @@
-//! The leader's end of a snapshot that travels in pieces.
-//!
-//! * The state is written from a copy, so it stays as it was while the leader goes on.
-//! * A few pieces are under way at a time. Messages about anything else wait for no more than these.
-//! * After a lost connection the receiver gets what it has not made durable.
-//!
-//! It ends when the library sees that the follower has the snapshot. It fails when the follower does not
-//! come forward for `snapshot_patience` election timeouts, or has forgotten what it had; the next one is of
-//! the state at that time.
+//! Sending chunked snapshots.
 
 use raft::eraftpb::Message;
 use raft::{ProgressState, SnapshotStatus};
@@ -18,7 +10,7 @@ use crate::raft_node::RaftNode;
 use crate::store::{Effects, Place};
 
 impl RaftNode {
-    /// Begins to send a snapshot of a state. `message` is the library's.
+    /// Starts sending a snapshot in chunks, in place of the library's `message`.
     pub(crate) fn begin_sending(&mut self, message: Message, rest: StateWriter, effects: &Effects) {
         let (to, index) = (message.to, message.get_snapshot().get_metadata().index);
         assert!(index <= self.applied, "snapshot {index} is sent, {} is applied", self.applied);
@@ -28,7 +20,7 @@ impl RaftNode {
         self.fill_window(to, effects);
     }
 
-    /// A follower says how far it has come.
+    /// Handles a follower's progress report by sliding the window, resending it or giving up.
     pub(crate) fn take_progress(
         &mut self,
         from: NodeId,
@@ -46,7 +38,7 @@ impl RaftNode {
                 sending.advance(durable, piece_bytes);
                 sending.moved = now;
             }
-            // Once in a tick: each piece after the missing one says so.
+            // Resend at most once per tick, because every chunk after a gap triggers this report.
             Progress::Missing(at) if at == sending.durable && sending.repeated < now => {
                 sending.repeated = now;
                 let messages = sending.messages(0);
@@ -72,7 +64,8 @@ impl RaftNode {
         }
     }
 
-    /// With each tick: ends what has ended, and asks again where nothing is heard.
+    /// Runs on every tick. Drops finished transfers, resends a chunk to followers that have been
+    /// silent for an election timeout, and fails transfers that have stalled.
     pub(crate) fn keep_sending(&mut self, effects: &Effects) {
         if self.pieces.sending.is_empty() {
             return;

@@ -1,4 +1,15 @@
-//! Snapshots of a node: taken of its own state, sent to slow followers, installed from a leader.
+//! Taking, sending and installing snapshots, and compacting the log (*Raft §7*).
+//!
+//! A small state is handled in a single step. A state larger than `snapshot-chunk-bytes` is
+//! processed in chunks, from a copy-on-write view, so that the node never stalls for longer than
+//! one chunk:
+//!
+//! * **Taking**: each chunk is submitted in the background when the previous one is durable.
+//! * **Sending**: a few chunks are in flight at a time. The transfer ends when the library sees
+//!   that the follower has caught up. It fails if the follower restarts or makes no progress for
+//!   `snapshot_patience` election timeouts, and the next attempt uses a fresh snapshot.
+//! * **Receiving**: each chunk is streamed into a temporary file and a new state machine. The
+//!   library is given the metadata when all chunks are durable.
 
 use bytes::Bytes;
 use raft::eraftpb::Snapshot;
@@ -11,18 +22,19 @@ use crate::pieces::Arrived;
 use crate::raft_node::RaftNode;
 use crate::store::{Draft, Effects, Place, SnapshotFile};
 
-/// Bytes of the log that are dropped at once after a large snapshot.
+/// The approximate number of log bytes dropped per turn after a large snapshot.
 const COMPACTED_BYTES: u64 = 4 << 20;
 
-/// The node has ended itself.
+/// An error indicating that the node has halted.
 pub(crate) struct Halted;
 
 impl RaftNode {
-    /// Takes the state of a leader's snapshot, and returns its file, if that is written already.
+    /// Restores the state machine from a leader's snapshot. Returns its temporary file if it
+    /// arrived in chunks.
     ///
     /// # Errors
     ///
-    /// If the snapshot holds no state: the node has ended.
+    /// Halts the node and returns an error if the snapshot data is invalid.
     pub(crate) fn install(
         &mut self,
         snapshot: &Snapshot,
@@ -64,8 +76,9 @@ impl RaftNode {
         Ok(draft)
     }
 
-    /// Gives the library a snapshot of the present state if it asked for one, and has it sent at
-    /// once: a snapshot that is kept would soon be older than the log.
+    /// If the library asked for a snapshot, builds one from the current state and sends it to the
+    /// lagging followers right away. It is not cached, because compaction would soon make it
+    /// useless.
     pub(crate) fn offer_snapshot(&mut self) {
         if !self.raw.mut_store().take_snapshot_request() || !self.leads() {
             return;
@@ -95,8 +108,8 @@ impl RaftNode {
         let _ = self.raw.mut_store().take_snapshot_request();
     }
 
-    /// Takes a snapshot of the node's own state when enough has been applied since the last one,
-    /// and drops the log before it (*raftexample: maybeTriggerSnapshot*).
+    /// Takes a snapshot and compacts the log if one is due. Corresponds to `maybeTriggerSnapshot`
+    /// in etcd's raftexample.
     pub(crate) fn take_snapshot(&mut self, effects: &Effects) {
         if !self.is_snapshot_due() {
             return;
@@ -116,17 +129,17 @@ impl RaftNode {
         self.compact(index, effects);
     }
 
-    /// The state as the data of a snapshot.
+    /// Serializes the whole state as snapshot data.
     fn state(&self) -> Bytes {
         format::write(self.config.format, self.machine.encode(self.conf.index)).into()
     }
 
-    /// Whether the state is written and sent in pieces.
+    /// Returns whether snapshots of the current state are written and sent in chunks.
     fn is_large(&self) -> bool {
         self.config.format > 1 && self.machine.bytes() > self.config.snapshot_piece_bytes
     }
 
-    /// Drops the log before a snapshot up to `index`, but for what slow followers may need.
+    /// Compacts the log after a snapshot at `index`, retaining some entries for slow followers.
     pub(crate) fn compact(&mut self, index: u64, effects: &Effects) {
         let Config { catch_up_entries, catch_up_bytes, .. } = self.config;
         let by_entries = index.saturating_sub(catch_up_entries.max(1)) + 1;
@@ -145,8 +158,8 @@ impl RaftNode {
         }
     }
 
-    /// Drops a part of what a large snapshot has made needless. All at once, thousands of files and
-    /// millions of entries would stop the node.
+    /// Performs one step of incremental compaction after a large snapshot. Dropping millions of
+    /// entries and thousands of files at once would stall the node.
     pub(crate) fn compact_further(&mut self, effects: &Effects) {
         let store = self.raw.mut_store();
         if self.pieces.first_kept <= store.first_index() {
@@ -159,9 +172,11 @@ impl RaftNode {
         effects.note(Note::Compact { first_index });
     }
 
-    /// `first_index`, or the first entry that a connected follower lacks, if the log from there on is no
-    /// longer than the state: a snapshot would cost more. Without this, a follower that has just got a
-    /// large snapshot would need the next one.
+    /// Lowers the compaction point `first_index` to the first entry that a connected follower
+    /// needs, unless those entries are larger than both the state and `catch_up_bytes`.
+    ///
+    /// Without this, a follower that has just received a large snapshot could immediately need
+    /// another.
     fn needed_by_followers(&self, first_index: u64) -> u64 {
         let bytes = self.config.catch_up_bytes;
         if bytes == u64::MAX || !self.leads() {
@@ -177,7 +192,7 @@ impl RaftNode {
         if needed >= affordable { needed } else { first_index }
     }
 
-    /// Whether enough has been applied since the last snapshot.
+    /// Returns whether enough has been applied since the last snapshot to take a new one.
     fn is_snapshot_due(&self) -> bool {
         let Config { snapshot_every, snapshot_bytes, .. } = self.config;
         let is_long = self.applied >= self.raw.store().snapshot_index() + snapshot_every;
@@ -191,7 +206,7 @@ impl RaftNode {
         is_due && self.applied_bytes >= self.machine.bytes() / 2
     }
 
-    /// The tick at which a snapshot that is sent now counts as lost.
+    /// Returns the tick at which a snapshot sent now will be considered lost.
     pub(crate) fn snapshot_deadline(&self) -> u64 {
         match u64::from(self.config.snapshot_patience) {
             0 => u64::MAX,

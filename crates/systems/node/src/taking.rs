@@ -1,7 +1,4 @@
-//! The node's own snapshot, written piece by piece while the node goes on.
-//!
-//! The state is written from a copy that shares its memory. Each piece is submitted, and the next one is
-//! made when it is durable: neither the encoding nor the disk ever stops the node for longer than one piece.
+//! Writing chunked snapshots.
 
 use squall_system::Note;
 
@@ -10,13 +7,13 @@ use crate::raft_node::RaftNode;
 use crate::store::{Draft, Effects};
 
 impl RaftNode {
-    /// A name for one more submission about snapshots.
+    /// Allocates a token for a background submission.
     pub(crate) fn next_submission(&mut self) -> u64 {
         self.pieces.last_submission += 1;
         BACKGROUND | self.pieces.last_submission
     }
 
-    /// Begins to write the state as it is now.
+    /// Starts writing a snapshot of the current state in chunks.
     pub(crate) fn begin_taking(&mut self, draft: Draft, effects: &Effects) {
         assert!(self.pieces.taking.is_none(), "two snapshots of the own state are written");
         let (state, digest) = (self.machine.writer(self.conf.index), self.machine.digest());
@@ -36,7 +33,8 @@ impl RaftNode {
         self.pieces.taking = Some(taking);
     }
 
-    /// Something about snapshots is durable.
+    /// Handles the completion of a background submission: continues or finishes the local snapshot,
+    /// or acknowledges a received chunk.
     pub(crate) fn snapshot_saved(&mut self, token: u64, effects: &Effects) {
         assert!(
             token & !BACKGROUND <= self.pieces.last_submission,
@@ -51,7 +49,7 @@ impl RaftNode {
         let Taking { draft, digest, .. } = taking;
         let (index, term) = (draft.place().index, draft.place().term);
         if index <= self.raw.store().snapshot_index() {
-            // A leader's snapshot has come meanwhile.
+            // A newer snapshot from the leader was installed in the meantime.
             return effects.submit(self.next_submission(), draft.discard());
         }
         assert!(index <= self.raw.raft.raft_log.committed, "snapshot {index} is not committed");

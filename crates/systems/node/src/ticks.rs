@@ -1,4 +1,4 @@
-//! What time does to a node.
+//! Ticks.
 
 use raft::SnapshotStatus;
 use squall_system::{Nanos, Refusal, Reply};
@@ -7,7 +7,7 @@ use crate::raft_node::{Lifecycle, RaftNode};
 use crate::store::Effects;
 
 impl RaftNode {
-    /// One tick of the node's clock.
+    /// Advances the Raft clock by one tick and handles timeouts and retries.
     pub(crate) fn tick(&mut self, now: Nanos, effects: &Effects) {
         assert!(self.lifecycle != Lifecycle::Halted, "a tick of a node that has ended");
         self.ticks += 1;

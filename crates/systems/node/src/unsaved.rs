@@ -1,23 +1,23 @@
-//! Which Readys are under way to the disk, and what waits for them.
+//! Tracking of asynchronous writes.
 
 use std::collections::VecDeque;
 
 use raft::eraftpb::Message;
 use squall_system::Note;
 
-/// The Readys that are not known to be durable, oldest first.
+/// The `Ready`s whose writes are still in flight, oldest first.
 #[derive(Default)]
 pub(crate) struct Unsaved(VecDeque<Held>);
 
-/// What waits for one Ready to be durable.
+/// The output that is held back until one `Ready` is durable.
 pub(crate) struct Held {
-    /// The library's number of the Ready, and the name of the submission.
+    /// The library's number for the `Ready`, also used as the submission token.
     pub(crate) number: u64,
-    /// Whether anything was submitted. If not, it is durable with the one before it.
+    /// Whether the `Ready` had any writes. If not, it is complete as soon as its predecessor is.
     pub(crate) is_submitted: bool,
-    /// The messages that promise it.
+    /// The messages that acknowledge the writes.
     pub(crate) messages: Vec<Message>,
-    /// Reports what it makes durable.
+    /// The `Persisted` event to report on completion.
     pub(crate) note: Option<Note>,
 }
 
@@ -32,7 +32,8 @@ impl Unsaved {
         self.0.push_back(held);
     }
 
-    /// Entries from `index` on are replaced: what becomes durable of the old ones counts no more.
+    /// Lowers the held `Persisted` events after the log was truncated at `index`, so that they
+    /// don't cover replaced entries.
     pub(crate) fn replace_from(&mut self, index: u64) {
         for held in &mut self.0 {
             if let Some(Note::Persisted { last_index, .. }) = &mut held.note {
@@ -41,7 +42,8 @@ impl Unsaved {
         }
     }
 
-    /// Takes the oldest one, if it is durable when `number` is.
+    /// Removes and returns the oldest `Ready` if it is complete, given that `Ready` `number` is
+    /// durable.
     pub(crate) fn take_saved(&mut self, number: u64) -> Option<Held> {
         let is_saved = |first: &Held| first.number <= number || !first.is_submitted;
         self.0.front().is_some_and(is_saved).then(|| self.0.pop_front()).flatten()

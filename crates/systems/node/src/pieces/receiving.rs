@@ -1,4 +1,4 @@
-//! A snapshot that arrives at a follower: its file and its state so far.
+//! The receiving side of a chunked snapshot.
 
 use std::collections::VecDeque;
 
@@ -10,23 +10,24 @@ use squall_system::FileEffect;
 use super::{PiecePlace, Progress};
 use crate::store::{Draft, Place};
 
-/// A snapshot that arrives.
+/// Receives a chunked snapshot, streaming each chunk into both a temporary file and a new state
+/// machine.
 pub(crate) struct Receiving {
-    /// Without the state.
+    /// The snapshot's metadata, with no data.
     snapshot: Snapshot,
     draft: Draft,
     state: StateReader,
-    /// Bytes that have arrived.
+    /// The number of bytes received.
     arrived: u64,
-    /// Whether the last piece has.
+    /// Whether the last chunk has been received.
     has_ended: bool,
-    /// What is under way to the disk: the name of the submission, and the bytes up to its end.
+    /// The writes in flight, each as its submission token and end offset.
     unsaved: VecDeque<(u64, u64)>,
-    /// Bytes that are durable.
+    /// The number of bytes that are durable.
     durable: u64,
 }
 
-/// A snapshot that has arrived, until the library takes it.
+/// A fully received snapshot, waiting for the library to install it.
 pub(crate) struct Arrived {
     pub(crate) draft: Draft,
     pub(crate) conf_index: u64,
@@ -34,7 +35,7 @@ pub(crate) struct Arrived {
 }
 
 impl Receiving {
-    /// Nothing has arrived yet. `snapshot` has no state.
+    /// Starts receiving the snapshot described by `snapshot`, whose data must be empty.
     pub(crate) fn new(snapshot: Snapshot, state: StateReader) -> Self {
         assert!(snapshot.data.is_empty(), "a piece is left in the snapshot");
         let metadata = snapshot.get_metadata();
@@ -50,16 +51,15 @@ impl Receiving {
         }
     }
 
-    /// Which snapshot it is.
     pub(crate) fn about(&self) -> Place {
         self.draft.place()
     }
 
-    /// Takes the next piece, and returns what writes it under the name `token`.
+    /// Accepts the next chunk and returns the effects that write it, to be submitted with `token`.
     ///
     /// # Errors
     ///
-    /// If the piece is not the next one: how far the snapshot has come.
+    /// If the chunk is a duplicate or out of order, returns the report to send to the leader.
     pub(crate) fn take(
         &mut self,
         place: PiecePlace,
@@ -85,7 +85,8 @@ impl Receiving {
         Ok(files)
     }
 
-    /// A submission has ended. Returns how many bytes are durable, if it was one of these.
+    /// Handles a completed submission. Returns the number of durable bytes, or `None` if the token
+    /// belongs to something else.
     pub(crate) fn saved(&mut self, token: u64) -> Option<u64> {
         let (first, durable) = *self.unsaved.front()?;
         if first != token {
@@ -98,12 +99,13 @@ impl Receiving {
         Some(durable)
     }
 
-    /// Whether all of it is durable.
+    /// Returns whether every chunk has been received and is durable.
     pub(crate) fn is_complete(&self) -> bool {
         self.has_ended && self.unsaved.is_empty()
     }
 
-    /// The library's part of it, and the node's, unless the bytes were not those of a state.
+    /// Returns the metadata for the library and the restored state, which is `None` if the data was
+    /// invalid.
     pub(crate) fn finish(self) -> (Snapshot, Option<Arrived>) {
         assert!(self.has_ended, "a snapshot is installed without its last piece");
         assert_eq!(self.durable, self.arrived, "a snapshot is installed before it is durable");
@@ -113,7 +115,7 @@ impl Receiving {
         (snapshot, arrived)
     }
 
-    /// What removes its file.
+    /// Returns the effects that remove the temporary file.
     pub(crate) fn discard(self) -> Vec<FileEffect> {
         self.draft.discard()
     }

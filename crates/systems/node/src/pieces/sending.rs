@@ -1,4 +1,4 @@
-//! A snapshot on its way to one follower: which pieces it has, and which are under way.
+//! The sending side of a chunked snapshot.
 
 use std::collections::VecDeque;
 
@@ -9,42 +9,42 @@ use squall_kit::stream::StateWriter;
 use super::PiecePlace;
 use crate::store::Place;
 
-/// Pieces under way at the same time.
+/// The maximum number of unacknowledged chunks.
 const WINDOW_PIECES: usize = 4;
 
-/// A snapshot on its way to one follower.
+/// Sends a chunked snapshot to one follower, using a sliding window.
 pub(crate) struct Sending {
-    /// The library's message, without the state.
+    /// The library's snapshot message without data, used as a template for each chunk.
     pub(crate) message: Message,
-    /// The state after the pieces in the window.
+    /// Produces the chunks that follow the window.
     rest: StateWriter,
-    /// Bytes that the follower has made durable.
+    /// The number of bytes that the follower has acknowledged as durable.
     pub(crate) durable: u64,
-    /// The pieces after these.
+    /// The unacknowledged chunks, starting at offset `durable`.
     window: VecDeque<Bytes>,
-    /// The tick at which the follower last came forward.
+    /// The tick at which the follower last made progress.
     pub(crate) moved: u64,
-    /// The tick at which something was last sent.
+    /// The tick at which a chunk was last sent.
     pub(crate) sent: u64,
-    /// The tick at which the whole window was last sent again.
+    /// The tick at which the whole window was last resent.
     pub(crate) repeated: u64,
 }
 
 impl Sending {
-    /// A snapshot of the state in `rest`, of which nothing is sent. `message` is the library's.
+    /// Prepares to send the state produced by `rest`, using the library's `message` as a template.
     pub(crate) fn new(message: Message, rest: StateWriter, now: u64) -> Self {
         assert!(message.get_snapshot().data.is_empty(), "a state is sent whole and in pieces");
         let window = VecDeque::new();
         Sending { message, rest, durable: 0, window, moved: now, sent: now, repeated: 0 }
     }
 
-    /// Which snapshot it is.
     pub(crate) fn about(&self) -> Place {
         let metadata = self.message.get_snapshot().get_metadata();
         Place { index: metadata.index, term: metadata.term }
     }
 
-    /// The follower has so many bytes. They may be more than it was sent: another leader sent them.
+    /// Slides the window to offset `durable`. This can be past what we have sent, if an earlier
+    /// leader sent part of the same snapshot.
     pub(crate) fn advance(&mut self, durable: u64, piece_bytes: usize) {
         assert!(durable > self.durable, "a follower goes from {} to {durable}", self.durable);
         while self.durable < durable {
@@ -65,14 +65,14 @@ impl Sending {
         is_written
     }
 
-    /// Writes as many pieces as may be under way, and returns the new ones as messages.
+    /// Fills the window and returns the messages for the new chunks.
     pub(crate) fn fill_window(&mut self, piece_bytes: usize) -> Vec<Message> {
         let old = self.window.len();
         while self.window.len() < WINDOW_PIECES && self.write_piece(piece_bytes) {}
         self.messages(old)
     }
 
-    /// The pieces of the window from position `from` on, as messages.
+    /// Returns the messages for the chunks in the window, skipping the first `from`.
     pub(crate) fn messages(&self, from: usize) -> Vec<Message> {
         let mut offset = self.durable;
         let mut messages = Vec::new();

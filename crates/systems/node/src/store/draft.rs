@@ -1,7 +1,4 @@
-//! A snapshot file that is written piece by piece while the node goes on.
-//!
-//! It has a temporary name until the log is about to rely on it; a start removes what was left of one. All
-//! that concerns the temporary name is submitted ([`Effect::Submit`]), so it happens in its order.
+//! Snapshot files that are written in chunks.
 
 use crc32fast::Hasher;
 use raft::eraftpb::ConfState;
@@ -11,17 +8,20 @@ use super::Effects;
 use super::log::Place;
 use super::snapshot::{self, CRC_RANGE, DIRECTORY};
 
-/// A snapshot file that is not complete, or that no record of the log names.
+/// A snapshot file that is written in chunks under a temporary name.
+///
+/// The file is renamed just before the WAL records it, and recovery removes any that are left over.
+/// All writes to it are background submissions ([`Effect::Submit`]), which keeps them in order.
 pub(crate) struct Draft {
     place: Place,
     path: FilePath,
     crc: Hasher,
-    /// What comes before the next piece.
+    /// The file header, until it is written together with the first chunk.
     head: Vec<u8>,
 }
 
 impl Draft {
-    /// The file of a snapshot up to `place`. `kind` is the ending of its temporary name.
+    /// Prepares a temporary file for a snapshot, with `kind` as its extension.
     pub(crate) fn new(place: Place, conf_state: &ConfState, kind: &str) -> Self {
         let path = format!("{DIRECTORY}/{:016x}-{:016x}.{kind}", place.term, place.index).into();
         let head = snapshot::head(place, conf_state);
@@ -34,7 +34,7 @@ impl Draft {
         self.place
     }
 
-    /// Writes the next piece of the state, durably.
+    /// Returns the effects that append and sync the next chunk.
     pub(crate) fn append(&mut self, data: Vec<u8>) -> Vec<FileEffect> {
         self.crc.update(&data);
         let path = self.path.clone();
@@ -44,11 +44,11 @@ impl Draft {
         }
         let mut first = std::mem::take(&mut self.head);
         first.extend(data);
-        // Another file may have been begun under the same name, and given up.
+        // An abandoned earlier attempt may have left a file with this name.
         vec![Effect::Remove { path: path.clone() }, Effect::Append { path, data: first }, sync]
     }
 
-    /// Writes what makes the file valid, durably.
+    /// Returns the effects that write and sync the checksum, which makes the file valid.
     pub(crate) fn seal(&self) -> Vec<FileEffect> {
         assert!(self.head.is_empty(), "a snapshot without a state is sealed");
         let path = self.path.clone();
@@ -57,12 +57,12 @@ impl Draft {
         vec![write, Effect::Sync { path }]
     }
 
-    /// Gives the file up.
+    /// Returns the effects that remove the file.
     pub(crate) fn discard(self) -> Vec<FileEffect> {
         vec![Effect::Remove { path: self.path }]
     }
 
-    /// Gives the file its name, durably. It must be sealed.
+    /// Renames the sealed file to its final name and syncs the directory.
     pub(super) fn publish(&self, effects: &Effects) {
         assert!(self.head.is_empty(), "a snapshot without a state gets its name");
         let (from, to) = (self.path.clone(), snapshot::path(self.place));

@@ -1,7 +1,7 @@
-//! The files of a store for people: every record of a segment in words, damage and all.
+//! Human-readable dumps of WAL segments and snapshot files.
 //!
-//! Nothing is repaired and nothing is refused here: records after a damaged place are read as far
-//! as possible. [`super::Store::open`] decides whether a node would start on these files.
+//! Unlike recovery, this never repairs or rejects anything: it describes damaged regions and
+//! resumes at the next valid record. Only [`super::Store::open`] decides whether a node can start.
 
 use std::fmt::Write;
 
@@ -15,49 +15,50 @@ use crate::format;
 use squall_kit::command::{Action, Command};
 use squall_kit::frame;
 
-/// Letters of a key or value that are shown.
+/// The number of bytes of a key or value to display.
 const SHOWN: usize = 40;
 
-/// The directories that hold segments and snapshots.
+/// The directories that contain WAL segments and snapshots.
 pub const DIRECTORIES: [&str; 2] = [wal::DIRECTORY, snapshot::DIRECTORY];
 
-/// A part of a segment: a record, or damage.
+/// A region of a WAL segment: either one record or a damaged range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentPart {
-    /// Its first byte.
+    /// The byte offset of the region.
     pub offset: u64,
-    /// Its length, in bytes.
+    /// The length of the region in bytes.
     pub bytes: u64,
-    /// What it holds.
+    /// A description of the region's contents.
     pub what: PartContent,
 }
 
-/// What a part of a segment holds.
+/// The contents of a region of a WAL segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartContent {
-    /// A whole record.
+    /// A valid record.
     Record {
-        /// Its items in words.
+        /// A description of each item in the record.
         items: Vec<String>,
-        /// Whether it follows the record before it.
+        /// Whether the record's chain CRC matches the previous record. True if that is unknown.
         follows: bool,
     },
-    /// Bytes that are no record, and what may explain them.
+    /// Bytes that don't form a valid record.
     Damage {
-        /// In words.
+        /// The likely cause of the damage.
         reason: String,
     },
 }
 
-/// Reads segments in their order.
+/// Describes WAL segments. Pass them in order, so that it can verify the CRC chain.
 #[derive(Debug, Default)]
 pub struct Inspector {
-    /// The crc of the last frame; `None` if it is not known.
+    /// The CRC of the previous frame, if known.
     chain: Option<u32>,
 }
 
 impl Inspector {
-    /// What the segment of this name holds; `None` if that is no name of a segment.
+    /// Splits a segment into records and damaged regions. Returns `None` if `path` is not the name
+    /// of a segment.
     pub fn segment(&mut self, path: &str, bytes: &[u8]) -> Option<Vec<SegmentPart>> {
         let sequence = wal::sequence_of(path)?;
         let mut found = Vec::new();
@@ -85,7 +86,7 @@ impl Inspector {
         let follows = self.chain.is_none_or(|chain| chain == frame.chain);
         match item::read_items(payload) {
             Ok(items) => {
-                // The record that names the next segment is not part of the chain.
+                // The link to the next segment is not part of the CRC chain.
                 if !matches!(items[..], [Item::Next(_)]) {
                     self.chain = Some(frame.crc);
                 }
@@ -99,17 +100,17 @@ impl Inspector {
     }
 }
 
-/// The snapshot in a file of this name.
+/// Decodes a snapshot file.
 ///
 /// # Errors
 ///
-/// Why it holds none.
+/// Returns the reason if `path` is not the name of a snapshot or the contents are invalid.
 pub fn read_snapshot(path: &str, bytes: Vec<u8>) -> Result<SnapshotFile, &'static str> {
     let place = snapshot::place_of(path).ok_or("not the name of a snapshot")?;
     snapshot::decode(bytes, place).ok_or("damaged: the checksum or the place does not fit")
 }
 
-/// The configuration in words.
+/// Formats a cluster configuration for display.
 #[must_use]
 pub fn conf_words(conf_state: &ConfState) -> String {
     let mut text = format!("voters {:?}", conf_state.voters);
@@ -124,7 +125,7 @@ pub fn conf_words(conf_state: &ConfState) -> String {
     text
 }
 
-/// Where the next whole frame begins after a bad place, or the end.
+/// Returns the offset of the first valid frame after `bad`, or the length of the segment.
 fn next_frame(bytes: &[u8], sequence: u64, bad: usize) -> usize {
     let places = (bad + frame::ALIGNMENT..bytes.len()).step_by(frame::ALIGNMENT);
     let mut whole = places.filter(|&place| frame::read(bytes, sequence, place).is_some());
@@ -187,7 +188,7 @@ fn command_words(command: &Command) -> String {
     text
 }
 
-/// Bytes in quotes, cut if they are many.
+/// Formats bytes as an escaped, quoted string, truncated if long.
 fn shown(bytes: &[u8]) -> String {
     let part = &bytes[..bytes.len().min(SHOWN)];
     let rest = bytes.len() - part.len();
@@ -202,7 +203,7 @@ mod tests {
     use squall_kit::command::ProposalId;
     use squall_system::Op;
 
-    /// A segment with a header, an entry, and a term.
+    /// Builds a segment with a header, an entry and a hard state. Also returns the record offsets.
     fn segment() -> (Vec<u8>, Vec<usize>) {
         let action = Action::Op(Op::Put { key: "k".into(), value: vec![0; 50].into() });
         let id = ProposalId { origin: 1, nonce: 0, counter: 1 };

@@ -1,8 +1,8 @@
-//! The content of a record of the write-ahead log, and its encoding.
+//! The encoding of WAL record payloads.
 //!
-//! A payload is a sequence of items, each a tag and its fields. Numbers are LEB128 varints,
-//! because most of them are small; byte strings begin with their length. Reading is total:
-//! any bytes give items or a reason.
+//! A payload is a sequence of items, each a tag byte followed by its fields. Integers are LEB128
+//! varints, and byte strings are length-prefixed. Decoding never panics: any input yields either
+//! items or an error.
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
@@ -10,7 +10,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use super::log::Place;
 use squall_kit::codec::{Reader, put_bytes, put_u64};
 
-/// The version of the format, in every segment's header.
+/// The format version, stored in every segment header.
 pub(super) const VERSION: u64 = 2;
 
 const HEADER: u8 = 1;
@@ -21,22 +21,22 @@ const INSTALL: u8 = 5;
 const FOUNDING: u8 = 6;
 const NEXT: u8 = 7;
 
-/// One item of a record.
+/// One item in a WAL record.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Item {
-    /// The first item of a segment.
+    /// The first item of a segment: its sequence number and the last log position before it.
     Header { sequence: u64, last: Place },
-    /// Term, vote and commit from here on.
+    /// The new term, vote and commit index.
     HardState(HardState),
-    /// Entries that replace those at their indices and above.
+    /// Entries that replace any existing ones from the first index onward.
     Entries(Vec<Entry>),
-    /// A snapshot of the node's own state is durable; the log goes on.
+    /// Records that a local snapshot is durable. The log is unaffected.
     Mark(Place),
-    /// A snapshot of a leader replaced the log: nothing before it counts.
+    /// Records that a leader's snapshot replaced the whole log.
     Install(Place),
-    /// The configuration that the cluster was founded with.
+    /// The cluster's initial configuration.
     Founding(ConfState),
-    /// The last item of a segment: the one of this sequence is durable, header and name.
+    /// The last item of a segment. Records that the next segment's header and name are durable.
     Next(u64),
 }
 
@@ -78,7 +78,7 @@ pub(super) fn put_next(out: &mut Vec<u8>, sequence: u64) {
     put_u64(out, sequence);
 }
 
-/// Writes contiguous entries; none write nothing.
+/// Encodes contiguous entries. Writes nothing if the slice is empty.
 pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     let Some(first) = entries.first() else { return };
     let last = first.index + entries.len() as u64 - 1;
@@ -99,7 +99,7 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     debug_assert!(bytes <= bound, "entries take {bytes} bytes, room was made for {bound}");
 }
 
-/// An upper bound of what [`put_entries`] writes.
+/// Returns an upper bound on the number of bytes that [`put_entries`] writes.
 pub(super) fn entries_bytes_max(entries: &[Entry]) -> usize {
     let content: usize = entries.iter().map(|e| 31 + e.data.len() + e.context.len()).sum();
     21 + content
@@ -113,7 +113,7 @@ pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
         &conf_state.learners_next,
     ];
     for ids in members {
-        // Equal configurations must give equal bytes.
+        // Equal configurations must have identical encodings.
         assert!(ids.is_sorted(), "{ids:?} is written in the order of a hash map");
         put_u64(out, ids.len() as u64);
         ids.iter().for_each(|&id| put_u64(out, id));
@@ -121,7 +121,7 @@ pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
     out.push(u8::from(conf_state.auto_leave));
 }
 
-/// The same configuration with its members in order: the library takes them out of hash maps.
+/// Sorts a configuration's member lists, which the library produces in hash map order.
 pub(crate) fn sorted(mut conf_state: ConfState) -> ConfState {
     conf_state.voters.sort_unstable();
     conf_state.learners.sort_unstable();
@@ -135,11 +135,7 @@ fn put_place(out: &mut Vec<u8>, place: Place) {
     put_u64(out, place.term);
 }
 
-/// Reads the items of a payload.
-///
-/// # Errors
-///
-/// What is wrong with the bytes.
+/// Decodes all items in a payload, or describes why it is malformed.
 pub(super) fn read_items(payload: &[u8]) -> Result<Vec<Item>, &'static str> {
     let mut reader = Reader::new(Bytes::copy_from_slice(payload));
     let mut items = Vec::new();
@@ -197,7 +193,7 @@ fn entries(reader: &mut Reader) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
-/// Reads what [`put_conf_state`] wrote.
+/// Decodes a configuration written by [`put_conf_state`].
 pub(super) fn conf_state(reader: &mut Reader) -> Option<ConfState> {
     let mut ids = || -> Option<Vec<u64>> {
         let count = reader.u64()?;

@@ -1,20 +1,20 @@
-//! The part of the Raft log that is held in memory: what the library reads while it runs.
+//! The in-memory Raft log, which serves all of the library's reads.
 //!
-//! * Entries are contiguous: the one at position `i` has index `base + 1 + i`.
-//! * The term of the entry just before the first one is known (*Raft §5.3* needs it to match).
+//! Entries are contiguous: position `i` holds index `base.index + 1 + i`. The term of the entry
+//! just before the first is retained for the log matching check (*Raft §5.3*).
 
 use std::collections::VecDeque;
 
 use raft::eraftpb::Entry;
 
-/// A place in a log: an index and the term of its entry. Zero is the place before all entries.
+/// The index and term of a log entry. The default value is the position before the first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) index: u64,
     pub(crate) term: u64,
 }
 
-/// Contiguous entries after a base.
+/// The contiguous entries that follow a base position.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     base: Place,
@@ -23,18 +23,18 @@ pub(super) struct Log {
     bytes: u64,
 }
 
-/// What an entry takes in memory, about.
+/// Returns the approximate memory used by an entry, in bytes.
 pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
     (size_of::<Entry>() + entry.data.len() + entry.context.len()) as u64
 }
 
 impl Log {
-    /// A log without entries after `base`.
+    /// Creates an empty log that continues after `base`.
     pub(super) fn new(base: Place) -> Self {
         Log { base, ..Log::default() }
     }
 
-    /// The place before the first entry.
+    /// Returns the position just before the first entry.
     pub(super) fn base(&self) -> Place {
         self.base
     }
@@ -47,12 +47,13 @@ impl Log {
         self.base.index + self.entries.len() as u64
     }
 
-    /// What the entries take in memory, about.
+    /// Returns the approximate memory used by all entries, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The entry after the first ones, which take `bytes` together or a little more.
+    /// Returns the index just past the shortest prefix that occupies at least `bytes`, or past the
+    /// whole log if it is smaller.
     pub(super) fn first_after(&self, bytes: u64) -> u64 {
         let mut sum = 0;
         let mut is_within = |entry: &&Entry| {
@@ -64,7 +65,8 @@ impl Log {
         self.first_index() + count as u64
     }
 
-    /// The first of the last entries up to `end` that take at most `bytes` together.
+    /// Returns the lowest index such that the entries from there through `end` occupy at most
+    /// `bytes`.
     pub(super) fn first_within(&self, end: u64, bytes: u64) -> u64 {
         let mut sum = 0;
         let mut fits = |index: &u64| {
@@ -88,7 +90,7 @@ impl Log {
         entry
     }
 
-    /// The term at `index`, known from the base to the last entry.
+    /// Returns the term at `index`, if it is between the base and the last entry.
     pub(super) fn term(&self, index: u64) -> Option<u64> {
         if index == self.base.index {
             return Some(self.base.term);
@@ -96,7 +98,7 @@ impl Log {
         self.get(index).map(|entry| entry.term)
     }
 
-    /// The entries of `low..high`, which must be held.
+    /// Iterates over the entries in `low..high`. Panics if any of them is not in the log.
     pub(super) fn range(&self, low: u64, high: u64) -> impl Iterator<Item = &Entry> {
         let first = self.first_index();
         let end = self.last_index() + 1;
@@ -105,8 +107,8 @@ impl Log {
         self.entries.range(position(low)..position(high))
     }
 
-    /// Appends entries, and first drops those at their indices and above: the entries of a leader
-    /// replace those that conflict with them (*Raft §5.3*).
+    /// Appends entries, first removing any existing entries from their first index onward (*Raft
+    /// §5.3*).
     pub(super) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first().map(|entry| entry.index) else { return };
         assert!(first > self.base.index, "entry {first} is at or below base {}", self.base.index);
@@ -126,7 +128,7 @@ impl Log {
         assert!(last == end, "the last entry is {last}, its place in the log {end}");
     }
 
-    /// Drops the entries below `first_index`, which may be at most one after the last.
+    /// Drops the entries before `first_index`, which may be at most one past the last index.
     pub(super) fn compact(&mut self, first_index: u64) {
         if first_index <= self.first_index() {
             return;

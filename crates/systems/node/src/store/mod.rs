@@ -1,21 +1,25 @@
-//! A node's durable memory: log, HardState and snapshots, on files that the host performs.
+//! A node's durable state: the write-ahead log (WAL), hard state and snapshots.
 //!
-//! The Raft library reads [`Store`] ([`raft::Storage`], all in memory), and the node saves to it.
-//! It writes effects, never files. A crash may come between any two effects, and [`Store::open`]
-//! must recover from each such state.
+//! [`Store`] keeps the log in memory, where the Raft library reads it through [`raft::Storage`].
+//! Changes are pushed as file effects. A crash can occur between or during any of them, and
+//! [`Store::open`] recovers from every resulting state.
 //!
-//! * Synced data is never dropped: a log that lost some is refused (*Raft §5.1: stable storage
-//!   before answering*). Unsynced data may be lost, from the end on.
-//! * A record is one `Ready`: entries and HardState survive together or not at all.
-//! * A snapshot counts once the log has a record of it.
-//! * `snapshot index <= commit <= last index` holds after recovery, without clamping.
+//! ```text
+//! wal/0000000000000007.wal                      segments of checksummed records
+//! snap/0000000000000002-00000000000001f4.snap   snapshots, named by term and index
+//! ```
 //!
-//! Reading order: [`item`] the content of a record, [`frame`] its place in a segment, [`wal`] how
-//! segments are written, [`snapshot`] the snapshot files, [`draft`] those that are long, [`log`] the log in memory, [`save`] what
-//! is written when, [`segments`] and [`recover`] how all is read again, [`storage`] what the
-//! library sees, [`inspect`] what people see.
+//! # Guarantees
 //!
-//! **Not done here:** deciding when to save, to take a snapshot or to compact.
+//! * Synced data is never dropped silently. If recovery detects that some is missing, the node
+//!   refuses to start. A suffix of unsynced data may be lost.
+//! * The entries and hard state of one `Ready` are a single record, so they survive together or not
+//!   at all.
+//! * A snapshot only takes effect once the WAL has a record of it.
+//! * After recovery, `snapshot index <= commit index <= last index` holds without clamping.
+//!
+//! The caller decides when to save, take snapshots and compact. [`inspect`] prints the files for
+//! debugging.
 
 mod draft;
 pub mod inspect;
@@ -42,58 +46,59 @@ use log::Log;
 pub(crate) use log::{Place, entry_bytes};
 use wal::Wal;
 
-/// The effects of a node that speaks Raft. A message of the library is some three hundred bytes
-/// long and changes hands often, so it travels in a box.
+/// The effect queue of a reference node. Messages are boxed because they are about 300 bytes and
+/// are moved often.
 pub type Effects = squall_system::Effects<Box<Message>>;
 
-/// How many snapshot files are kept: the newest, and one to fall back on.
+/// The number of snapshot files to keep: the newest and one fallback.
 const SNAPSHOTS_KEPT: usize = 2;
 
-/// What the files of a node held when it started.
+/// The outcome of recovering a [`Store`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recovered {
-    /// The snapshot that the state machine starts from; `None`: it starts empty.
+    /// The snapshot from which to restore the state machine, if there is one.
     pub snapshot: Option<SnapshotFile>,
-    /// How many bytes of unsynced writes were cut off the log.
+    /// The size in bytes of the torn tail that was removed from the WAL.
     pub cut_bytes: u64,
-    /// Whether the files hold nothing that the node had promised.
+    /// Whether the store has no entries, hard state, configuration or snapshot.
     pub is_new: bool,
-    /// Whether the files hold no log at all: the node has never sent anything, or everything is
-    /// lost.
+    /// Whether there was no WAL at all, either because this is the first start or because the data
+    /// was lost.
     pub is_blank: bool,
 }
 
-/// A node's log, HardState and snapshots.
+/// A node's log, hard state and snapshots.
 pub struct Store {
     config: Config,
     effects: Effects,
     wal: Wal,
     log: Log,
     hard_state: HardState,
-    /// Of the last applied change; what the library starts from.
+    /// The configuration after the last applied change. The library reads it at startup.
     conf_state: ConfState,
     founding: Option<ConfState>,
-    /// The newest snapshot that is durable and has a record in the log.
+    /// The newest snapshot that is durable and recorded in the WAL.
     mark: Option<Place>,
-    /// The snapshot files, oldest first.
+    /// The retained snapshot files, oldest first.
     files: Vec<Place>,
     outgoing: Option<Snapshot>,
     snapshot_requested: Cell<bool>,
 }
 
-/// Opening, and what is known without reading.
 impl Store {
-    /// Reads the files and repairs what a crash may leave: an unsynced tail is cut, an unfinished
-    /// segment, temporary files and snapshots that were never noted are removed. What was read is
-    /// made durable before anything can rely on it.
+    /// Recovers the store from disk.
     ///
-    /// The configuration that the library starts from is the snapshot's, or the founding one:
-    /// committed changes after it are delivered again.
+    /// Repairs the damage that a crash can cause: truncates a torn tail, and removes an unfinished
+    /// segment, temporary files and snapshots that the WAL doesn't mention. Pushes effects that
+    /// make all recovered data durable.
+    ///
+    /// The initial configuration is that of the snapshot, or else the bootstrap one. Later
+    /// membership changes are applied again as committed entries.
     ///
     /// # Errors
     ///
-    /// [`squall_system::HaltReason::Corrupt`] if something that was durable is missing or damaged, with
-    /// file and offset; [`squall_system::HaltReason::DiskFailed`] if the disk cannot read.
+    /// Returns [`squall_system::HaltReason::Corrupt`], with the file and offset, if synced data is
+    /// missing or damaged, and [`squall_system::HaltReason::DiskFailed`] if a read fails.
     pub fn open(
         config: &Config,
         effects: &Effects,
@@ -101,69 +106,73 @@ impl Store {
         recover::open(config, effects)
     }
 
-    /// Term, vote and commit as saved last.
+    /// Returns the most recently saved term, vote and commit index.
     #[must_use]
     pub fn hard_state(&self) -> &HardState {
         &self.hard_state
     }
 
-    /// The last index of the newest snapshot; 0 without one.
+    /// Returns the index of the newest snapshot, or 0 if there is none.
     #[must_use]
     pub fn snapshot_index(&self) -> u64 {
         self.mark.map_or(0, |mark| mark.index)
     }
 
-    /// The first index that the log may hold; one above the last if it holds nothing.
+    /// Returns the first index of the log. If the log is empty, this is the last index plus one.
     #[must_use]
     pub fn first_index(&self) -> u64 {
         self.log.first_index()
     }
 
-    /// The last index of the log.
+    /// Returns the last index of the log.
     #[must_use]
     pub fn last_index(&self) -> u64 {
         self.log.last_index()
     }
 
-    /// What the entries of the log take in memory, about.
+    /// Returns the approximate memory used by the log, in bytes.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.log.bytes()
     }
 
-    /// The entry after the first ones, which take `bytes` together or a little more.
+    /// See [`MemLog::index_after_prefix`].
     pub(crate) fn first_after(&self, bytes: u64) -> u64 {
         self.log.first_after(bytes)
     }
 
-    /// The first of the last entries up to `end` that take at most `bytes` together.
+    /// See [`MemLog::suffix_start`].
     pub(crate) fn first_within(&self, end: u64, bytes: u64) -> u64 {
         self.log.first_within(end, bytes)
     }
 
-    /// The term at `index`, known from the one before the first to the last.
+    /// Returns the term at `index`, if it is in `first_index() - 1..=last_index()`.
     #[must_use]
     pub fn term(&self, index: u64) -> Option<u64> {
         self.log.term(index)
     }
 
-    /// The entry at `index`, if the log holds it.
+    /// Returns the entry at `index`, if it is in the log.
     #[must_use]
     pub fn entry(&self, index: u64) -> Option<&Entry> {
         self.log.get(index)
     }
 
-    /// The configuration that the library starts from.
+    /// Returns the configuration that the library reads at startup.
     pub(crate) fn conf_state(&self) -> &ConfState {
         &self.conf_state
     }
 
-    /// Sets the configuration after the last applied change.
+    /// Records the configuration after applying a membership change.
     pub fn set_applied_conf(&mut self, conf_state: ConfState) {
         self.conf_state = sorted(conf_state);
     }
 
-    /// Sets the snapshot that slow followers may get.
+    /// Sets the snapshot that the library may send to lagging followers.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the snapshot's index and term don't match the log.
     pub fn set_outgoing(&mut self, snapshot: Option<Snapshot>) {
         if let Some(metadata) = snapshot.as_ref().map(Snapshot::get_metadata) {
             let (index, term) = (metadata.index, Some(metadata.term));
@@ -173,7 +182,8 @@ impl Store {
         self.outgoing = snapshot;
     }
 
-    /// Whether the library asked for a snapshot since the last call and there was none.
+    /// Returns whether the library has asked for a snapshot that wasn't available, and clears the
+    /// flag.
     #[must_use]
     pub fn take_snapshot_request(&mut self) -> bool {
         self.snapshot_requested.take()

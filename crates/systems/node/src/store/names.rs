@@ -1,8 +1,11 @@
-//! The names of the store's files. Their numbers have 16 hex digits, so that names sort as numbers do.
+//! File names.
 
 use squall_system::FilePath;
 
-/// `DIRECTORY/NUMBER-NUMBER.ENDING`. The padding of `format!` would be 3 % of a run with small segments.
+/// Formats `DIRECTORY/NUMBER-NUMBER.ENDING`, with 16 hex digits per number so that names sort
+/// numerically.
+///
+/// This avoids `format!`, whose padding costs 3 % of a run with small segments.
 pub(super) fn numbered(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
     assert!(!numbers.is_empty(), "a file of {directory} has no number");
     let mut name = String::with_capacity(directory.len() + 17 * numbers.len() + ending.len());

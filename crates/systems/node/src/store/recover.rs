@@ -1,26 +1,59 @@
-//! Reading all files again after a crash. What a crash explains is repaired; other damage is
-//! refused.
+//! Crash recovery: rebuilds the store from its files.
 //!
-//! * A bad place in the newest segment, without evidence that it was durable, and shaped like
-//!   lost sectors: an unsynced tail. It is cut.
-//! * A newest segment with such a place instead of a header, which the one before does not name:
-//!   its creation did not finish. It is removed.
-//! * A bad place where a segment would name the next one, and that one holds no record yet: the
-//!   name is written again.
-//! * A snapshot file without a record in the log: it is removed, even if it is whole. The node has
-//!   promised nothing about it, and the older snapshot and the log after that are still there. The
-//!   newer one could end where the log does not reach.
-//! * A damaged snapshot: an older one is used if the log still holds the entries after that.
-//! * Anything else is damage to what was durable, and is refused: a voter that forgets can let a
-//!   second leader win its term, or lose what it acknowledged (*Raft §5.4; FAST '18, §2.3*).
+//! # The problem
 //!
-//! Bytes that may be readable but not durable are written again before anything relies on them:
-//! after a failed sync the operating system may show data that no later sync will save (*Rebello et
-//! al., ATC '20, "Can applications recover from fsync failures?"*). These are all bytes after the
-//! last watermark, and the record that names a segment without records.
+//! A crash can leave the WAL with an incomplete tail, which must be discarded. A faulty disk can
+//! damage data that was synced and acknowledged, which must *not* be discarded: a voter that
+//! forgets a vote can elect two leaders in one term, and one that forgets entries can lose a
+//! committed write (*Raft §5.4*). Both look like a bad checksum. See Alagappan et al.,
+//! *Protocol-Aware Recovery for Consensus-Based Storage*, FAST '18.
 //!
-//! **Not detectable:** damage that looks exactly like an unsynced tail, with nothing after it. The
-//! loss of sectors below 512 bytes is taken for damage.
+//! Recovery therefore follows one rule: repair a state only if a crash can explain it, and
+//! otherwise refuse to start without modifying any file.
+//!
+//! # Evidence
+//!
+//! The writer leaves three kinds of evidence of what was durable:
+//!
+//! * Each frame has a *watermark*: the synced length of its segment when it was written.
+//! * Each frame has the CRC of its predecessor, which exposes stale or misplaced records.
+//! * Each closed segment ends with a *link* to the next one, written once that one is durable.
+//!
+//! # Example
+//!
+//! ```text
+//! offset     0        40    80    120
+//! record     header   A     B     C
+//! watermark  0        40    80    80      B and C were appended with no sync in between
+//! ```
+//!
+//! If A is invalid, B's watermark of 80 proves that A was synced, so the node refuses to start. If
+//! B is invalid, nothing proves that it was synced. If its bytes are also missing or zeroed, as
+//! unwritten sectors are, recovery truncates the segment at 80, discarding B and C. If B has a
+//! flipped bit instead, no crash explains that, and the node refuses to start.
+//!
+//! # Repairs
+//!
+//! Recovery replays all segments in order, in time linear in their size, and handles these cases:
+//!
+//! * **Torn tail** in the newest segment: truncate it.
+//! * **Torn header** in the newest segment, with no link to it: its creation was interrupted, so
+//!   remove it.
+//! * **Missing or torn link** to a newest segment that has only a header: rewrite the link.
+//! * **Snapshot file newer than the last one in the WAL**: remove it, even if it is intact. Nothing
+//!   was acknowledged based on it, and the log may not reach its index.
+//! * **Damaged snapshot**: fall back to an older one, or to none, if the log still has all entries
+//!   after it.
+//!
+//! Finally, recovery rewrites and syncs everything after the last watermark. After a failed fsync,
+//! the page cache can hold data that is readable but that no later fsync will write (Rebello et
+//! al., *Can Applications Recover from fsync Failures?*, ATC '20).
+//!
+//! # Limitations
+//!
+//! If synced records at the very end of the log are lost or zeroed, that is indistinguishable from
+//! a torn tail. Conversely, a torn write with a granularity below 512 bytes may be reported as
+//! corruption.
 
 use std::cell::Cell;
 
@@ -34,7 +67,7 @@ use super::wal::{self, Wal};
 use super::{Effects, Recovered, SNAPSHOTS_KEPT, Store};
 use crate::config::Config;
 
-/// Answers [`Store::open`].
+/// Implements [`Store::open`].
 pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recovered), Halt> {
     let replay = Replay::read(config.record_bytes_max, effects)?;
     let noted = replay.mark.map_or(0, |mark| mark.index);
@@ -45,7 +78,7 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
         let end = at(sequence, replay.position as usize);
         return Err(corrupt(&end, format!("commit {commit} is beyond the last index {last}")));
     }
-    // Nothing is refused after this, so a refusal changes no file.
+    // This is the last step that can fail, and it pushes no effects if it does.
     let (chosen, files) = choose_snapshot(effects, &replay)?;
     let Replay { log, mut hard_state, founding, mark, segments, chain, position, .. } = replay;
     hard_state.commit = commit;
@@ -102,8 +135,8 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
     Ok((store, Recovered { snapshot: chosen, cut_bytes: replay.cut_bytes, is_new, is_blank }))
 }
 
-/// Chooses the snapshot to start from, removes the files that are not needed any more, and returns
-/// those that are left, oldest first.
+/// Picks the newest valid snapshot that matches the log, and removes unneeded files. Returns it
+/// together with the retained snapshots, oldest first.
 fn choose_snapshot(
     effects: &Effects,
     replay: &Replay,

@@ -1,4 +1,4 @@
-//! Saving: what the node makes durable, as records of the log and snapshot files.
+//! Writing to the store.
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use squall_kit::frame;
@@ -10,13 +10,13 @@ use super::wal::HeaderContent;
 use super::{Draft, Effects, SNAPSHOTS_KEPT, Store};
 use crate::semantics::CommitMemory;
 
-/// Saving.
 impl Store {
-    /// Saves the cluster's first configuration, at the first start of a founding member. Durable.
+    /// Durably saves the cluster's initial configuration. Called on the first start of an initial
+    /// member.
     ///
     /// # Panics
     ///
-    /// If the store already holds anything.
+    /// Panics if the store is not empty or the configuration has no voters.
     pub fn found(&mut self, conf_state: ConfState) {
         assert!(self.founding.is_none() && self.mark.is_none(), "a node is founded once");
         assert!(self.log.last() == Place::default(), "a node is founded with an empty log");
@@ -29,12 +29,13 @@ impl Store {
         self.conf_state = conf_state;
     }
 
-    /// Saves entries and HardState as one record; with `sync`, durably, with all saved before.
+    /// Saves entries and a hard state as one atomic record. If `sync` is true, also makes
+    /// everything saved so far durable.
     ///
     /// # Panics
     ///
-    /// If the entries are not contiguous, leave a gap after the log, or replace what the
-    /// snapshot holds.
+    /// Panics if the entries are not contiguous, leave a gap after the log or overlap the snapshot,
+    /// or if the hard state moves backwards.
     pub fn save(&mut self, entries: Vec<Entry>, hard_state: Option<&HardState>, sync: bool) {
         let is_kept = |state: &&HardState| {
             self.config.semantics.commit.keeps(&self.hard_state, state, !entries.is_empty())
@@ -65,7 +66,8 @@ impl Store {
         }
     }
 
-    /// Term and commit never fall, and a vote stays for its term (*Raft figure 2*).
+    /// Asserts that the term and commit index don't decrease and that a vote doesn't change within
+    /// a term (*Raft figure 2*).
     fn assert_follows(&self, new: &HardState) {
         let old = &self.hard_state;
         assert!(new.term >= old.term, "term {} is saved after {}", new.term, old.term);
@@ -74,7 +76,8 @@ impl Store {
         assert!(new.commit >= old.commit, "commit {} is saved after {}", new.commit, old.commit);
     }
 
-    /// `snapshot index <= commit <= last index`, and no entry is missing between snapshot and log.
+    /// Asserts that `snapshot index <= commit index <= last index`, that the log connects to the
+    /// snapshot, and that the list of snapshot files is consistent.
     pub(super) fn assert_whole(&self) {
         let [snapshot, commit] = [self.snapshot_index(), self.hard_state.commit];
         let [base, last] = [self.log.base().index, self.log.last_index()];
@@ -93,11 +96,13 @@ impl Store {
         assert!(is_ours, "the snapshot and the log have the terms {terms:?} at {snapshot}");
     }
 
-    /// Replaces the log by a leader's snapshot, and saves what came with it. Durable.
+    /// Durably replaces the log with a leader's snapshot, followed by `entries`, and saves the hard
+    /// state.
     ///
     /// # Panics
     ///
-    /// If `entries` do not follow the snapshot, or the snapshot is not newer than the last one.
+    /// Panics if `entries` don't follow the snapshot, or if the snapshot is not newer than the
+    /// current one.
     pub fn install_snapshot(
         &mut self,
         snapshot: &Snapshot,
@@ -107,8 +112,11 @@ impl Store {
         self.install(snapshot, None, entries, hard_state);
     }
 
-    /// The same. The state of a snapshot that came in pieces is in `draft`. Returns the position of the
-    /// effects that only remove what is not needed.
+    /// Implements [`Store::install_snapshot`]. If the snapshot arrived in chunks, `draft` is its
+    /// file.
+    ///
+    /// Returns the queue position from which the effects only delete obsolete files, and so can run
+    /// in the background.
     pub(crate) fn install(
         &mut self,
         snapshot: &Snapshot,
@@ -150,17 +158,20 @@ impl Store {
         marked
     }
 
-    /// Makes a snapshot of the node's own state durable, records it, and removes older ones.
+    /// Durably writes a local snapshot, records it in the WAL, and removes obsolete snapshots.
     ///
     /// # Panics
     ///
-    /// If the snapshot is not newer than the last one, or its last entry is not in the log.
+    /// Panics if the snapshot is not newer than the current one, or if its last entry is not in the
+    /// log.
     pub fn take_snapshot(&mut self, snapshot: &SnapshotFile) {
         self.mark_snapshot(snapshot.place(), |effects| snapshot::write(effects, snapshot));
     }
 
-    /// The same for a snapshot that was written in pieces. Returns the position of the effects that only
-    /// remove what is not needed.
+    /// Works like [`Store::take_snapshot`] for a snapshot that was written in chunks.
+    ///
+    /// Returns the queue position from which the effects only delete obsolete files, and so can run
+    /// in the background.
     pub(crate) fn take_draft(&mut self, draft: &Draft) -> usize {
         self.mark_snapshot(draft.place(), |effects| draft.publish(effects))
     }
@@ -181,7 +192,7 @@ impl Store {
         marked
     }
 
-    /// Makes a snapshot's file durable, and then the record that relies on it.
+    /// Makes a snapshot file durable with `write`, and then syncs the WAL record that refers to it.
     fn append_mark(&mut self, record: Vec<u8>, write: impl FnOnce(&Effects)) {
         if self.config.semantics.mark_before_snapshot {
             self.append(record, true);
@@ -192,12 +203,12 @@ impl Store {
         }
     }
 
-    /// Drops the entries below `first_index` from memory, and the segments that only they needed
-    /// from the disk.
+    /// Drops the entries before `first_index` from memory, and deletes the WAL segments that are no
+    /// longer needed.
     ///
     /// # Panics
     ///
-    /// If an entry would be dropped that no snapshot holds.
+    /// Panics if that would drop an entry that the snapshot doesn't cover.
     pub fn compact(&mut self, first_index: u64) {
         assert!(
             first_index <= self.snapshot_index() + 1,
@@ -210,7 +221,7 @@ impl Store {
         }
     }
 
-    /// Writes a record, into a new segment if the present one is full.
+    /// Appends a record to the WAL, starting a new segment first if the current one is full.
     fn append(&mut self, record: Vec<u8>, sync: bool) {
         if self.wal.position() >= self.config.segment_bytes {
             self.cut_segment();
@@ -231,7 +242,7 @@ impl Store {
         self.wal.cut(&self.effects, &content);
     }
 
-    /// A snapshot is durable and has a record. Removes those that are no longer needed.
+    /// Makes a durable, recorded snapshot the current one, and removes obsolete snapshot files.
     fn note_snapshot(&mut self, place: Place) {
         let old = self.snapshot_index();
         assert!(place.index > old, "snapshot {} is recorded after {old}", place.index);

@@ -1,4 +1,4 @@
-//! Reading the segments of the write-ahead log again, record by record.
+//! WAL replay.
 
 use squall_kit::frame;
 use std::collections::VecDeque;
@@ -11,29 +11,29 @@ use super::item::{self, Item};
 use super::log::{Log, Place};
 use super::wal::{self, ClosedSegment, Segment};
 
-/// The state that the segments hold, read in order.
+/// The state accumulated while replaying the WAL segments in order.
 #[derive(Default)]
 pub(super) struct Replay {
-    /// Bytes of a record beyond which it is damage.
+    /// The size above which a record is treated as corrupt.
     pub(super) record_bytes_max: u64,
     pub(super) log: Log,
     pub(super) hard_state: HardState,
     pub(super) founding: Option<ConfState>,
     pub(super) mark: Option<Place>,
     pub(super) segments: VecDeque<Segment>,
-    /// The crc of the last frame.
+    /// The CRC of the last frame, excluding links.
     pub(super) chain: u32,
-    /// The end of the last segment's last frame.
+    /// The offset just past the last valid frame in the last segment read, excluding its link.
     pub(super) position: u64,
     pub(super) cut_bytes: u64,
-    /// The bytes of the newest segment after the last place that is known to be durable.
+    /// The valid bytes of the newest segment that lie after its last watermark.
     pub(super) unsynced: Vec<u8>,
-    /// The newest segment, if its creation did not finish.
+    /// The sequence number of the newest segment, if its creation was interrupted.
     pub(super) unfinished: Option<u64>,
-    /// Whether the segment read last names the next one.
+    /// Whether the last segment read ends with a link to the next one.
     pub(super) has_next: bool,
-    /// The end of the segment before the newest one, if the newest one holds no record: the older
-    /// one may not name it yet, or not durably.
+    /// The second-newest segment, if the newest has only a header. Its link may be missing or not
+    /// durable, so it must be rewritten.
     pub(super) closed: Option<ClosedSegment>,
 }
 
@@ -44,7 +44,7 @@ impl Replay {
         let Some((&newest, older)) = sequences.split_last() else { return Ok(replay) };
         let newest_bytes = read_file(effects, &wal::path(newest))?.unwrap_or_default();
         let header = frame::read(&newest_bytes, newest, 0);
-        // Records follow only when the segment before names this one.
+        // Records are only written after the link is durable, so a bare segment may lack one.
         let is_bare = header.as_ref().is_none_or(|header| header.end == newest_bytes.len());
         for &sequence in older {
             let bytes = read_file(effects, &wal::path(sequence))?.unwrap_or_default();
@@ -120,7 +120,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Takes the items of one record.
+    /// Replays the items of one record.
     fn record(
         &mut self,
         sequence: u64,
@@ -137,7 +137,7 @@ impl Replay {
         items.into_iter().try_for_each(|item| self.item(item))
     }
 
-    /// Takes the first record of a segment.
+    /// Checks that a segment's first record is its header and continues the log replayed so far.
     fn header(&mut self, sequence: u64, items: &[Item]) -> Result<(), &'static str> {
         let Some(&Item::Header { sequence: written, last }) = items.first() else {
             return Err("a segment without a header");
@@ -173,9 +173,11 @@ impl Replay {
         Ok(())
     }
 
-    /// Appends entries. They may reach below the base if the segments before were released: what
-    /// they replace is gone, and the term of the entry below them is unknown. Their first one then
-    /// becomes the base; the snapshot that allowed the release holds it.
+    /// Replays a batch of entries.
+    ///
+    /// The batch can start at or before the log's base if it overwrote entries from a segment that
+    /// has since been deleted. The term before it is then unknown, so its first entry becomes the
+    /// new base. That entry is covered by the snapshot that allowed the deletion.
     fn entries(&mut self, mut entries: Vec<Entry>) -> Result<(), &'static str> {
         let Some(first) = entries.first() else { return Ok(()) };
         if first.index > self.log.last_index() + 1 {
@@ -193,7 +195,7 @@ impl Replay {
     }
 }
 
-/// The segments on the disk, in order and without a gap.
+/// Lists the sequence numbers of the segments in order. Fails if there is a gap.
 fn sequences(effects: &Effects) -> Result<Vec<u64>, Halt> {
     let names = effects.list(wal::DIRECTORY).map_err(|error| unreadable(wal::DIRECTORY, error))?;
     let sequences: Vec<u64> = names.iter().filter_map(|name| wal::sequence_of(name)).collect();
@@ -205,7 +207,7 @@ fn sequences(effects: &Effects) -> Result<Vec<u64>, Halt> {
     Ok(sequences)
 }
 
-/// Lets a bad place in the newest segment pass if losing unsynced writes explains it.
+/// Fails unless the invalid frame at offset `bad` can be explained by a torn, unsynced write.
 fn refuse_unless_torn(bytes: &[u8], sequence: u64, bad: usize) -> Result<(), Halt> {
     if let Some(later) = frame::durable_beyond(bytes, sequence, bad) {
         let reason = format!("damage to what was durable, as the record at {later} tells");

@@ -1,12 +1,17 @@
-//! Snapshot files: `snap/{term:016x}-{index:016x}.snap`.
+//! Snapshot files, named `snap/{term:016x}-{index:016x}.snap`.
 //!
-//! A file is written under a temporary name, synced, renamed, and its directory synced; only then
-//! may the log rely on it (*etcd `snap/snapshotter.go`*). The content repeats the name and
-//! has a checksum, so a torn, damaged or misnamed file is skipped.
+//! As in etcd, a snapshot must be durable before the WAL refers to it. It is written under a
+//! temporary name, synced and renamed, and then its directory is synced. The contents are
+//! checksummed and repeat the index and term, so a torn, damaged or misnamed file is rejected.
 //!
 //! ```text
-//! 0  magic 4 | 4 crc 4 of all that follows | 8 index 8 | 16 term 8 | 24 conf bytes 4
-//! 28 configuration, then the data up to the end
+//! offset  size  field
+//! 0       4     magic number
+//! 4       4     CRC of everything that follows
+//! 8       8     index
+//! 16      8     term
+//! 24      4     length of the configuration
+//! 28            configuration, followed by the state machine data
 //! ```
 
 use std::ops::Range;
@@ -21,24 +26,24 @@ use super::log::Place;
 use super::names::numbered;
 use squall_kit::codec::Reader;
 
-/// The directory of the snapshot files.
+/// The directory that contains snapshot files.
 pub(super) const DIRECTORY: &str = "snap";
 
 const MAGIC: [u8; 4] = *b"SqSn";
 const HEAD_BYTES: usize = 28;
-/// Where the checksum is; it covers all that follows.
+/// The location of the checksum, which covers everything after it.
 pub(super) const CRC_RANGE: Range<usize> = 4..8;
 
-/// A snapshot as its file holds it.
+/// The decoded contents of a snapshot file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SnapshotFile {
-    /// The last index that it holds.
+    /// The last index covered by the snapshot.
     pub index: u64,
-    /// That entry's term.
+    /// The term of the entry at `index`.
     pub term: u64,
-    /// The configuration after that entry.
+    /// The cluster configuration as of `index`.
     pub conf_state: ConfState,
-    /// The state machine, in its own encoding.
+    /// The serialized state machine.
     pub data: Bytes,
 }
 
@@ -48,12 +53,13 @@ impl SnapshotFile {
     }
 }
 
-/// The name of the snapshot at a place.
+/// Returns the path of the snapshot with the given index and term.
 pub(super) fn path(place: Place) -> FilePath {
     numbered(DIRECTORY, &[place.term, place.index], ".snap")
 }
 
-/// The place in a file's name; `None` for a temporary or foreign file.
+/// Parses the index and term from a snapshot's path. Returns `None` for any other file, including
+/// temporary ones.
 pub(super) fn place_of(path: &str) -> Option<Place> {
     let name = path.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".snap")?;
     let (term, index) = name.split_once('-')?;
@@ -62,7 +68,7 @@ pub(super) fn place_of(path: &str) -> Option<Place> {
     (*self::path(place) == *path).then_some(place)
 }
 
-/// Makes a snapshot durable under its name.
+/// Writes a snapshot file atomically and durably.
 pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
     let name = path(snapshot.place());
     let place = snapshot.place();
@@ -84,7 +90,7 @@ fn encode(snapshot: &SnapshotFile) -> Vec<u8> {
     out
 }
 
-/// What comes before the data. The checksum is still missing.
+/// Encodes everything that precedes the data, leaving the checksum zeroed.
 pub(super) fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD_BYTES + 64);
     out.extend_from_slice(&MAGIC);
@@ -98,7 +104,8 @@ pub(super) fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
     out
 }
 
-/// Reads what [`write`] wrote; `None` if the bytes are not the snapshot of `place`.
+/// Decodes a snapshot file. Returns `None` if it is damaged or doesn't have the expected index and
+/// term.
 pub(super) fn decode(bytes: Vec<u8>, place: Place) -> Option<SnapshotFile> {
     let head = bytes.get(..HEAD_BYTES)?;
     let number = |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("8 bytes"));

@@ -1,4 +1,4 @@
-//! What the Raft library reads: its `Storage` trait over the log in memory. No disk is touched.
+//! The library's `Storage` trait.
 
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, Snapshot};
@@ -11,7 +11,7 @@ impl Storage for Store {
         Ok(RaftState::new(self.hard_state.clone(), self.conf_state.clone()))
     }
 
-    /// The entries of `low..high`, at least one and else no more than `max_size` bytes.
+    /// Returns the entries in `low..high`, limited to `max_size` bytes but including at least one.
     fn entries(
         &self,
         low: u64,
@@ -59,8 +59,8 @@ impl Storage for Store {
         Ok(self.log.last_index())
     }
 
-    /// The outgoing snapshot, if it reaches `request_index` and the entries after it are still
-    /// in the log: an older one would not help the receiver.
+    /// Returns the outgoing snapshot if it covers `request_index` and the log still has the entries
+    /// after it. Otherwise, flags that a new snapshot is needed.
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         if let Some(snapshot) = &self.outgoing {
             let index = snapshot.get_metadata().index;

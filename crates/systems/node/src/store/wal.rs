@@ -1,13 +1,18 @@
-//! The writing end of the write-ahead log: segments `wal/{sequence:016x}.wal`, written one after
-//! the other.
+//! The write-ahead log writer. The log is a sequence of segments named `wal/{sequence:016x}.wal`.
 //!
-//! * One record is one frame: what the library asks to be saved together survives together.
-//! * A segment is synced before the next one is created, and the next one's header and name are
-//!   durable before a record goes into it.
-//! * Then the last record of the segment before names the next one, durably, before another record
-//!   goes into the next one: a missing segment is always damage, even the newest one.
-//! * A header repeats the state at the end of the segments before it, so that they can be released.
-//! * Segments are removed oldest first, each removal durable before the next.
+//! Each record is one checksummed frame, so it is atomic. Recovery depends on the order in which a
+//! new segment is started:
+//!
+//! 1. Sync the current segment.
+//! 2. Write and sync the new segment's header, and sync the directory.
+//! 3. Append a link to the new segment to the old one, and sync it.
+//! 4. Only then write records to the new segment.
+//!
+//! The link makes the loss of any segment with records detectable, even the newest one.
+//!
+//! Each header repeats the hard state, snapshot and initial configuration, so that older segments
+//! can be deleted. They are deleted oldest first, with a directory sync after each, so a crash
+//! cannot leave a gap.
 
 use std::collections::VecDeque;
 
@@ -20,29 +25,29 @@ use super::log::Place;
 use super::names::numbered;
 use squall_kit::frame::{self, Position};
 
-/// The directory of the segments.
+/// The directory that contains WAL segments.
 pub(super) const DIRECTORY: &str = "wal";
 
-/// A segment that is on the disk.
+/// A segment on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) sequence: u64,
-    /// The last place of the log when the segment began.
+    /// The last log position at the time the segment was started.
     pub(super) last: Place,
 }
 
-/// The end of a segment that another one follows.
+/// The end of a segment that is about to be linked to its successor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClosedSegment {
     pub(super) sequence: u64,
-    /// Its length in bytes, without the record that names the next one.
+    /// The segment's length in bytes, excluding the link.
     pub(super) position: u64,
-    /// The crc of the last frame.
+    /// The CRC of the last frame.
     pub(super) chain: u32,
 }
 
 impl ClosedSegment {
-    /// Writes, durably, that the next segment is durable.
+    /// Appends and syncs the link to the next segment.
     pub(super) fn write_next(self, effects: &Effects) {
         let ClosedSegment { sequence, position: offset, chain } = self;
         let mut data = frame::begin(16);
@@ -53,7 +58,7 @@ impl ClosedSegment {
     }
 }
 
-/// What a segment's header repeats.
+/// The state that is repeated in each segment header.
 pub(super) struct HeaderContent<'a> {
     pub(super) last: Place,
     pub(super) hard_state: &'a HardState,
@@ -61,26 +66,26 @@ pub(super) struct HeaderContent<'a> {
     pub(super) founding: Option<&'a ConfState>,
 }
 
-/// Where the next record goes.
+/// Appends records to the write-ahead log and manages its segments.
 pub(super) struct Wal {
-    /// All segments, oldest first; the last one is being written.
+    /// All segments, oldest first. The last one is the active segment.
     pub(super) segments: VecDeque<Segment>,
-    /// The name of the last one.
+    /// The path of the active segment.
     path: FilePath,
-    /// Its length in bytes.
+    /// The length of the active segment in bytes.
     position: u64,
-    /// How much of it is durable once all pushed effects are performed.
+    /// The length of the active segment that will be durable once the queued effects are executed.
     synced: u64,
-    /// The crc of the last frame.
+    /// The CRC of the last frame.
     chain: u32,
 }
 
-/// The name of a segment.
+/// Returns the path of a segment.
 pub(super) fn path(sequence: u64) -> FilePath {
     numbered(DIRECTORY, &[sequence], ".wal")
 }
 
-/// The sequence in a file's name; `None` for a foreign file.
+/// Parses the sequence number from a segment's path. Returns `None` for any other file.
 pub(super) fn sequence_of(path: &str) -> Option<u64> {
     let name = path.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".wal")?;
     let sequence = u64::from_str_radix(name, 16).ok()?;
@@ -88,8 +93,8 @@ pub(super) fn sequence_of(path: &str) -> Option<u64> {
 }
 
 impl Wal {
-    /// Continues after the recovered segments. If there are none, call [`Wal::cut`] first.
-    /// The last segment must be durable up to `position`, which is its end.
+    /// Resumes writing after recovery. The last segment must be `position` bytes long and durable.
+    /// If there are no segments, call [`SegmentedWal::start_segment`] before appending.
     pub(super) fn new(segments: VecDeque<Segment>, position: u64, chain: u32) -> Self {
         let path = path(segments.back().map_or(0, |segment| segment.sequence));
         let is_bare = segments.is_empty();
@@ -97,12 +102,12 @@ impl Wal {
         Wal { segments, path, position, synced: position, chain }
     }
 
-    /// The length of the segment that is being written, in bytes.
+    /// Returns the length of the active segment in bytes.
     pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Writes a frame whose payload is written after the space of [`frame::begin`].
+    /// Seals and appends a frame that was created with [`frame::begin`].
     pub(super) fn append(&mut self, effects: &Effects, mut data: Vec<u8>) {
         let sequence = self.segments.back().expect("a segment to write to").sequence;
         let (offset, watermark) = (self.position, self.synced);
@@ -112,7 +117,7 @@ impl Wal {
         effects.push(Effect::Append { path: self.path.clone(), data });
     }
 
-    /// Makes durable what was appended.
+    /// Syncs the active segment if it has unsynced records.
     pub(super) fn sync(&mut self, effects: &Effects) {
         if self.synced < self.position {
             effects.push(Effect::Sync { path: self.path.clone() });
@@ -120,7 +125,7 @@ impl Wal {
         }
     }
 
-    /// Ends the segment and begins the next one.
+    /// Closes the active segment, if any, and starts the next one.
     pub(super) fn cut(&mut self, effects: &Effects, content: &HeaderContent<'_>) {
         self.sync(effects);
         let closed = self.segments.back().map(|segment| ClosedSegment {
@@ -158,7 +163,7 @@ impl Wal {
         self.assert_chained();
     }
 
-    /// Segments follow each other, and the last one is being written.
+    /// Asserts that the segment numbers are consecutive and that the last one is active.
     fn assert_chained(&self) {
         let sequences = || self.segments.iter().map(|segment| segment.sequence);
         let (first, last) = (sequences().next(), sequences().next_back());
@@ -167,8 +172,8 @@ impl Wal {
         assert!(last == sequence_of(&self.path), "{last:?} is the last, {} is written", self.path);
     }
 
-    /// Removes the segments whose entries are all below `first_index` and in the snapshot at
-    /// `mark`, which is durable and noted.
+    /// Deletes the oldest segments whose entries all precede `first_index` and are covered by the
+    /// durable snapshot at `mark`.
     pub(super) fn release(&mut self, effects: &Effects, mark: Place, first_index: u64) {
         let index = mark.index;
         assert!(first_index <= index + 1, "{first_index} is kept, the snapshot ends at {index}");

@@ -1,7 +1,8 @@
-//! Runs the scripts in `tests/scripts/cluster`: what a few nodes do, in a few lines.
+//! Runs the golden scripts in `tests/scripts/cluster`, which drive a small cluster step by step.
 //!
-//! Requests name the node that is asked, and are numbered from `r1`: `put n1 a 1`. Recorded with
-//! `UPDATE_GOLDENFILES=1 cargo test -p squall-node --test cluster`.
+//! A request command names the node that receives it, as in `put n1 a 1`. Requests are numbered
+//! from `r1`. To update the expected output, run `UPDATE_GOLDENFILES=1 cargo test -p squall-node
+//! cluster::`.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -29,8 +30,8 @@ fn scripts() {
     }
 }
 
-/// What a script starts from: leases off, because with them a node that has just started does
-/// not vote, and scripts are shorter when it does.
+/// Returns the initial configuration for scripts. Leases are off, because they stop a freshly
+/// started node from voting, which would make scripts longer.
 fn config() -> Config {
     Config {
         tick: 10,
@@ -156,7 +157,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Cuts the links between groups; each argument is a group, as in `12 3`.
+    /// Partitions the network. Each argument lists the node IDs of one group, as in `12 3`.
     fn partition(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Box<dyn Error>> {
         let mut groups = Vec::new();
         while let Some(group) = args.next_pos() {

@@ -1,4 +1,4 @@
-//! Integration tests of `squall-node`, linked as one binary to keep builds short.
+//! Integration tests for `squall-node`, linked into one binary to keep builds fast.
 
 mod cluster;
 mod cluster_support;

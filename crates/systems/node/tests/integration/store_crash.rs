@@ -1,5 +1,5 @@
-//! Whatever moment the power fails at, and whatever it takes of what was not synced: a store comes
-//! back with a state that it had, none older than the last sync.
+//! Crash tests for the store. After a power failure at any point, with any subset of unsynced
+//! changes lost, it must recover to a state that it actually had, no older than the last sync.
 
 use crate::store_support::disk::Fate;
 use crate::store_support::model::{Call, Run};
@@ -14,8 +14,9 @@ fn save(back: u64, terms: &[u64], bytes: usize, commit: u64, sync: bool) -> Call
     Call::Save { back, terms: terms.to_vec(), bytes, commit, sync }
 }
 
-/// Crashes at every boundary between the pending effects, with every subset of what was not
-/// synced, recovers, and crashes the recovery in the same way, `depth` times over.
+/// Crashes between every two pending effects, with every combination of lost changes, and checks
+/// recovery. Recursively crashes the recovery itself, up to `depth` levels. Returns the number of
+/// crashes.
 fn crash_everywhere(run: &mut Run, depth: u32) -> u64 {
     let mut crashes = 0;
     loop {
@@ -31,7 +32,7 @@ fn crash_everywhere(run: &mut Run, depth: u32) -> u64 {
                 while recovered.step() {}
             }
         }
-        // A killed process loses nothing that the operating system holds.
+        // Killing the process loses nothing that has reached the page cache.
         let (mut recovered, _) = run.recover(disk);
         assert_eq!(recovered.states.len(), run.written, "a kill loses nothing");
         if depth > 0 {
@@ -143,7 +144,8 @@ fn calls() -> impl Strategy<Value = Vec<Call>> {
     proptest::collection::vec(call, 1..40)
 }
 
-/// Where the power fails: after so many effects, and what it takes.
+/// Generates crash points: the number of effects before each crash, and bytes that select which
+/// changes survive it.
 fn crashes() -> impl Strategy<Value = Vec<(usize, Vec<u8>)>> {
     let rng = proptest::collection::vec(any::<u8>(), 8);
     proptest::collection::vec((0..60usize, rng), 1..12)

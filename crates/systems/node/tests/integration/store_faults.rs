@@ -1,6 +1,6 @@
-//! The disk answers with errors: a store that stops at the first one, as the node does, and is
-//! opened again comes back with all that was reported as durable. Whatever a failed sync does to
-//! what was dirty, whatever a loss of power takes after it.
+//! Disk error tests for the store. If it stops at the first error, as the node does, reopening it
+//! must recover everything that was reported as durable, even after a failed fsync followed by a
+//! power failure.
 
 use std::rc::Rc;
 
@@ -13,16 +13,16 @@ use squall_sim::{
 };
 use squall_system::HaltReason;
 
-/// A node that only saves.
+/// Repeatedly opens a store on one faulty disk and writes to it.
 struct Life {
     disk: SharedDisk,
     stream: Stream,
     segment_bytes: u64,
-    /// The last index that was said to be durable, and the term.
+    /// The last index and the term that have been reported as durable.
     durable: (u64, u64),
 }
 
-/// How a life ended.
+/// The reason why an incarnation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     DiskFailed,
@@ -39,7 +39,7 @@ impl Life {
         Life { disk, stream, segment_bytes, durable: (0, 0) }
     }
 
-    /// Performs what waits; on an error nothing behind it.
+    /// Executes the queued effects, stopping at the first error or at a random power failure.
     fn perform(&mut self, effects: &Effects) -> Result<(), End> {
         while let Some(effect) = effects.pop() {
             if self.stream.chance(10_000) {
@@ -54,7 +54,7 @@ impl Life {
         Ok(())
     }
 
-    /// Opens the store and saves until something ends it.
+    /// Opens the store and writes to it until a fault occurs.
     fn live(&mut self) -> End {
         let effects = Effects::new(Rc::new(self.disk.clone()));
         let options = Config { segment_bytes: self.segment_bytes, ..Config::default() };
@@ -71,7 +71,7 @@ impl Life {
         if let Err(end) = self.perform(&effects) {
             return end;
         }
-        // The node answers from here on as if all of it were durable.
+        // From here on, a node would treat everything it recovered as durable.
         self.durable = found;
         if recovered.is_new {
             store.found(conf_state(&[1, 2, 3]));
@@ -109,7 +109,8 @@ impl Life {
     }
 }
 
-/// Ever new lives on one disk, with faults of these rates in some of them.
+/// Runs 12 incarnations per seed and segment size, injecting faults into most of them. Returns how
+/// many ended with a disk error.
 fn lives(rates: Rates, full: bool, seeds: u64) -> u32 {
     let mut failed = 0;
     for seed in 0..seeds {

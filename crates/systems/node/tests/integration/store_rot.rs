@@ -1,4 +1,5 @@
-//! Bits rot in what was durable: a store refuses to start, or comes back with all that it had.
+//! Corruption tests for the store. If synced data is damaged, it must either refuse to start or
+//! recover everything.
 
 use crate::store_support::disk::{Disk, SharedDisk};
 use crate::store_support::model::{Call, Run};
@@ -10,7 +11,7 @@ fn save(back: u64, terms: &[u64], bytes: usize, commit: u64) -> Call {
     Call::Save { back, terms: terms.to_vec(), bytes, commit, sync: true }
 }
 
-/// Everything synced, in segments of this size.
+/// Builds a fully synced store with the given segment size.
 fn settled(segment_bytes: u64) -> Run {
     let mut run = Run::new(Config { segment_bytes, ..Config::default() });
     let calls = [
@@ -27,7 +28,7 @@ fn settled(segment_bytes: u64) -> Run {
         assert!(run.call(call), "{call:?} makes no sense here");
         run.settle();
     }
-    // Two removals of snapshots may still be undone; here they are not.
+    // Snapshot removals are not synced, so make them durable here.
     let mut disk = run.disk.0.borrow_mut();
     let fates = disk.fate_sets().pop().expect("the set in which all survives");
     disk.crash(&fates);
@@ -35,7 +36,7 @@ fn settled(segment_bytes: u64) -> Run {
     run
 }
 
-/// Whether the store starts from this disk; then nothing may be missing.
+/// Returns whether the store opens on this disk. If it does, asserts that nothing was lost.
 fn starts(run: &Run, disk: &Disk) -> bool {
     let shared = SharedDisk::new(disk.clone());
     match Store::open(&run.options, &shared.effects()) {
@@ -52,7 +53,7 @@ fn starts(run: &Run, disk: &Disk) -> bool {
     }
 }
 
-/// The names of the files in a directory, with their lengths.
+/// Returns the paths and lengths of the files in a directory.
 fn files(disk: &Disk, dir: &str) -> Vec<(String, usize)> {
     let files = disk.files().filter(|(path, _)| path.starts_with(dir));
     files.map(|(path, bytes)| (path.to_string(), bytes.len())).collect()
@@ -75,7 +76,7 @@ fn no_flipped_bit_of_the_log_goes_unnoticed() {
                 }
             }
         }
-        // Only the padding behind a record can change without harm.
+        // Only the padding after a record can change harmlessly.
         assert!(refused > 10 * started, "{refused} refused, {started} started");
     }
 }
@@ -86,7 +87,7 @@ fn a_lost_segment_is_noticed() {
     let disk = run.disk.0.borrow().clone();
     let segments = files(&disk, "wal/");
     assert!(segments.len() > 3);
-    // Without the first one, what is left may be all that a snapshot needs.
+    // Skip the first segment, because the snapshot may make it unnecessary.
     for (path, _) in &segments[1..] {
         let mut damaged = disk.clone();
         damaged.lose(path);
@@ -108,7 +109,7 @@ fn a_lost_end_of_a_segment_is_noticed_unless_it_is_the_end_of_the_log() {
             assert!(!starts(&run, &damaged), "{path} cut to {kept}");
         }
     }
-    // The newest one cannot have lost its header, because the one before tells of it.
+    // Losing the newest segment's header is detected, because the previous segment links to it.
     let mut damaged = disk.clone();
     damaged.damage(&last.0, Vec::clear);
     assert!(!starts(&run, &damaged));

@@ -1,22 +1,24 @@
-//! Runs the scripts in `scripts/store`: what a store asks of the disk, and what it makes of what a
-//! crash or damage leaves.
+//! Runs the golden scripts in `tests/scripts/store`, which show the store's file effects and how it
+//! recovers from crashes and corruption.
 //!
 //! ```text
-//! open [segment=BYTES] [mark-first] [state-first]   reads the files; `!` expects a refusal
-//! found VOTER...                                    begins the life of a founding member
+//! open [segment=BYTES] [mark-first] [state-first]   recover the store; prefix with `!` to expect an error
+//! found VOTER...                                    bootstrap with these voters
 //! save [INDEX@TERM=DATA...] [hs=TERM/VOTE/COMMIT] [sync]
-//! take INDEX@TERM                                   a snapshot of the own state
-//! install INDEX@TERM [INDEX@TERM=DATA...] [hs=...]  a snapshot of the leader
-//! compact FIRST
-//! power-loss [keep=N...] [even=N...] [odd=N...]     of the unsynced changes, by number
-//! kill                                              what was unsynced is kept, still unsynced
-//! rot PATH BYTE                                     flips a bit
-//! cut PATH BYTES                                    takes the end of a file away
-//! lose PATH                                         takes a file away
-//! files, state                                      what is there
+//! take INDEX@TERM                                   take a local snapshot
+//! install INDEX@TERM [INDEX@TERM=DATA...] [hs=...]  install a leader's snapshot
+//! compact FIRST                                     drop the entries before FIRST
+//! power-loss [keep=N...] [even=N...] [odd=N...]     lose unsynced changes, except change N or its
+//!                                                   even or odd sectors
+//! kill                                              kill the process; unsynced data stays cached
+//! rot PATH BYTE                                     flip a bit
+//! cut PATH BYTES                                    truncate a file
+//! lose PATH                                         delete a file
+//! files, state                                      print the files or the store's state
 //! ```
 //!
-//! `effects=N` stops before the N+1st effect. DATA like `a*600` is repeated.
+//! `effects=N` executes only the first N effects of a command. The data `a*600` means 600 copies of
+//! `a`.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -181,7 +183,7 @@ impl Runner {
     }
 }
 
-/// Performs and tells the pending effects, at most so many; the others never happen.
+/// Executes and prints at most `max` pending effects, and discards the rest.
 fn perform(disk: &SharedDisk, effects: &Effects, max: usize) -> Answer {
     let mut out = String::new();
     for _ in 0..max {

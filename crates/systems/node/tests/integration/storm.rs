@@ -1,5 +1,6 @@
-//! Random inputs of every kind, with losses, duplicates, reordering and crashes: no node panics,
-//! nodes agree on every state that they pass through, and after the storm they converge.
+//! A randomized cluster test with message loss, duplication, partitions and crashes. No node may
+//! panic, nodes must have the same state at every applied index, and they must converge once the
+//! faults stop.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ fn nodes_agree_through_a_storm() {
     });
 }
 
-/// Returns how many snapshots were installed.
+/// Runs one seed and returns the number of snapshots installed.
 fn storm(seed: u64) -> u64 {
     let mut rng = Chance::new(seed).stream(StreamName::Nemesis(0));
     let config = Config {
@@ -37,7 +38,7 @@ fn storm(seed: u64) -> u64 {
         leases: rng.below(2) == 0,
         pre_vote: rng.below(3) > 0,
         check_quorum: rng.below(3) > 0,
-        // Every other seed has snapshots in pieces.
+        // Odd seeds use chunked snapshots.
         snapshot_piece_bytes: if seed.is_multiple_of(2) { u64::MAX } else { 1 + seed % 7 },
         catch_up_bytes: if seed.is_multiple_of(3) { u64::MAX } else { 1_000 },
         async_persist: seed % 4 == 1,
@@ -55,7 +56,7 @@ fn storm(seed: u64) -> u64 {
     let (mut states, mut installed) = (BTreeMap::new(), 0);
     for step in 0..3_000 {
         act(&mut world, &mut rng);
-        // For a third of the time, disks are slow with what is submitted.
+        // On odd seeds, delay submissions for a third of the time.
         world.disks_wait = seed % 2 == 1 && step % 600 < 200;
         if world.disks_wait {
             world.save(1 + rng.below(NODES));
@@ -76,8 +77,8 @@ fn storm(seed: u64) -> u64 {
         world.deliver(u64::MAX);
         check(&world, &mut states, seed);
     }
-    // Without these, a removed node that does not know it may disturb the others forever
-    // (thesis §4.2.3).
+    // Without pre-vote and check-quorum, a node that is unaware of its removal can disrupt the
+    // cluster forever (thesis §4.2.3).
     if config.pre_vote && config.check_quorum {
         converged(&world, seed);
     }
@@ -157,7 +158,7 @@ fn request(rng: &mut Stream) -> Request {
     }
 }
 
-/// Nodes that have applied the same index hold the same state.
+/// Asserts that all nodes have the same state at the same applied index.
 fn check(world: &World, states: &mut BTreeMap<u64, u64>, seed: u64) {
     for id in world.ids() {
         let Some(View { applied, digest, .. }) = world.view(id) else { continue };
@@ -166,13 +167,14 @@ fn check(world: &World, states: &mut BTreeMap<u64, u64>, seed: u64) {
     }
 }
 
-/// The members of the latest configuration are up and hold the same.
+/// Asserts that there is a leader and that the running voters have caught up, provided that a
+/// quorum is running.
 fn converged(world: &World, seed: u64) {
     let views = || world.ids().into_iter().filter_map(|id| Some((id, world.view(id)?)));
     let Some((_, latest)) = views().max_by_key(|(_, view)| view.applied) else { return };
     let up: NodeSet = views().map(|(id, _)| id).collect();
     if !latest.voters.has_majority_in(up) {
-        return; // Removed nodes were named again and stay down.
+        return; // Removed nodes were added back but are still halted.
     }
     for (id, view) in views().filter(|(id, _)| latest.voters.contains(*id)) {
         assert!(view.applied == latest.applied, "seed {seed}: n{id} is behind at {view:?}");

@@ -1,7 +1,8 @@
-//! A small world for nodes: disks, links that keep their order, no time but ticks.
+//! A minimal host for driving a cluster by hand, with simulated disks, FIFO links and a tick-based
+//! clock.
 //!
-//! Election timeouts are not random here: node `i` waits `election_ticks + i` ticks, so scripts
-//! can be read without a dice in hand.
+//! Unless an RNG is set, node `i` has a fixed election timeout of `election_ticks + i` ticks, so
+//! that scripts are predictable.
 
 #![allow(dead_code, reason = "each test uses its own part of it")]
 
@@ -17,18 +18,18 @@ use squall_system::{
     RequestId, Start, System, Timer, View,
 };
 
-/// A node and what belongs to it.
+/// A node together with its disk and effect queue.
 struct Host {
     disk: SharedDisk,
     effects: Effects<Box<Message>>,
     node: Option<RaftNode>,
     start: Start,
     incarnation: u64,
-    /// What the node has submitted and the disk has not begun.
+    /// The submissions that the disk has not executed yet.
     submitted: VecDeque<(u64, Vec<FileEffect>)>,
 }
 
-/// Numbers that make node `id` wait `election_ticks + id` ticks.
+/// A fake RNG that gives node `id` an election timeout of `election_ticks + id` ticks.
 struct Fixed {
     id: NodeId,
     election_ticks: u64,
@@ -37,12 +38,12 @@ struct Fixed {
 
 impl Random for Fixed {
     fn next_u64(&mut self) -> u64 {
-        // The first number names this start of the node.
+        // The first value becomes the incarnation's nonce.
         self.first.take().unwrap_or(((self.id << 32) / self.election_ticks + 1) << 32)
     }
 }
 
-/// True rng, for storms.
+/// A seeded RNG, for randomized tests.
 struct Drawn(Stream);
 
 impl Random for Drawn {
@@ -56,20 +57,20 @@ struct Packet {
     report: Option<u64>,
 }
 
-/// Nodes, links and what happened.
+/// A cluster, its network, and a transcript of its effects.
 pub(crate) struct World {
     pub(crate) config: Config,
-    /// Where nodes draw from, instead of what scripts want.
+    /// If set, nodes get seeded random numbers instead of fixed election timeouts.
     pub(crate) rng: Option<Chance>,
-    /// Cut links, as (from, to).
+    /// The partitioned links, as `(from, to)` pairs.
     pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
-    /// Whether disks begin what is submitted only on a command.
+    /// Whether submissions wait for an explicit call to `save`.
     pub(crate) disks_wait: bool,
-    /// Whether every effect is shown, or only what changes things.
+    /// Whether the transcript includes every effect instead of only the notable ones.
     pub(crate) shows_all: bool,
-    /// What happened since it was last taken.
+    /// The transcript since it was last taken.
     pub(crate) story: String,
-    /// The last reply to each request.
+    /// The reply to each request.
     pub(crate) replies: BTreeMap<RequestId, Reply>,
     hosts: BTreeMap<NodeId, Host>,
     links: BTreeMap<(NodeId, NodeId), VecDeque<Packet>>,
@@ -94,7 +95,7 @@ impl World {
         }
     }
 
-    /// Puts a machine in place and starts the node on it.
+    /// Adds a node with an empty disk and starts it.
     pub(crate) fn add(&mut self, id: NodeId, start: Start) {
         let options = DiskOptions::sound(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
         let disk = SharedDisk::new(Disk::new(options, id, &Chance::new(0)));
@@ -105,7 +106,7 @@ impl World {
         self.boot(id);
     }
 
-    /// Starts a node on what its disk holds.
+    /// Starts a node on its existing disk.
     pub(crate) fn boot(&mut self, id: NodeId) {
         let host = self.hosts.get_mut(&id).expect("the node has a machine");
         let incarnation = host.incarnation;
@@ -129,14 +130,14 @@ impl World {
         self.perform(id);
     }
 
-    /// Ends a node and starts it as it was founded, with an empty disk.
+    /// Restarts a node with an empty disk, as if it were starting for the first time.
     pub(crate) fn wipe(&mut self, id: NodeId) {
         self.crash(id, false);
         let start = self.hosts[&id].start;
         self.add(id, start);
     }
 
-    /// Ends a node; with a loss of power, its disk forgets what was not synced.
+    /// Crashes a node. If `power` is set, its disk also loses unsynced data.
     pub(crate) fn crash(&mut self, id: NodeId, power: bool) {
         let host = self.hosts.get_mut(&id).expect("the node has a machine");
         host.node = None;
@@ -176,7 +177,7 @@ impl World {
         request_id
     }
 
-    /// The disk of a node performs the oldest submission. False if there is none.
+    /// Executes a node's oldest submission. Returns false if there is none.
     pub(crate) fn save(&mut self, id: NodeId) -> bool {
         let host = self.hosts.get_mut(&id).expect("the node has a machine");
         let Some((token, effects)) = host.submitted.pop_front() else { return false };
@@ -187,7 +188,7 @@ impl World {
         true
     }
 
-    /// One tick of every node that is up.
+    /// Ticks every running node once.
     pub(crate) fn tick(&mut self) {
         self.now += self.config.tick;
         for id in self.ids() {
@@ -195,7 +196,7 @@ impl World {
         }
     }
 
-    /// Delivers messages until none is on its way, or until `max` are delivered.
+    /// Delivers messages until none are in flight or `max` have been delivered.
     pub(crate) fn deliver(&mut self, max: u64) {
         for delivered in 0..max {
             let Some(link) = self.links.keys().next().copied() else { return };
@@ -204,12 +205,13 @@ impl World {
         }
     }
 
-    /// The links on which something is on its way.
+    /// Returns the links that have messages in flight.
     pub(crate) fn busy_links(&self) -> Vec<(NodeId, NodeId)> {
         self.links.keys().copied().collect()
     }
 
-    /// Delivers the oldest message of a link, or drops it if the link is cut.
+    /// Delivers the oldest message on a link, or drops it if the link is partitioned or the
+    /// recipient is down.
     pub(crate) fn deliver_one(&mut self, link: (NodeId, NodeId)) {
         let (from, to) = link;
         let arrives = !self.cut.contains(&link) && self.hosts[&to].node.is_some();
@@ -220,14 +222,14 @@ impl World {
         self.report(from, to, packet.report, arrives);
     }
 
-    /// Loses the oldest message of a link.
+    /// Drops the oldest message on a link.
     pub(crate) fn drop_one(&mut self, link: (NodeId, NodeId)) {
         if let Some(packet) = self.take(link) {
             self.report(link.0, link.1, packet.report, false);
         }
     }
 
-    /// Lets the oldest message of a link arrive a second time, later.
+    /// Duplicates the oldest message on a link, queuing the copy last.
     pub(crate) fn repeat_one(&mut self, link: (NodeId, NodeId)) {
         if let Some(queue) = self.links.get_mut(&link) {
             let message = queue.front().expect("a busy link").message.clone();
@@ -256,8 +258,8 @@ impl World {
             let Some(effect) = host.effects.pop() else { break };
             describe(&mut self.story, id, &effect, self.shows_all);
             if effect.is_disk() {
-                // What was submitted before comes first, unless it may wait. The node learns of its end
-                // later.
+                // Earlier submissions must execute first, except for background ones. The node is
+                // told of their completion later.
                 let mut before = host.submitted.iter_mut();
                 let before =
                     before.by_ref().filter(|(token, _)| token & squall_node::BACKGROUND == 0);
@@ -295,7 +297,7 @@ impl World {
     }
 }
 
-/// Writes what an effect did, if it is worth a line.
+/// Appends a line for an effect to the transcript, if it is notable or `all` is set.
 fn describe(story: &mut String, id: NodeId, effect: &Effect<Box<Message>>, all: bool) {
     let line = match effect {
         Effect::Reply { request, reply } => format!("r{request} {}", reply_text(reply)),

@@ -1,5 +1,5 @@
-//! A disk in memory: writes and names are durable once synced, and until then a loss of power
-//! decides about each of them on its own.
+//! An in-memory disk for exhaustive crash tests. On a power failure, the test chooses the outcome
+//! of each unsynced change independently.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use squall_node::store::Effects;
 use squall_system::files::directory;
 use squall_system::{DiskAnswer, DiskError, Effect, FileEffect, FilePath, Files};
 
-/// Sectors of the tests' disks, in bytes. The store counts on 512 or more.
+/// The sector size. The store assumes at least 512 bytes.
 const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Debug)]
@@ -21,14 +21,14 @@ enum Change {
     Remove { path: FilePath },
 }
 
-/// The fate of an unsynced change.
+/// The outcome of an unsynced change in a power failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Survives,
     Vanishes,
-    /// Of a write: the sectors with an even number survive.
+    /// Only the even-numbered sectors of a write survive.
     Even,
-    /// Of a write: the sectors with an odd number survive.
+    /// Only the odd-numbered sectors of a write survive.
     Odd,
 }
 
@@ -89,7 +89,7 @@ impl Image {
     }
 }
 
-/// The files of one node.
+/// A node's files: the durable image, the cached image, and the changes between them.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     durable: Image,
@@ -98,12 +98,12 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// How many changes are not durable.
+    /// Returns the number of unsynced changes.
     pub fn dirty(&self) -> usize {
         self.dirty.len()
     }
 
-    /// The fates that change number `i` can have.
+    /// Returns the possible outcomes of unsynced change `i`.
     pub fn fates(&self, i: usize) -> &'static [Fate] {
         match &self.dirty[i] {
             Change::Write { offset, data, .. }
@@ -115,7 +115,7 @@ impl Disk {
         }
     }
 
-    /// Loses power: every change that is not durable meets its fate.
+    /// Simulates a power failure, with one outcome for each unsynced change.
     pub fn crash(&mut self, fates: &[Fate]) {
         assert_eq!(fates.len(), self.dirty.len());
         for (change, fate) in self.dirty.iter().zip(fates) {
@@ -125,7 +125,7 @@ impl Disk {
         self.current = self.durable.clone();
     }
 
-    /// Every subset of fates, one at a time.
+    /// Returns every combination of outcomes for the unsynced changes.
     pub fn fate_sets(&self) -> Vec<Vec<Fate>> {
         let mut sets = vec![Vec::new()];
         for i in 0..self.dirty.len() {
@@ -212,12 +212,12 @@ impl Disk {
         self.current.names.contains_key(path)
     }
 
-    /// Names and contents, in order.
+    /// Iterates over the paths and contents of all files, in order.
     pub fn files(&self) -> impl Iterator<Item = (&FilePath, &[u8])> {
         self.current.names.iter().map(|(path, &inode)| (path, &self.current.inodes[inode][..]))
     }
 
-    /// Changes what a file durably holds, as bit rot does.
+    /// Corrupts the durable contents of a file.
     pub fn damage(&mut self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
         assert!(self.dirty.is_empty(), "damage is done to what is durable");
         let inode = self.existing(path);
@@ -225,7 +225,7 @@ impl Disk {
         self.current = self.durable.clone();
     }
 
-    /// Takes a file away for good.
+    /// Deletes a file durably.
     pub fn lose(&mut self, path: &str) {
         assert!(self.dirty.is_empty(), "damage is done to what is durable");
         self.durable.names.remove(path);
@@ -233,7 +233,7 @@ impl Disk {
     }
 }
 
-/// A disk that a store can read while a test performs its effects.
+/// A disk that is shared between a store, which reads it, and a test, which executes effects on it.
 #[derive(Clone, Default)]
 pub struct SharedDisk(pub Rc<RefCell<Disk>>);
 
@@ -246,7 +246,7 @@ impl SharedDisk {
         Effects::new(Rc::new(self.clone()))
     }
 
-    /// Performs all that waits.
+    /// Executes all queued effects.
     pub fn perform_all(&self, effects: &Effects) {
         while let Some(effect) = effects.pop() {
             self.0.borrow_mut().perform(effect);

@@ -1,7 +1,6 @@
-//! What the store's tests share: a disk that loses what was not synced, and the states that a
-//! store may come back with.
+//! Shared support for the store tests: a crashable disk and a model of the valid recovered states.
 
-#![allow(dead_code, missing_docs, unreachable_pub)] // Each test binary uses its part.
+#![allow(dead_code, missing_docs, unreachable_pub)] // Each test uses only part of this module.
 
 pub mod disk;
 pub mod model;

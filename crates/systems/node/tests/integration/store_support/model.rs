@@ -1,5 +1,5 @@
-//! What a store must come back with: one of the states since the last sync, none older, none that
-//! never was.
+//! A model of the store. Recovery must produce one of the states that the store has been in since
+//! its last sync.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,12 @@ use squall_system::Effect;
 use super::disk::{Disk, SharedDisk};
 use super::{conf_state, entry, hard_state, snapshot_file, snapshot_message};
 
-/// One call to a store.
+/// An operation on the store.
 #[derive(Clone, Debug)]
 pub enum Call {
     Found,
-    /// Puts `terms.len()` entries at `last + 1 - back`, with data of `bytes` bytes.
+    /// Saves `terms.len()` entries of `bytes` bytes each, overwriting the last `back` entries.
+    /// `terms` and `commit` are increments.
     Save {
         back: u64,
         terms: Vec<u64>,
@@ -24,28 +25,29 @@ pub enum Call {
         commit: u64,
         sync: bool,
     },
-    /// Installs a snapshot `ahead` of the last index, with `entries` behind it.
+    /// Installs a snapshot that is `ahead` indexes past the end of the log, followed by `entries`
+    /// entries.
     Install {
         ahead: u64,
         entries: u64,
     },
     /// Takes a snapshot at the commit index.
     Take,
-    /// Compacts to `keep` entries before the snapshot.
+    /// Compacts the log, retaining `keep` entries that the snapshot covers.
     Compact {
         keep: u64,
     },
 }
 
-/// The content of a log that was read again.
+/// The logical contents of a store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     pub hard_state: HardState,
-    /// Term and data of each entry behind the last reset of the log.
+    /// The term and data of each entry since the log was last replaced by a snapshot.
     pub entries: BTreeMap<u64, (u64, Vec<u8>)>,
-    /// The place that the log was reset to.
+    /// The index and term of the snapshot that last replaced the log.
     pub reset: (u64, u64),
-    /// The noted snapshot.
+    /// The index and term of the current snapshot.
     pub mark: Option<(u64, u64)>,
     pub founding: Option<ConfState>,
 }
@@ -64,15 +66,15 @@ impl State {
     }
 }
 
-/// A store on a disk, with the states that a crash may bring back.
+/// A store and its disk, together with the states that it may recover to.
 pub struct Run {
     pub options: Config,
     pub disk: SharedDisk,
     pub store: Store,
     pub effects: squall_node::store::Effects,
-    /// From the last one known to be durable on.
+    /// The last state known to be durable, followed by all later ones.
     pub states: Vec<State>,
-    /// How many of them were performed but for a sync, the durable one included.
+    /// How many of `states` have been written to disk, synced or not.
     pub written: usize,
 }
 
@@ -90,7 +92,8 @@ impl Run {
         self.states.last().expect("a state")
     }
 
-    /// Makes a call, leaving its effects pending. Answers whether the call made sense.
+    /// Applies a call to the store and the model, leaving its effects queued. Returns false if the
+    /// call is not valid in this state.
     pub fn call(&mut self, call: &Call) -> bool {
         let mut state = self.state().clone();
         match call {
@@ -161,7 +164,8 @@ impl Run {
         state.mark = Some(state.reset);
     }
 
-    /// Performs the next effect, keeping count of what it made durable.
+    /// Executes the next effect and updates the set of recoverable states. Returns false if there
+    /// is none.
     pub fn step(&mut self) -> bool {
         let Some(effect) = self.effects.pop() else { return false };
         self.count(&effect);
@@ -171,8 +175,8 @@ impl Run {
 
     fn count(&mut self, effect: &Effect<Box<Message>>) {
         match effect {
-            // The first record of a segment is its header, which says nothing new, and neither
-            // does the last one of a segment that another one follows.
+            // Only appends to the newest existing segment create a new state. That excludes segment
+            // headers and links.
             Effect::Append { path, .. } if path.starts_with("wal/") => {
                 let disk = self.disk.0.borrow();
                 let segments = disk.files().filter(|(path, _)| path.starts_with("wal/"));
@@ -192,7 +196,7 @@ impl Run {
         assert_eq!(self.written, self.states.len(), "every call is one record");
     }
 
-    /// Recovers from a copy of the disk, which must work, and finds the state that came back.
+    /// Recovers a new store from `disk`, and asserts that it matches one of the recoverable states.
     pub fn recover(&self, disk: Disk) -> (Run, Recovered) {
         let disk = SharedDisk::new(disk);
         let effects = disk.effects();
@@ -213,7 +217,8 @@ impl Run {
     }
 }
 
-/// Whether a recovered store holds this state. The log may reach further back than it did.
+/// Returns whether a recovered store matches `state`. Its log may include entries that had been
+/// compacted in memory.
 fn agrees(store: &Store, recovered: &Recovered, state: &State) -> bool {
     let mut hard = state.hard_state.clone();
     hard.commit = hard.commit.max(state.snapshot_index());
