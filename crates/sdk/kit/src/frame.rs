@@ -137,10 +137,7 @@ pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
 ///
 /// Panics if `bad` is misaligned.
 pub fn durable_beyond(segment: &[u8], sequence: u64, bad: usize) -> Option<usize> {
-    assert!(
-        bad.is_multiple_of(ALIGNMENT),
-        "frame offset {bad} is misaligned"
-    );
+    assert!(bad.is_multiple_of(ALIGNMENT), "frame offset {bad} is misaligned");
     let later = (bad + ALIGNMENT..segment.len()).step_by(ALIGNMENT);
     later.into_iter().find(|&offset| {
         read_head(segment, sequence, offset).is_some_and(|head| head.watermark > bad as u64)
@@ -179,7 +176,8 @@ pub fn explained_by_tear(segment: &[u8], sequence: u64, bad: usize) -> bool {
 
 fn read_head(segment: &[u8], sequence: u64, offset: usize) -> Option<Head> {
     let head = segment.get(offset..)?.get(..HEAD_BYTES)?;
-    let word = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
+    let word =
+        |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
     if word(0) != MAGIC {
         return None;
     }

@@ -89,7 +89,11 @@ impl Drop for Entered {
 /// Returns the current thread's disk, or an error outside [`Disk::enter`].
 fn current() -> io::Result<Rc<Mounted>> {
     let current = CURRENT.with_borrow(Clone::clone);
-    current.ok_or_else(|| io::Error::other("no simulated disk is active; call this inside `squall_kit::fs::Disk::enter`"))
+    current.ok_or_else(|| {
+        io::Error::other(
+            "no simulated disk is active; call this inside `squall_kit::fs::Disk::enter`",
+        )
+    })
 }
 
 /// Converts a disk error to the error that an operating system would return.
@@ -109,7 +113,8 @@ fn normalize(path: &Path) -> io::Result<String> {
             Component::Normal(part) => parts.push(part.to_string_lossy().into_owned()),
             Component::CurDir | Component::RootDir => {}
             Component::ParentDir | Component::Prefix(_) => {
-                let message = format!("{}: path is outside the node's data directory", path.display());
+                let message =
+                    format!("{}: path is outside the node's data directory", path.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             }
         }

@@ -287,7 +287,10 @@ mod tests {
         let log = vec![entry(1, "a"), entry(3, "d")];
         let expected = Recovered { term: 3, vote: 2, commit: 1, log, ..Recovered::default() };
         assert_eq!(replay(&file(&records)), Ok(expected));
-        assert!(replay(&file(&[entries_record(3, &[entry(1, "a")])])).is_err(), "a gap in the log must be rejected");
+        assert!(
+            replay(&file(&[entries_record(3, &[entry(1, "a")])])).is_err(),
+            "a gap in the log must be rejected"
+        );
     }
 
     #[test]

@@ -82,7 +82,11 @@ impl Kv {
             self.bytes -= (key.len() + old.len()) as u64;
         }
         let is_right = self.pairs.len() > 0 || (self.digest, self.bytes) == (0, 0);
-        assert!(is_right, "the store is empty but has size {} and digest {:x}", self.bytes, self.digest);
+        assert!(
+            is_right,
+            "the store is empty but has size {} and digest {:x}",
+            self.bytes, self.digest
+        );
     }
 }
 

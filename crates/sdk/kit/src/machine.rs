@@ -49,8 +49,11 @@ impl Machine {
                 Reply::Ok { response: Response::Output(output), index, path: ReadPath::Log }
             }
             Admission::Remembered { index: first, answer } => {
-                assert!(first <= index, "{request:?} is retried at index {index}, but first took effect at the \
-                     later index {first}");
+                assert!(
+                    first <= index,
+                    "{request:?} is retried at index {index}, but first took effect at the \
+                     later index {first}"
+                );
                 let index = first;
                 Reply::Ok { response: Response::Output(answer), index, path: ReadPath::Session }
             }
@@ -108,7 +111,11 @@ impl Machine {
         let mut copy = Machine::of(self.state.empty(), Sessions::new(0), self.sessions_max);
         let read = copy.restore(data);
         assert_eq!(read, Some(conf_index), "snapshot data cannot be restored");
-        assert_eq!(copy.digest(), self.digest(), "restoring the snapshot produced a different state");
+        assert_eq!(
+            copy.digest(),
+            self.digest(),
+            "restoring the snapshot produced a different state"
+        );
     }
 
     /// Replaces the state with the contents of a snapshot and returns its `conf_index`. Returns

@@ -57,7 +57,10 @@ fn bytes<S: System>(message: &S::Message) -> Rc<[u8]> {
 /// Returns the contract that both releases satisfy.
 fn common(old: Contract, new: Contract) -> Contract {
     let (a, b) = (old.capabilities, new.capabilities);
-    assert!(a.calls == b.calls && old.restart == new.restart, "both releases must declare the same call support and restart contract");
+    assert!(
+        a.calls == b.calls && old.restart == new.restart,
+        "both releases must declare the same call support and restart contract"
+    );
     let capabilities = Capabilities {
         delete: a.delete && b.delete,
         cas: a.cas && b.cas,

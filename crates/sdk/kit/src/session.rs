@@ -82,7 +82,10 @@ impl Sessions {
             return Admission::Refused(Refusal::Superseded);
         }
         let (old, used) = (session_digest(name, session), session.used);
-        assert!(used <= index, "session {name} is used at index {index} after being used at index {used}");
+        assert!(
+            used <= index,
+            "session {name} is used at index {index} after being used at index {used}"
+        );
         session.used = index;
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(name, session));
         if request.seq == session.seq {
@@ -102,7 +105,10 @@ impl Sessions {
         let (seq, last) = (request.seq, session.seq);
         assert!(seq > last, "session {name} executed request {seq} after request {last}");
         let (old, used) = (session_digest(name, session), session.used);
-        assert!(used <= index, "session {name} records a result at index {index} after being used at index {used}");
+        assert!(
+            used <= index,
+            "session {name} records a result at index {index} after being used at index {used}"
+        );
         *session = Session { used: index, seq: request.seq, index, answer };
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(name, session));
     }

@@ -102,7 +102,10 @@ impl Iterator for Records {
     fn next(&mut self) -> Option<(Key, Value)> {
         let record = self.source.next();
         let is_counted = record.is_some() == (self.left > 0);
-        assert!(is_counted, "the snapshot's record count does not match the count passed to `Records::new`");
+        assert!(
+            is_counted,
+            "the snapshot's record count does not match the count passed to `Records::new`"
+        );
         self.left = self.left.saturating_sub(1);
         record
     }

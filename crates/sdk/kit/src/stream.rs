@@ -170,7 +170,11 @@ mod tests {
             let mut all = Vec::new();
             while !writer.has_ended() {
                 let piece = writer.next(size);
-                assert!(piece.len() == size || writer.has_ended(), "got {} bytes, expected {size}", piece.len());
+                assert!(
+                    piece.len() == size || writer.has_ended(),
+                    "got {} bytes, expected {size}",
+                    piece.len()
+                );
                 reader.push(&piece);
                 all.extend(piece);
             }

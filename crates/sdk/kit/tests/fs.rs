@@ -61,13 +61,17 @@ impl Both {
                 let mut theirs: Vec<String> = std::fs::read_dir(self.root.join("data"))
                     .expect("directory exists")
                     .map(|entry| entry.expect("entry is readable"))
-                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("file exists").len()))
+                    .map(|e| {
+                        format!("{:?} {}", e.file_name(), e.metadata().expect("file exists").len())
+                    })
                     .collect();
                 theirs.sort();
                 let ours: Vec<String> = fs::read_dir("data")
                     .expect("directory exists")
                     .map(|entry| entry.expect("entry is readable"))
-                    .map(|e| format!("{:?} {}", e.file_name(), e.metadata().expect("file exists").len()))
+                    .map(|e| {
+                        format!("{:?} {}", e.file_name(), e.metadata().expect("file exists").len())
+                    })
                     .collect();
                 [format!("{ours:?}"), format!("{theirs:?}")]
             }

@@ -3,39 +3,44 @@
 //! The `ready` submodule processes the library's output, `snapshots` manages snapshots and
 //! compaction, and `forced` implements disaster recovery.
 
-use raft::eraftpb::{Entry, Message};
-use raft::{RawNode, SnapshotStatus, StateRole};
+mod forced;
+mod ready;
+mod snapshots;
+
+use raft::eraftpb::{Entry, Message, MessageType};
+use raft::{Error, Raft, RawNode, SnapshotStatus, StateRole, Storage};
+use slog::{Discard, Logger, o};
+use squall_kit::command::{Action, Command, ProposalId};
+use squall_kit::machine::{Machine, check_size};
+use squall_kit::state_machine::Factory;
 use squall_system::{
-    Boot, Calls, Capabilities, Contract, DiskFailure, EntryMark, FileNames, Halt, HaltReason,
-    Input, Key, LinkContract, Nanos, NodeId, NodeSet, Refusal, Reply, RequestId, RestartContract,
-    Role, Setup, Summary, System, Table, Timer, Value, View,
+    Admin, Boot, Calls, Capabilities, ConfChange, Contract, DiskFailure, Effect, EntryMark,
+    FileNames, Halt, HaltReason, Input, Key, LinkContract, Nanos, NodeId, NodeSet, Note, Op,
+    Output, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response,
+    RestartContract, Role, Setup, Start, Summary, System, Table, Timer, Transition, Value, View,
 };
 
-use crate::asked_reads::AskedReads;
-use crate::conf::Conf;
+use crate::chunked::{BACKGROUND, InPieces};
+use crate::conf::{ChangeContext, Conf, conf_change};
 use crate::config::Config;
-use crate::deliveries::Deliveries;
-use crate::election_timeout::ElectionTimeout;
 use crate::lease::Lease;
-use crate::message;
-use crate::notes::Reported;
-use crate::pieces::{BACKGROUND, InPieces};
 use crate::proposals::Proposals;
-use crate::reads::Reads;
-use crate::store::{Effects, Store};
-use crate::transfer::Transfer;
-use crate::unsaved::Unsaved;
-use squall_kit::machine::Machine;
+use crate::reads::{AskedReads, PendingRead, Reads};
+use crate::semantics::Acknowledge;
+use crate::store::{Effects, Recovered, SnapshotFile, Store};
+use crate::{format, message};
+use ready::{Reported, Unsaved};
+use snapshots::Deliveries;
 
 /// The name of the memory usage report that is limited by [`Config::uncommitted_bytes_max`].
 const OPEN_BYTES: &str = "bytes of open proposals";
 
 /// The node's only timer.
-pub(crate) const TICK: Timer = Timer("tick");
+const TICK: Timer = Timer("tick");
 
 /// Whether a node is running normally, leaving the cluster, or halted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifecycle {
+enum Lifecycle {
     /// The node is running normally.
     Member,
     /// The node's removal is committed, but it may be the only node that knows, because it was the
@@ -63,42 +68,42 @@ pub(crate) enum Lifecycle {
 /// * Entries are applied exactly once, in order and without gaps.
 /// * A message that acknowledges a vote or an entry is only sent after that state is synced.
 pub struct RaftNode {
-    pub(crate) id: NodeId,
-    pub(crate) config: Config,
-    pub(crate) raw: RawNode<Store>,
-    pub(crate) machine: Machine,
-    pub(crate) conf: Conf,
+    id: NodeId,
+    config: Config,
+    raw: RawNode<Store>,
+    machine: Machine,
+    conf: Conf,
     /// Whether this node has been in any configuration. A joining node first replays configurations
     /// that don't include it, which must not be mistaken for its removal.
-    pub(crate) was_member: bool,
-    pub(crate) election_timeout: ElectionTimeout,
+    was_member: bool,
+    election_timeout: ElectionTimeout,
     /// The number of ticks since the node started.
-    pub(crate) ticks: u64,
+    ticks: u64,
     /// The index of the last applied entry.
-    pub(crate) applied: u64,
+    applied: u64,
     /// The total size of the entries applied since the last snapshot.
-    pub(crate) applied_bytes: u64,
+    applied_bytes: u64,
     /// Committed entries that are waiting for the next tick to be applied.
-    pub(crate) waiting: Vec<Entry>,
-    pub(crate) reported: Reported,
-    pub(crate) proposals: Proposals,
-    pub(crate) reads: Reads,
-    pub(crate) asked_reads: AskedReads,
-    pub(crate) lease: Lease,
+    waiting: Vec<Entry>,
+    reported: Reported,
+    proposals: Proposals,
+    reads: Reads,
+    asked_reads: AskedReads,
+    lease: Lease,
     /// The tick at which the node last heard from a leader. Starting up counts as hearing from one.
-    pub(crate) leader_heard: u64,
-    pub(crate) transfer: Option<Transfer>,
+    leader_heard: u64,
+    transfer: Option<Transfer>,
     /// The request that is waiting for the current joint configuration to end.
-    pub(crate) joint: Option<RequestId>,
+    joint: Option<RequestId>,
     /// The tick at which that request times out. A removed node may never see the transition
     /// finish.
-    pub(crate) joint_deadline: u64,
-    pub(crate) deliveries: Deliveries,
-    pub(crate) lifecycle: Lifecycle,
-    pub(crate) unsaved: Unsaved,
-    pub(crate) pieces: InPieces,
+    joint_deadline: u64,
+    deliveries: Deliveries,
+    lifecycle: Lifecycle,
+    unsaved: Unsaved,
+    pieces: InPieces,
     /// The peers that the transport has reported as disconnected.
-    pub(crate) unreachable: NodeSet,
+    unreachable: NodeSet,
 }
 
 impl System for RaftNode {
@@ -134,7 +139,7 @@ impl System for RaftNode {
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
-        crate::boot::boot(config, None, boot, effects)
+        self::boot(config, None, boot, effects)
     }
 
     #[inline]
@@ -297,7 +302,7 @@ impl RaftNode {
         self.observe(effects);
     }
 
-    pub(crate) fn role(&self) -> Role {
+    fn role(&self) -> Role {
         match self.raw.raft.state {
             StateRole::Leader => Role::Leader,
             StateRole::Candidate => Role::Candidate,
@@ -305,5 +310,573 @@ impl RaftNode {
             StateRole::Follower if self.conf.is_voter(self.id) => Role::Follower,
             StateRole::Follower => Role::Learner,
         }
+    }
+
+    /// Advances the Raft clock by one tick and handles timeouts and retries.
+    fn tick(&mut self, now: Nanos, effects: &Effects) {
+        assert!(self.lifecycle != Lifecycle::Halted, "a tick of a node that has ended");
+        self.ticks += 1;
+        self.election_timeout.before_tick(&mut self.raw.raft);
+        self.raw.tick();
+        self.observe(effects);
+        self.apply_waiting(effects);
+        if let Lifecycle::Leaving { yields, halts } = self.lifecycle {
+            self.leave(yields, halts, effects);
+            return;
+        }
+        self.log_forced_members();
+        self.retry_reads(now);
+        self.give_up_expired(effects);
+        self.keep_sending(effects);
+        self.install_received(effects);
+        while let Some(to) = self.deliveries.take_expired(self.ticks) {
+            self.raw.report_snapshot(to, SnapshotStatus::Failure);
+        }
+    }
+
+    fn give_up_expired(&mut self, effects: &Effects) {
+        self.reads.take_expired(self.ticks, |request| {
+            effects.reply(request, Reply::Failed(Refusal::ReadTimeout));
+        });
+        let late = |request| effects.reply(request, Reply::Unknown("not applied here in time"));
+        self.proposals.take_expired(self.ticks, late);
+        if self.ticks >= self.joint_deadline {
+            self.joint.take().into_iter().for_each(late);
+        }
+    }
+
+    /// Handles a client request. Replies now if it is refused or can be served immediately.
+    fn request(&mut self, now: Nanos, id: RequestId, request: Request, effects: &Effects) {
+        let result = match request {
+            Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {
+                let pending = PendingRead { request: id, key, deadline: self.read_deadline() };
+                self.read(now, pending, read, effects);
+                Ok(())
+            }
+            Request::Op { op, session, .. } => check_size(&op).and_then(|()| {
+                let proposal = self.proposals.next_id();
+                let command = Command { id: proposal, session, action: Action::Op(op) };
+                self.propose(id, &command, effects)
+            }),
+            Request::OpenSession => {
+                let proposal = self.proposals.next_id();
+                let action = Action::OpenSession;
+                self.propose(id, &Command { id: proposal, session: None, action }, effects)
+            }
+            Request::Admin(Admin::Reconfigure { changes, transition }) => {
+                self.reconfigure(id, &changes, transition, effects)
+            }
+            Request::Admin(Admin::Transfer { to }) => self.transfer(id, to, effects),
+        };
+        if let Err(refusal) = result {
+            effects.reply(id, Reply::Failed(refusal));
+        }
+        self.observe(effects);
+        self.answer_reads(effects);
+    }
+
+    /// Proposes a command, either directly or by forwarding it to the leader.
+    fn propose(
+        &mut self,
+        request: RequestId,
+        command: &Command,
+        effects: &Effects,
+    ) -> Result<(), Refusal> {
+        let leads = self.leads();
+        if !leads && (!self.config.forward || self.raw.raft.leader_id == 0) {
+            return Err(self.not_leader());
+        }
+        if self.proposals.is_full() {
+            return Err(Refusal::Overloaded);
+        }
+        let data = format::write(self.config.format, command.encode());
+        let len = data.len() as u64;
+        debug_assert!(
+            format::command(&data.clone().into()).as_ref() == Some(command),
+            "{command:?} is another command when it is read"
+        );
+        match self.raw.propose(Vec::new(), data) {
+            Ok(()) => {}
+            Err(Error::ProposalDropped) => return Err(self.dropped(len)),
+            Err(_) => return Err(Refusal::Dropped),
+        }
+        effects.note(Note::Proposed { request, forwarded: !leads });
+        if self.acknowledges_now(&command.action) {
+            effects.reply(request, ok(Response::Output(Output::Done), 0));
+        } else {
+            let index = if leads { self.raw.raft.raft_log.last_index() } else { 0 };
+            let commit = self.raw.raft.raft_log.committed;
+            assert!(!leads || index > commit, "proposed at {index}, but {commit} is committed");
+            self.proposals.wait(command.id, request, index, self.proposal_deadline());
+        }
+        Ok(())
+    }
+
+    /// Returns whether the configured semantics acknowledge this action as soon as it is proposed.
+    fn acknowledges_now(&self, action: &Action) -> bool {
+        self.config.semantics.acknowledge == Acknowledge::Proposed && action.needs_no_state()
+    }
+
+    /// Works out why the library dropped a proposal of `len` bytes.
+    fn dropped(&self, len: u64) -> Refusal {
+        let raft = &self.raw.raft;
+        let has_room = raft.uncommitted_size() as u64 + len <= self.config.uncommitted_bytes_max;
+        if raft.state == StateRole::Leader && raft.lead_transferee.is_none() && !has_room {
+            Refusal::Overloaded
+        } else {
+            Refusal::Dropped
+        }
+    }
+
+    fn leads(&self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+    }
+
+    fn not_leader(&self) -> Refusal {
+        Refusal::NotLeader { hint: self.raw.raft.leader_id }
+    }
+
+    fn read_deadline(&self) -> u64 {
+        self.ticks + 4 * u64::from(self.config.election_ticks)
+    }
+
+    fn proposal_deadline(&self) -> u64 {
+        self.ticks + 20 * u64::from(self.config.election_ticks)
+    }
+
+    fn read(&mut self, now: Nanos, read: PendingRead, mode: ReadMode, effects: &Effects) {
+        let raft = &self.raw.raft;
+        let by_lease = mode == ReadMode::Lease
+            && raft.state == StateRole::Leader
+            && raft.commit_to_current_term()
+            && self.lease.holds(now, raft.term);
+        if mode == ReadMode::Local {
+            self.reads.confirm_at_once(read, 0, ReadPath::Local);
+        } else if by_lease {
+            let index = self.config.semantics.read.until(raft.raft_log.committed);
+            self.reads.confirm_at_once(read, index, ReadPath::Lease);
+        } else {
+            if mode == ReadMode::Lease && raft.state == StateRole::Leader {
+                effects.note(Note::LeaseRefused { request: read.request });
+            }
+            self.reads.push(read);
+        }
+    }
+
+    /// Replies to the confirmed reads whose read index has been applied.
+    fn answer_reads(&mut self, effects: &Effects) {
+        let index = self.applied;
+        while let Some((path, ready)) = self.reads.take_ready(index) {
+            for PendingRead { request, key, .. } in ready {
+                effects.note(Note::Read { request, path, index });
+                let response = Response::Output(Output::Value(self.machine.get(&key)));
+                effects.reply(request, Reply::Ok { response, index, path });
+            }
+        }
+    }
+
+    /// Starts a read index round for the new reads, if the library can serve it now.
+    fn begin_reads(&mut self, now: Nanos) {
+        if self.reads.has_new() && self.can_confirm_reads() {
+            let retry = self.ticks + self.read_retry_ticks();
+            let name = self.reads.begin(retry, now, self.raw.raft.term, self.leads());
+            self.raw.read_index(name);
+        }
+    }
+
+    /// Returns whether a message is a duplicate or outdated read index request.
+    fn is_repeated_read(&mut self, message: &Message) -> bool {
+        message.get_msg_type() == MessageType::MsgReadIndex
+            && !self.asked_reads.is_new(self.raw.raft.term, &message.entries[0].data)
+    }
+
+    /// Returns whether the library would serve a read index request instead of silently dropping
+    /// it.
+    fn can_confirm_reads(&self) -> bool {
+        let raft = &self.raw.raft;
+        match raft.state {
+            StateRole::Leader => raft.commit_to_current_term(),
+            StateRole::Follower => raft.leader_id != raft::INVALID_ID,
+            StateRole::Candidate | StateRole::PreCandidate => false,
+        }
+    }
+
+    fn read_retry_ticks(&self) -> u64 {
+        u64::from(self.config.read_retry_ticks)
+    }
+
+    fn retry_reads(&mut self, now: Nanos) {
+        if !self.can_confirm_reads() {
+            return;
+        }
+        let next = self.ticks + self.read_retry_ticks();
+        let place = (now, self.raw.raft.term, self.leads());
+        while let Some(name) = self.reads.retry(self.ticks, next, place) {
+            self.raw.read_index(name);
+        }
+    }
+
+    fn reconfigure(
+        &mut self,
+        request: RequestId,
+        changes: &[ConfChange],
+        transition: Transition,
+        effects: &Effects,
+    ) -> Result<(), Refusal> {
+        if !self.leads() {
+            return Err(self.not_leader());
+        }
+        if self.change_is_pending() {
+            return Err(Refusal::ChangePending);
+        }
+        self.conf.check(changes)?;
+        let id = self.proposals.next_id();
+        let context = self.change_context(id);
+        debug_assert!(
+            ChangeContext::decode(&context.encode().into()) == Some(context),
+            "{context:?} is another context when it is read"
+        );
+        let change = conf_change(changes, transition);
+        if self.raw.propose_conf_change(context.encode(), change).is_err() {
+            return Err(Refusal::Dropped);
+        }
+        effects.note(Note::Proposed { request, forwarded: false });
+        let index = self.raw.raft.raft_log.last_index();
+        let pending = self.raw.raft.pending_conf_index;
+        assert!(pending == index, "the change at {index} is not pending, but that at {pending}");
+        self.proposals.wait(id, request, index, self.proposal_deadline());
+        Ok(())
+    }
+
+    /// Returns whether another membership change is still in progress.
+    fn change_is_pending(&mut self) -> bool {
+        let raft = &mut self.raw.raft;
+        if self.config.semantics.overlapping_changes {
+            raft.pending_conf_index = 0;
+        }
+        self.conf.is_joint() || self.joint.is_some() || raft.has_pending_conf()
+    }
+
+    fn change_context(&self, id: ProposalId) -> ChangeContext {
+        let is_complete = !self.config.semantics.bare_changes;
+        let included = |set| if is_complete { set } else { NodeSet::EMPTY };
+        let (voters, learners) = (included(self.conf.voters), included(self.conf.learners));
+        ChangeContext { id, voters, learners }
+    }
+
+    fn transfer(
+        &mut self,
+        request: RequestId,
+        to: NodeId,
+        effects: &Effects,
+    ) -> Result<(), Refusal> {
+        if !self.leads() {
+            return Err(self.not_leader());
+        }
+        if self.transfer.is_some() {
+            return Err(Refusal::ChangePending);
+        }
+        if !self.conf.voters.contains(to) {
+            return Err(Refusal::InvalidChange);
+        }
+        if to == self.id {
+            effects.reply(request, ok(Response::Changed, 0));
+            return Ok(());
+        }
+        let term = self.raw.raft.term;
+        let deadline = self.ticks + 2 * u64::from(self.config.election_ticks);
+        self.transfer = Some(Transfer { request, to, term, deadline });
+        self.lease.bar(term);
+        effects.note(Note::Transfer { to });
+        self.raw.transfer_leader(to);
+        Ok(())
+    }
+
+    /// Picks the best target for a leadership transfer: the voter among `candidates` whose log is
+    /// most up to date. Returns `None` if there is none or if this node is not the leader.
+    #[must_use]
+    pub fn successor(&self, candidates: squall_system::NodeSet) -> Option<NodeId> {
+        let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
+        let matched = |id: &NodeId| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
+        others.max_by_key(matched).filter(|_| self.leads())
+    }
+
+    /// Replies to the pending leadership transfer if it has succeeded, failed or timed out.
+    fn settle_transfer(&mut self, effects: &Effects) {
+        let Some(transfer) = self.transfer else { return };
+        let raft = &self.raw.raft;
+        let Some(moved) = transfer.outcome(raft.term, raft.leader_id, self.ticks) else { return };
+        self.transfer = None;
+        let (id, to) = (self.id, transfer.to);
+        assert!(!moved || !self.leads(), "n{id} leads, although its leadership moved to n{to}");
+        effects.note(Note::TransferEnded { to: transfer.to, moved });
+        let failed = Reply::Failed(Refusal::TransferFailed);
+        effects.reply(transfer.request, if moved { ok(Response::Changed, 0) } else { failed });
+    }
+
+    /// Shuts the node down if it has applied its own removal.
+    ///
+    /// A follower halts immediately, because it learned of the commit from another node. A leader
+    /// or a freshly restarted node may be the only one that knows, so it lingers; see
+    /// [`Lifecycle::Leaving`].
+    fn leave_if_removed(&mut self, effects: &Effects) {
+        let removed = self.was_member && !self.conf.contains(self.id);
+        if !removed || self.lifecycle != Lifecycle::Member {
+            return;
+        }
+        self.refuse_all(effects);
+        if self.leads() || self.ticks == 0 {
+            let yields = self.ticks + u64::from(self.config.election_ticks);
+            let halts = self.ticks + 20 * u64::from(self.config.election_ticks);
+            self.lifecycle = Lifecycle::Leaving { yields, halts };
+        } else {
+            let detail = format!("removed by entry {}", self.conf.index);
+            self.halt(HaltReason::Removed, detail, effects);
+        }
+    }
+
+    /// Advances the shutdown of a removed node by one tick.
+    fn leave(&mut self, yields: u64, halts: u64, effects: &Effects) {
+        assert!(self.ticks <= halts, "tick {} of a node that ends at {halts}", self.ticks);
+        if self.ticks >= halts {
+            let detail = format!("removed by entry {}", self.conf.index);
+            self.halt(HaltReason::Removed, detail, effects);
+        } else if self.ticks >= yields && self.leads() {
+            let term = self.raw.raft.term;
+            self.raw.raft.become_follower(term, raft::INVALID_ID);
+        }
+    }
+
+    /// Halts the node if a heartbeat shows that its disk has lost entries. Returns whether it
+    /// halted.
+    ///
+    /// A leader never sends a commit index beyond what the recipient has acknowledged (*Raft
+    /// §5.3*). If the index is past the end of our log, acknowledged entries are gone, and the
+    /// library would panic.
+    fn has_lost_entries(&mut self, message: &Message, effects: &Effects) -> bool {
+        let last = self.raw.raft.raft_log.last_index();
+        let is_lost = message.get_msg_type() == MessageType::MsgHeartbeat
+            && message.term >= self.raw.raft.term
+            && message.commit > last;
+        if is_lost {
+            let (leader, commit) = (message.from, message.commit);
+            let detail = format!(
+                "the log ends at {last}, but n{leader} knows it up to {commit}: the disk has lost entries"
+            );
+            self.refuse_all(effects);
+            self.halt(HaltReason::Inconsistent, detail, effects);
+        }
+        is_lost
+    }
+
+    fn halt(&mut self, reason: HaltReason, detail: String, effects: &Effects) {
+        assert!(self.lifecycle != Lifecycle::Halted, "a node ends once");
+        self.lifecycle = Lifecycle::Halted;
+        effects.push(Effect::Halt(Halt { reason, detail }));
+    }
+
+    /// Fails or abandons every pending request, because the node is shutting down.
+    fn refuse_all(&mut self, effects: &Effects) {
+        let unknown = |request| effects.reply(request, Reply::Unknown("the node stops"));
+        self.proposals.take_all(unknown);
+        self.joint.take().into_iter().for_each(unknown);
+        let refused = |request| effects.reply(request, Reply::Failed(Refusal::Stopping));
+        self.reads.take_expired(u64::MAX, refused);
+        if let Some(transfer) = self.transfer.take() {
+            effects.note(Note::TransferEnded { to: transfer.to, moved: false });
+            effects.reply(transfer.request, Reply::Failed(Refusal::TransferFailed));
+        }
+        assert!(!self.reads.has_new(), "a read waits for a node that takes no more part");
+    }
+}
+
+/// Starts a node from its files and applies all entries known to be committed. Corresponds to
+/// `replayWAL`, `loadSnapshot` and `startRaft` in etcd's raftexample.
+pub(crate) fn boot(
+    config: &Config,
+    custom: Option<Factory>,
+    boot: Boot,
+    effects: &Effects,
+) -> Result<RaftNode, Halt> {
+    let (mut store, mut recovered) = Store::open(config, effects)?;
+    if boot.has_lived && recovered.is_blank {
+        let detail = "the files of an earlier life are gone".to_owned();
+        return Err(Halt { reason: HaltReason::Corrupt, detail });
+    }
+    assert!((1..=NodeSet::MAX).contains(&boot.id), "a node with the id {}", boot.id);
+    assert!(recovered.is_new || !recovered.is_blank, "without a log, the files hold promises");
+    if let (true, Start::Found { voters, learners }) = (recovered.is_new, boot.start) {
+        let members = voters.union(learners);
+        assert!(members.contains(boot.id), "n{} is not among the founders {members}", boot.id);
+        store.found(Conf::founding(voters, learners).state);
+    }
+    let mut machine = Machine::with(custom, config.sessions_max);
+    let kept = config.semantics.restore_last.then(|| recovered.snapshot.clone());
+    let (conf_index, applied) = restore(&mut machine, &mut recovered.snapshot)?;
+    let conf = Conf::new(conf_index, store.conf_state().clone());
+    note_recovered(&store, &recovered, &machine, applied, effects)?;
+
+    let reported = Reported {
+        role: (squall_system::Role::Follower, u64::MAX, 0),
+        vote: (store.hard_state().term, store.hard_state().vote),
+        commit: store.hard_state().commit,
+        last_index: store.last_index(),
+    };
+    let logger = Logger::root(Discard, o!());
+    let raw = RawNode::new(&config.raft(boot.id, applied), store, &logger)
+        .map_err(|error| Halt { reason: HaltReason::Library, detail: error.to_string() })?;
+    let mut random = boot.random;
+    let nonce = random.next_u64();
+    let election_timeout = ElectionTimeout::new(random, config.election_ticks);
+    if !conf.is_empty() {
+        effects.note(conf.note());
+    }
+    let mut node = RaftNode {
+        id: boot.id,
+        config: *config,
+        raw,
+        machine,
+        // Snapshots don't record past members, so assume that any known configuration had us.
+        was_member: !conf.is_empty(),
+        conf,
+        election_timeout,
+        ticks: 0,
+        applied,
+        applied_bytes: 0,
+        waiting: Vec::new(),
+        reported,
+        proposals: Proposals::new(boot.id, nonce),
+        reads: Reads::new(boot.id, nonce),
+        asked_reads: AskedReads::default(),
+        lease: Lease::new(config),
+        leader_heard: 0,
+        transfer: None,
+        joint: None,
+        joint_deadline: 0,
+        deliveries: Deliveries::default(),
+        lifecycle: Lifecycle::Member,
+        unsaved: Unsaved::default(),
+        pieces: InPieces::default(),
+        unreachable: NodeSet::EMPTY,
+    };
+    effects.set_timer(TICK, config.tick, true);
+    node.drain(boot.now, effects);
+    node.force_members();
+    if let Some(mut snapshot) = kept {
+        restore(&mut node.machine, &mut snapshot)?;
+    }
+    Ok(node)
+}
+
+/// Restores `machine` from the snapshot, if there is one, consuming its data. Returns the index of
+/// its configuration entry and the snapshot index.
+fn restore(machine: &mut Machine, snapshot: &mut Option<SnapshotFile>) -> Result<(u64, u64), Halt> {
+    let Some(snapshot) = snapshot else {
+        return Ok((0, 0));
+    };
+    let state = format::read(&std::mem::take(&mut snapshot.data));
+    match state.and_then(|state| machine.restore_owned(state.into())) {
+        Some(conf_index) => Ok((conf_index, snapshot.index)),
+        None => Err(Halt {
+            reason: HaltReason::Corrupt,
+            detail: format!("snapshot {} holds no state", snapshot.index),
+        }),
+    }
+}
+
+/// Reports the recovered state. Fails if the commit index is below the snapshot or past the end of
+/// the log.
+fn note_recovered(
+    store: &Store,
+    recovered: &Recovered,
+    machine: &Machine,
+    applied: u64,
+    effects: &Effects,
+) -> Result<(), Halt> {
+    if recovered.cut_bytes > 0 {
+        effects.note(Note::TailCut { bytes: recovered.cut_bytes });
+    }
+    let [first_index, last_index] = [store.first_index(), store.last_index()];
+    let hard_state = store.hard_state();
+    if hard_state.commit < applied || hard_state.commit > last_index {
+        let detail = format!(
+            "commit {} is not in {applied}..={last_index}, the snapshot and the end of the log",
+            hard_state.commit
+        );
+        return Err(Halt { reason: HaltReason::Inconsistent, detail });
+    }
+    effects.note(Note::Recovered {
+        term: hard_state.term,
+        vote: hard_state.vote,
+        commit: hard_state.commit,
+        first_index,
+        base_term: store.term(first_index - 1).unwrap_or(0),
+        snapshot_index: applied,
+        snapshot_digest: if recovered.snapshot.is_some() { machine.digest() } else { 0 },
+    });
+    for entry in (first_index..=last_index).filter_map(|index| store.entry(index)) {
+        effects.note(message::appended(entry));
+    }
+    Ok(())
+}
+
+/// Builds a successful reply. `index` is 0 if the request has no log entry.
+fn ok(response: Response, index: u64) -> Reply {
+    Reply::Ok { response, index, path: ReadPath::Log }
+}
+
+/// A leadership transfer that this node started as leader (*thesis §3.10*).
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    request: RequestId,
+    /// The intended new leader.
+    to: NodeId,
+    /// The term in which the transfer started.
+    term: u64,
+    /// The tick at which the transfer times out.
+    deadline: u64,
+}
+
+impl Transfer {
+    /// Returns whether the transfer succeeded, or `None` if it is still in progress. `leader` is
+    /// the known leader of `term`, or 0.
+    fn outcome(&self, term: u64, leader: NodeId, tick: u64) -> Option<bool> {
+        assert!(term >= self.term, "a transfer of term {} is looked at in {term}", self.term);
+        if term > self.term && leader != 0 {
+            Some(leader == self.to)
+        } else {
+            (tick >= self.deadline).then_some(false)
+        }
+    }
+}
+
+/// Makes the library's election timeouts deterministic.
+///
+/// The library picks a new timeout from the thread-local RNG on every reset, but only reads it in
+/// `tick`. Before each tick, we check whether it changed, and if so replace it with one from the
+/// node's own RNG, drawn from `election_ticks..2 * election_ticks`.
+struct ElectionTimeout {
+    random: Box<dyn Random>,
+    election_ticks: u64,
+    /// The timeout that we set last, or 0 for none.
+    timeout: usize,
+}
+
+impl ElectionTimeout {
+    fn new(random: Box<dyn Random>, election_ticks: u32) -> Self {
+        assert!(election_ticks > 0, "an election would begin with each tick");
+        ElectionTimeout { random, election_ticks: u64::from(election_ticks), timeout: 0 }
+    }
+
+    /// Replaces the library's timeout if it has picked a new one. Must be called before every tick.
+    fn before_tick<S: Storage>(&mut self, raft: &mut Raft<S>) {
+        if raft.randomized_election_timeout() == self.timeout {
+            return;
+        }
+        let ticks = self.election_ticks + self.random.below(self.election_ticks);
+        let shortest = self.election_ticks;
+        assert!(ticks / shortest == 1, "{ticks} ticks are not in {shortest}..{}", 2 * shortest);
+        self.timeout = usize::try_from(ticks).expect("ticks fit the address space");
+        raft.set_randomized_election_timeout(self.timeout);
     }
 }

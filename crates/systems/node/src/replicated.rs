@@ -40,7 +40,7 @@ impl<M: StateMachine + Default> System for Replicated<M> {
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
-        let node = crate::boot::boot(config, Some(|| Box::new(M::default())), boot, effects)?;
+        let node = crate::raft_node::boot(config, Some(|| Box::new(M::default())), boot, effects)?;
         Ok(Replicated(node, PhantomData))
     }
 

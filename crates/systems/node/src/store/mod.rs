@@ -21,30 +21,30 @@
 //! The caller decides when to save, take snapshots and compact. [`inspect`] prints the files for
 //! debugging.
 
-mod draft;
 pub mod inspect;
 mod item;
 mod log;
-mod names;
 mod recover;
-mod save;
-mod segments;
 mod snapshot;
-mod storage;
 mod wal;
 
 use std::cell::Cell;
 
+use protobuf::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState, Message, Snapshot};
-
-pub use snapshot::SnapshotFile;
+use raft::{GetEntriesContext, RaftState, Storage, StorageError};
+use squall_kit::frame;
+use squall_system::FilePath;
 
 use crate::config::Config;
-pub(crate) use draft::Draft;
-pub(crate) use item::sorted;
+use crate::semantics::CommitMemory;
 use log::Log;
+use wal::{HeaderContent, Wal};
+
+pub(crate) use item::sorted;
 pub(crate) use log::{Place, entry_bytes};
-use wal::Wal;
+pub(crate) use snapshot::Draft;
+pub use snapshot::SnapshotFile;
 
 /// The effect queue of a reference node. Messages are boxed because they are about 300 bytes and
 /// are moved often.
@@ -187,5 +187,346 @@ impl Store {
     #[must_use]
     pub fn take_snapshot_request(&mut self) -> bool {
         self.snapshot_requested.take()
+    }
+
+    /// Durably saves the cluster's initial configuration. Called on the first start of an initial
+    /// member.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the store is not empty or the configuration has no voters.
+    pub fn found(&mut self, conf_state: ConfState) {
+        assert!(self.founding.is_none() && self.mark.is_none(), "a node is founded once");
+        assert!(self.log.last() == Place::default(), "a node is founded with an empty log");
+        assert!(!conf_state.voters.is_empty(), "a cluster is founded without a voter");
+        let conf_state = sorted(conf_state);
+        let mut record = frame::begin(64);
+        item::put_founding(&mut record, &conf_state);
+        self.append(record, true);
+        self.founding = Some(conf_state.clone());
+        self.conf_state = conf_state;
+    }
+
+    /// Saves entries and a hard state as one atomic record. If `sync` is true, also makes
+    /// everything saved so far durable.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the entries are not contiguous, leave a gap after the log or overlap the snapshot,
+    /// or if the hard state moves backwards.
+    pub fn save(&mut self, entries: Vec<Entry>, hard_state: Option<&HardState>, sync: bool) {
+        let is_kept = |state: &&HardState| {
+            self.config.semantics.commit.keeps(&self.hard_state, state, !entries.is_empty())
+        };
+        let hard_state = hard_state.filter(is_kept);
+        if !entries.is_empty() || hard_state.is_some() {
+            let mut record = frame::begin(item::entries_bytes_max(&entries) + 32);
+            if let Some(first) = entries.first() {
+                let index = first.index;
+                assert!(index > self.snapshot_index(), "entry {index} is in the snapshot");
+                item::put_entries(&mut record, &entries);
+            }
+            if let Some(state) = hard_state {
+                item::put_hard_state(&mut record, state);
+            }
+            self.append(record, false);
+            self.log.append(entries);
+            if let Some(state) = hard_state {
+                self.assert_follows(state);
+                self.hard_state = state.clone();
+            }
+            let (commit, last) = (self.hard_state.commit, self.log.last_index());
+            let is_refused = commit > last && !self.config.semantics.hard_state_first;
+            assert!(!is_refused, "commit {commit} is saved, but the log ends at {last}");
+        }
+        if sync {
+            self.wal.sync(&self.effects);
+        }
+    }
+
+    /// Asserts that the term and commit index don't decrease and that a vote doesn't change within
+    /// a term (*Raft figure 2*).
+    fn assert_follows(&self, new: &HardState) {
+        let old = &self.hard_state;
+        assert!(new.term >= old.term, "term {} is saved after {}", new.term, old.term);
+        let keeps_vote = new.term > old.term || old.vote == 0 || new.vote == old.vote;
+        assert!(keeps_vote, "the vote of term {} goes from {} to {}", new.term, old.vote, new.vote);
+        assert!(new.commit >= old.commit, "commit {} is saved after {}", new.commit, old.commit);
+    }
+
+    /// Asserts that `snapshot index <= commit index <= last index`, that the log connects to the
+    /// snapshot, and that the list of snapshot files is consistent.
+    fn assert_whole(&self) {
+        let [snapshot, commit] = [self.snapshot_index(), self.hard_state.commit];
+        let [base, last] = [self.log.base().index, self.log.last_index()];
+        assert!(base <= snapshot, "the log begins after {base}, the snapshot ends at {snapshot}");
+        assert!(commit <= last, "commit {commit} is beyond the last index {last}");
+        let forgets = self.config.semantics.commit == CommitMemory::WithEntries;
+        assert!(forgets || snapshot <= commit, "snapshot {snapshot} is beyond commit {commit}");
+        let is_sorted = self.files.is_sorted_by(|a, b| a.index <= b.index);
+        assert!(is_sorted, "the oldest snapshot is not the first of {:?}", self.files);
+        let count = self.files.len();
+        assert!(count <= SNAPSHOTS_KEPT, "{count} snapshots are kept, of {SNAPSHOTS_KEPT}");
+        let newest = self.files.last().copied();
+        assert!(newest == self.mark, "{newest:?} is the newest file, but {:?} is noted", self.mark);
+        let terms = self.mark.map(|mark| (mark.term, self.log.term(mark.index)));
+        let is_ours = terms.is_none_or(|(term, own)| own == Some(term));
+        assert!(is_ours, "the snapshot and the log have the terms {terms:?} at {snapshot}");
+    }
+
+    /// Durably replaces the log with a leader's snapshot, followed by `entries`, and saves the hard
+    /// state.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `entries` don't follow the snapshot, or if the snapshot is not newer than the
+    /// current one.
+    pub fn install_snapshot(
+        &mut self,
+        snapshot: &Snapshot,
+        entries: Vec<Entry>,
+        hard_state: Option<&HardState>,
+    ) {
+        self.install(snapshot, None, entries, hard_state);
+    }
+
+    /// Implements [`Store::install_snapshot`]. If the snapshot arrived in chunks, `draft` is its
+    /// file.
+    ///
+    /// Returns the queue position from which the effects only delete obsolete files, and so can run
+    /// in the background.
+    pub(crate) fn install(
+        &mut self,
+        snapshot: &Snapshot,
+        draft: Option<Draft>,
+        entries: Vec<Entry>,
+        hard_state: Option<&HardState>,
+    ) -> usize {
+        let metadata = snapshot.get_metadata();
+        let place = Place { index: metadata.index, term: metadata.term };
+        assert!(place.index > self.snapshot_index(), "snapshot {} is old", place.index);
+        let conf_state = sorted(metadata.get_conf_state().clone());
+        if self.config.semantics.hard_state_first && hard_state.is_some() {
+            self.save(Vec::new(), hard_state, true);
+        }
+        let mut record = frame::begin(item::entries_bytes_max(&entries) + 64);
+        item::put_install(&mut record, place);
+        item::put_entries(&mut record, &entries);
+        if let Some(state) = hard_state {
+            item::put_hard_state(&mut record, state);
+        }
+        self.append_mark(record, |effects| match draft {
+            Some(draft) => draft.publish(effects),
+            None => {
+                let (conf_state, data) = (conf_state.clone(), snapshot.data.clone());
+                let Place { index, term } = place;
+                snapshot::write(effects, &SnapshotFile { index, term, conf_state, data });
+            }
+        });
+        self.log = Log::new(place);
+        self.log.append(entries);
+        if let Some(state) = hard_state {
+            self.assert_follows(state);
+            self.hard_state = state.clone();
+        }
+        self.hard_state.commit = self.hard_state.commit.max(place.index);
+        self.conf_state = conf_state;
+        let marked = self.effects.len();
+        self.note_snapshot(place);
+        marked
+    }
+
+    /// Durably writes a local snapshot, records it in the WAL, and removes obsolete snapshots.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the snapshot is not newer than the current one, or if its last entry is not in the
+    /// log.
+    pub fn take_snapshot(&mut self, snapshot: &SnapshotFile) {
+        self.mark_snapshot(snapshot.place(), |effects| snapshot::write(effects, snapshot));
+    }
+
+    /// Works like [`Store::take_snapshot`] for a snapshot that was written in chunks.
+    ///
+    /// Returns the queue position from which the effects only delete obsolete files, and so can run
+    /// in the background.
+    pub(crate) fn take_draft(&mut self, draft: &Draft) -> usize {
+        self.mark_snapshot(draft.place(), |effects| draft.publish(effects))
+    }
+
+    fn mark_snapshot(&mut self, place: Place, write: impl FnOnce(&Effects)) -> usize {
+        assert!(place.index > self.snapshot_index(), "snapshot {} is old", place.index);
+        assert!(
+            self.log.term(place.index) == Some(place.term),
+            "snapshot {} of term {} is not of this log",
+            place.index,
+            place.term
+        );
+        let mut record = frame::begin(32);
+        item::put_mark(&mut record, place);
+        self.append_mark(record, write);
+        let marked = self.effects.len();
+        self.note_snapshot(place);
+        marked
+    }
+
+    /// Makes a snapshot file durable with `write`, and then syncs the WAL record that refers to it.
+    fn append_mark(&mut self, record: Vec<u8>, write: impl FnOnce(&Effects)) {
+        if self.config.semantics.mark_before_snapshot {
+            self.append(record, true);
+            write(&self.effects);
+        } else {
+            write(&self.effects);
+            self.append(record, true);
+        }
+    }
+
+    /// Drops the entries before `first_index` from memory, and deletes the WAL segments that are no
+    /// longer needed.
+    ///
+    /// # Panics
+    ///
+    /// Panics if that would drop an entry that the snapshot doesn't cover.
+    pub fn compact(&mut self, first_index: u64) {
+        assert!(
+            first_index <= self.snapshot_index() + 1,
+            "compaction to {first_index} beyond snapshot {}",
+            self.snapshot_index()
+        );
+        self.log.compact(first_index);
+        if let Some(mark) = self.mark {
+            self.wal.release(&self.effects, mark, self.log.first_index());
+        }
+    }
+
+    /// Appends a record to the WAL, starting a new segment first if the current one is full.
+    fn append(&mut self, record: Vec<u8>, sync: bool) {
+        if self.wal.position() >= self.config.segment_bytes {
+            self.cut_segment();
+        }
+        self.wal.append(&self.effects, record);
+        if sync {
+            self.wal.sync(&self.effects);
+        }
+    }
+
+    fn cut_segment(&mut self) {
+        let content = HeaderContent {
+            last: self.log.last(),
+            hard_state: &self.hard_state,
+            mark: self.mark,
+            founding: self.founding.as_ref(),
+        };
+        self.wal.cut(&self.effects, &content);
+    }
+
+    /// Makes a durable, recorded snapshot the current one, and removes obsolete snapshot files.
+    fn note_snapshot(&mut self, place: Place) {
+        let old = self.snapshot_index();
+        assert!(place.index > old, "snapshot {} is recorded after {old}", place.index);
+        self.mark = Some(place);
+        self.files.retain(|&file| file != place);
+        self.files.push(place);
+        let surplus = self.files.len().saturating_sub(SNAPSHOTS_KEPT);
+        for file in self.files.drain(..surplus) {
+            self.effects.push(squall_system::Effect::Remove { path: snapshot::path(file) });
+        }
+        self.assert_whole();
+    }
+}
+
+impl Storage for Store {
+    fn initial_state(&self) -> raft::Result<RaftState> {
+        Ok(RaftState::new(self.hard_state.clone(), self.conf_state.clone()))
+    }
+
+    /// Returns the entries in `low..high`, limited to `max_size` bytes but including at least one.
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        _context: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        if low < self.first_index() {
+            return Err(StorageError::Compacted.into());
+        }
+        if high > self.last_index() + 1 {
+            return Err(StorageError::Unavailable.into());
+        }
+        let max_size = max_size.into().unwrap_or(u64::MAX);
+        if low >= high {
+            return Ok(Vec::new());
+        }
+        if max_size == u64::MAX {
+            return Ok(self.log.range(low, high).cloned().collect());
+        }
+        let mut size = 0u64;
+        let fits = |entry: &&Entry| {
+            let first = size == 0;
+            size += u64::from(entry.compute_size());
+            first || size <= max_size
+        };
+        let entries: Vec<Entry> = self.log.range(low, high).take_while(fits).cloned().collect();
+        let first = entries.first().map(|entry| entry.index);
+        assert!(first == Some(low), "{low}..{high} was asked for, {first:?} is the first");
+        Ok(entries)
+    }
+
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        self.log.term(index).ok_or_else(|| {
+            let compacted = index < self.log.base().index;
+            if compacted { StorageError::Compacted } else { StorageError::Unavailable }.into()
+        })
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        Ok(self.log.first_index())
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        Ok(self.log.last_index())
+    }
+
+    /// Returns the outgoing snapshot if it covers `request_index` and the log still has the entries
+    /// after it. Otherwise, flags that a new snapshot is needed.
+    fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
+        if let Some(snapshot) = &self.outgoing {
+            let index = snapshot.get_metadata().index;
+            let last = self.last_index();
+            assert!(index <= last, "a snapshot up to {index} is sent, but the log ends at {last}");
+            if index >= request_index && index >= self.log.base().index {
+                return Ok(snapshot.clone());
+            }
+        }
+        self.snapshot_requested.set(true);
+        Err(StorageError::SnapshotTemporarilyUnavailable.into())
+    }
+}
+
+/// Formats `DIRECTORY/NUMBER-NUMBER.ENDING`, with 16 hex digits per number so that names sort
+/// numerically.
+///
+/// This avoids `format!`, whose padding costs 3 % of a run with small segments.
+fn numbered(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
+    assert!(!numbers.is_empty(), "a file of {directory} has no number");
+    let mut name = String::with_capacity(directory.len() + 17 * numbers.len() + ending.len());
+    name.push_str(directory);
+    for (place, number) in numbers.iter().enumerate() {
+        name.push(if place == 0 { '/' } else { '-' });
+        let digit = |at: usize| b"0123456789abcdef"[(number >> (60 - 4 * at)) as usize % 16];
+        name.push_str(str::from_utf8(&std::array::from_fn::<_, 16, _>(digit)).expect("digits"));
+    }
+    name.push_str(ending);
+    name.into()
+}
+
+#[cfg(test)]
+mod tests {
+
+    #[test]
+    fn numbers_are_padded() {
+        let name = super::numbered("snap", &[10, 0xfedc_ba98_7654_3210], ".tmp");
+        assert_eq!(&*name, "snap/000000000000000a-fedcba9876543210.tmp");
     }
 }

@@ -22,7 +22,7 @@ use squall_system::{Effect, FilePath};
 use super::Effects;
 use super::item;
 use super::log::Place;
-use super::names::numbered;
+use super::numbered;
 use squall_kit::frame::{self, Position};
 
 /// The directory that contains WAL segments.

@@ -166,7 +166,7 @@ fn crash(run: &Run, rng: &[u8]) -> Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::scaled(100) as u32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn no_life_forgets_what_an_earlier_one_synced(

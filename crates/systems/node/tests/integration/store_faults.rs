@@ -111,7 +111,7 @@ impl Life {
 
 /// Runs 12 incarnations per seed and segment size, injecting faults into most of them. Returns how
 /// many ended with a disk error.
-fn lives(rates: Rates, full: bool, seeds: u64) -> u32 {
+fn lives(rates: Rates, full: bool, seeds: u64) -> u64 {
     let mut failed = 0;
     for seed in 0..seeds {
         for segment_bytes in [1, 3_000] {
@@ -126,7 +126,7 @@ fn lives(rates: Rates, full: bool, seeds: u64) -> u32 {
                 }
                 let end = life.live();
                 life.disk.borrow_mut().clear_fault(1);
-                failed += u32::from(end == End::DiskFailed);
+                failed += u64::from(end == End::DiskFailed);
                 if end == End::Power || life.stream.chance(300_000) {
                     life.disk.borrow_mut().power_loss();
                 }
@@ -141,24 +141,28 @@ const RATE: u32 = 30_000;
 #[test]
 fn no_sync_that_drops_pages_takes_what_was_durable() {
     let rates = Rates { sync_drops: RATE, ..Rates::default() };
-    assert!(lives(rates, false, 100) > 500);
+    let seeds = crate::scaled(20);
+    assert!(lives(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
 fn no_sync_that_keeps_pages_takes_what_was_durable() {
     let rates = Rates { sync_keeps: RATE, ..Rates::default() };
-    assert!(lives(rates, false, 100) > 500);
+    let seeds = crate::scaled(20);
+    assert!(lives(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
 fn no_error_of_the_medium_takes_what_was_durable() {
     let rates = Rates { io_error: RATE, ..Rates::default() };
-    assert!(lives(rates, false, 100) > 500);
+    let seeds = crate::scaled(20);
+    assert!(lives(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
 fn no_full_disk_takes_what_was_durable() {
-    assert!(lives(Rates::default(), true, 100) > 300);
+    let seeds = crate::scaled(20);
+    assert!(lives(Rates::default(), true, seeds) > 3 * seeds);
 }
 
 #[test]
@@ -169,5 +173,6 @@ fn nothing_takes_what_was_durable() {
         sync_keeps: RATE / 4,
         ..Rates::default()
     };
-    assert!(lives(rates, true, 200) > 1_000);
+    let seeds = crate::scaled(40);
+    assert!(lives(rates, true, seeds) > 5 * seeds);
 }

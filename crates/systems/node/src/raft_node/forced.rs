@@ -14,13 +14,13 @@
 use raft::eraftpb::{ConfChangeV2, ConfState};
 use squall_system::{ConfChange, NodeId, NodeSet, Transition};
 
+use super::RaftNode;
 use crate::conf::{ChangeContext, conf_change};
-use crate::raft_node::RaftNode;
 
 impl RaftNode {
     /// Makes the library compute quorums over the forced members. Clears the override once the log
     /// matches it, or if the configuration is joint.
-    pub(crate) fn force_members(&mut self) {
+    pub(super) fn force_members(&mut self) {
         let forced = self.config.forced_members;
         if forced.is_empty() {
             return;
@@ -34,14 +34,14 @@ impl RaftNode {
 
     /// Temporarily restores the log's configuration in the library, so that a committed change can
     /// be applied to it.
-    pub(crate) fn count_as_logged(&mut self) {
+    pub(super) fn count_as_logged(&mut self) {
         if !self.config.forced_members.is_empty() {
             self.count_among(self.conf.voters, self.conf.learners);
         }
     }
 
     /// On the leader, proposes the next change that moves the log toward the forced membership.
-    pub(crate) fn log_forced_members(&mut self) {
+    pub(super) fn log_forced_members(&mut self) {
         let forced = self.config.forced_members;
         if forced.is_empty() || !self.leads() || self.raw.raft.has_pending_conf() {
             return;

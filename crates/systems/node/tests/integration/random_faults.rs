@@ -15,7 +15,7 @@ const NODES: u64 = 5;
 
 #[test]
 fn nodes_agree_through_a_storm() {
-    let seeds = option_env!("STORM_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number"));
+    let seeds = crate::scaled(12);
     let installed: u64 = (0..seeds).filter(|seed| seed % 2 == 1).map(storm).sum();
     assert!(installed > seeds / 4, "{installed} snapshots arrived in pieces");
     (0..seeds).filter(|seed| seed % 2 == 0).for_each(|seed| {

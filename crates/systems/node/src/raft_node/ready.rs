@@ -1,0 +1,662 @@
+//! The `Ready` loop: persists, sends and applies the library's output, and reports it as Raft
+//! events.
+//!
+//! Each `Ready` is handled in this order:
+//!
+//! 1. Send a leader's messages. They depend only on its vote, so the followers can write in
+//!    parallel with the leader (*thesis §10.2.1*).
+//! 2. Apply the committed entries, which are already durable.
+//! 3. Save the snapshot, entries and hard state, and sync if required.
+//! 4. Send the remaining messages, which acknowledge what was just synced.
+//! 5. Handle the consequences of saving: a higher commit index, more messages and more committed
+//!    entries.
+//!
+//! With `async-persist`, step 3 is submitted in the background, and steps 4 and 5 run when it
+//! completes. Messages of later `Ready`s are held as well, because acknowledging an index
+//! acknowledges all earlier ones.
+
+use std::collections::VecDeque;
+
+use protobuf::Message as _;
+use raft::Ready;
+use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
+use squall_kit::command::Command;
+use squall_system::{
+    Effect, Nanos, NodeId, Note, Output, ReadPath, Refusal, Reply, RequestId, Response, Role,
+};
+
+use super::snapshots::Halted;
+use super::{Lifecycle, RaftNode, ok};
+use crate::conf::{ChangeContext, Conf};
+use crate::semantics::{Acknowledge, Apply};
+use crate::store::{Effects, entry_bytes};
+use crate::{format, message};
+
+/// The reply to a proposal whose index was committed with a different entry.
+const OVERWRITTEN: Reply = Reply::Failed(Refusal::Dropped);
+
+impl RaftNode {
+    /// Processes the library's output until there is none left, then does end-of-turn housekeeping.
+    pub(super) fn drain(&mut self, now: Nanos, effects: &Effects) {
+        while self.lifecycle != Lifecycle::Halted {
+            self.begin_reads(now);
+            self.observe(effects);
+            self.offer_snapshot();
+            if !self.raw.raft.msgs.is_empty() && self.has_only_messages() {
+                self.send_without_ready(effects);
+            } else if self.raw.has_ready() {
+                self.cycle(effects);
+            } else if self.leads_without_vote() {
+                let term = self.raw.raft.term;
+                self.raw.raft.become_follower(term, raft::INVALID_ID);
+                continue;
+            } else {
+                break;
+            }
+            self.answer_reads(effects);
+        }
+        self.pieces.offered = None;
+        if self.lifecycle == Lifecycle::Halted {
+            return;
+        }
+        if !effects.is_empty() {
+            self.assert_settled();
+        }
+        self.settle_transfer(effects);
+        self.take_snapshot(effects);
+        self.compact_further(effects);
+        self.leave_if_removed(effects);
+    }
+
+    /// Returns whether everything is durable and the next `Ready` would contain only messages. This
+    /// is the common case.
+    fn has_only_messages(&mut self) -> bool {
+        let messages = std::mem::take(&mut self.raw.raft.msgs);
+        let has_more = self.raw.has_ready();
+        self.raw.raft.msgs = messages;
+        !has_more && self.unsaved.is_empty()
+    }
+
+    /// Sends the library's messages without the overhead of building a `Ready`.
+    fn send_without_ready(&mut self, effects: &Effects) {
+        self.assert_saved();
+        let messages = std::mem::take(&mut self.raw.raft.msgs);
+        self.send(messages, effects);
+        assert!(self.raw.raft.msgs.is_empty(), "sending made new messages");
+        // This call is also where a new leader automatically leaves a joint configuration.
+        self.raw.advance_apply_to(self.applied);
+    }
+
+    #[inline(never)]
+    fn cycle(&mut self, effects: &Effects) {
+        let ready = self.raw.ready();
+        if self.may_go_on(&ready) {
+            self.submit(ready, effects);
+        } else {
+            self.save_and_send(ready, effects);
+        }
+    }
+
+    /// Handles the parts of a `Ready` that need no I/O: reports new entries and the commit index,
+    /// and confirms pending reads.
+    fn begin_ready(&mut self, ready: &mut Ready, effects: &Effects) {
+        if ready.snapshot().is_empty() {
+            self.note_entries(ready.entries(), effects);
+            self.note_commit(effects);
+        }
+        let until = |index| self.config.semantics.read.until(index);
+        for read in ready.take_read_states() {
+            if let Some(attempt) = self.reads.confirm(&read.request_ctx, until(read.index)) {
+                self.lease.renew(attempt);
+            }
+        }
+    }
+
+    /// Handles a `Ready` synchronously: later effects wait until its writes are durable.
+    fn save_and_send(&mut self, mut ready: Ready, effects: &Effects) {
+        self.begin_ready(&mut ready, effects);
+        self.save_commit_of_change(ready.committed_entries());
+        let mut messages = ready.take_messages();
+        let early = messages.len();
+        assert!(early == 0 || self.leads(), "{early} messages leave before what they promise");
+        // A sole voter becomes leader before its vote is durable, and must not send anything yet.
+        if self.raw.store().hard_state().term == self.raw.raft.term {
+            self.send(std::mem::take(&mut messages), effects);
+        }
+        let mut committed = ready.take_committed_entries();
+        let is_apart = committed.is_empty() || ready.snapshot().is_empty();
+        assert!(is_apart, "{} entries are committed beside a snapshot", committed.len());
+        // A membership change may remove this node from the library's progress table, which the
+        // library still needs when entries become durable. Apply such entries after
+        // `advance_append`.
+        if !has_change(&committed) {
+            self.deliver(std::mem::take(&mut committed), effects);
+        }
+        self.save(&mut ready, effects);
+        if self.lifecycle == Lifecycle::Halted {
+            return;
+        }
+        self.assert_saved();
+        self.release_held(!ready.snapshot().is_empty() || ready.must_sync(), effects);
+        self.send(messages, effects);
+        self.send(ready.take_persisted_messages(), effects);
+        let mut light = self.raw.advance_append(ready);
+        if light.commit_index().is_some() {
+            let hard_state = self.raw.raft.hard_state();
+            self.raw.mut_store().save(Vec::new(), Some(&hard_state), false);
+            self.save_commit_of_change(light.committed_entries());
+        }
+        self.observe(effects);
+        self.note_commit(effects);
+        self.send(light.take_messages(), effects);
+        committed.append(&mut light.take_committed_entries());
+        self.deliver(committed, effects);
+        self.raw.advance_apply_to(self.applied);
+    }
+
+    /// Asserts that the store has the library's current term, vote and log, which outgoing messages
+    /// may acknowledge.
+    fn assert_saved(&self) {
+        let (raft, store) = (&self.raw.raft, self.raw.store());
+        let (now, saved) = ((raft.term, raft.vote), store.hard_state());
+        let is_saved = now == (saved.term, saved.vote);
+        assert!(is_saved, "term and vote {now:?} would be promised, but saved is {saved:?}");
+        let [last, end] = [raft.raft_log.last_index(), store.last_index()];
+        assert!(last == end, "entry {last} would be promised, but the saved log ends at {end}");
+    }
+
+    /// Syncs the commit index if `committed` includes a membership change, before other nodes learn
+    /// of it.
+    ///
+    /// A removed member halts as soon as it learns of the commit. If this node then crashed and
+    /// forgot the commit, it would wait forever for that member's vote.
+    fn save_commit_of_change(&mut self, committed: &[Entry]) {
+        let Some(last) = committed.last().filter(|_| has_change(committed)) else { return };
+        let commit = self.raw.raft.raft_log.committed;
+        assert!(
+            last.index <= commit,
+            "{} is to be applied, but {commit} is the commit",
+            last.index
+        );
+        let mut hard_state = self.raw.raft.hard_state();
+        // The library's commit index may cover entries that are not saved yet.
+        hard_state.commit = last.index.max(self.raw.store().hard_state().commit);
+        self.raw.mut_store().save(Vec::new(), Some(&hard_state), true);
+    }
+
+    /// Saves the snapshot, entries and hard state of a `Ready`, and syncs them if required.
+    fn save(&mut self, ready: &mut Ready, effects: &Effects) {
+        let entries = ready.take_entries();
+        let hard_state = ready.hs().cloned();
+        let must_sync = ready.must_sync();
+        assert!(must_sync || entries.is_empty(), "{} entries want no sync", entries.len());
+        if let Some(new) = &hard_state {
+            let old = self.raw.store().hard_state();
+            let promises = (new.term, new.vote) != (old.term, old.vote);
+            assert!(must_sync || !promises, "{new:?} wants no sync, although saved is {old:?}");
+        }
+        if ready.snapshot().is_empty() {
+            if !entries.is_empty() || hard_state.is_some() {
+                self.raw.mut_store().save(entries, hard_state.as_ref(), must_sync);
+            }
+        } else {
+            let draft = match self.install(ready.snapshot(), effects) {
+                Ok(draft) => draft,
+                Err(Halted) => return,
+            };
+            self.note_entries(&entries, effects);
+            self.note_commit(effects);
+            let store = self.raw.mut_store();
+            let is_large = draft.is_some();
+            let marked = store.install(ready.snapshot(), draft, entries, hard_state.as_ref());
+            if is_large {
+                effects.submit_since(marked, self.next_submission());
+            }
+        }
+        if must_sync {
+            effects.note(self.saved());
+        }
+    }
+
+    /// Returns the event that reports the library's current state as durable.
+    pub(super) fn saved(&self) -> Note {
+        let raft = &self.raw.raft;
+        let (commit, last_index) = (raft.raft_log.committed, raft.raft_log.last_index());
+        Note::Persisted { term: raft.term, vote: raft.vote, commit, last_index }
+    }
+
+    /// Sends messages, sorted by recipient because the library emits them in hash map order.
+    /// Returns the empty buffer to the library for reuse.
+    #[inline]
+    pub(super) fn send(&mut self, mut messages: Vec<Message>, effects: &Effects) {
+        if !messages.is_empty() {
+            self.send_each(&mut messages, effects);
+            if self.raw.raft.msgs.capacity() == 0 {
+                self.raw.raft.msgs = messages;
+            }
+        }
+    }
+
+    fn send_each(&mut self, messages: &mut Vec<Message>, effects: &Effects) {
+        messages.sort_by_key(|message| message.to);
+        // Messages are large. Allocating the box first lets each one be copied only once.
+        let boxes = (0..messages.len()).map(|_| Box::new_uninit());
+        for (empty, message) in boxes.zip(messages.drain(..)) {
+            let message = Box::write(empty, message);
+            let to = message.to;
+            assert!(to != self.id && to != 0, "n{} sends a message to n{to}", self.id);
+            if message.get_msg_type() == MessageType::MsgSnapshot
+                && let Some(state) = self.pieces.offered.clone()
+            {
+                self.begin_sending(*message, state, effects);
+                continue;
+            }
+            if message.get_msg_type() == MessageType::MsgSnapshot {
+                let index = message.get_snapshot().get_metadata().index;
+                effects.note(Note::SnapshotSent { to, index });
+                let deadline = self.snapshot_deadline();
+                let report = Some(self.deliveries.begin(to, deadline));
+                effects.push(Effect::Send { to, message, report });
+            } else {
+                effects.send(to, message);
+            }
+        }
+    }
+
+    /// Returns whether this node is still the leader after being demoted to a learner, which the
+    /// library allows.
+    fn leads_without_vote(&self) -> bool {
+        self.leads()
+            && self.lifecycle == Lifecycle::Member
+            && !self.conf.is_voter(self.id)
+            && self.conf.contains(self.id)
+    }
+
+    /// Returns whether `ready` can be persisted in the background. Even with `async-persist`, the
+    /// node blocks on the disk in these cases:
+    ///
+    /// * The `Ready` has a snapshot, which replaces the log.
+    /// * It commits a membership change, or the node is leaving. The change may remove this node,
+    ///   and the library looks the node up in its progress table when entries become durable.
+    /// * The node is the only voter. It then becomes leader without any message that could be held
+    ///   back.
+    fn may_go_on(&self, ready: &Ready) -> bool {
+        self.config.async_persist
+            && self.lifecycle == Lifecycle::Member
+            && self.conf.voters.len() > 1
+            && ready.snapshot().is_empty()
+            && !has_change(ready.committed_entries())
+    }
+
+    /// Handles a `Ready` asynchronously: submits its writes, and holds the messages that depend on
+    /// them.
+    pub(super) fn submit(&mut self, mut ready: Ready, effects: &Effects) {
+        assert!(ready.snapshot().is_empty(), "the node goes on while its log is replaced");
+        let number = ready.number();
+        self.begin_ready(&mut ready, effects);
+        // A leader's messages only depend on its vote, which was durable before it was elected.
+        let messages = ready.take_messages();
+        assert!(messages.is_empty() || self.leads(), "messages leave before what they promise");
+        self.send(messages, effects);
+        let committed = ready.take_committed_entries();
+        self.deliver(committed, effects);
+        let (entries, hard_state) = (ready.take_entries(), ready.hs().cloned());
+        let from = effects.len();
+        if !entries.is_empty() || hard_state.is_some() {
+            let store = self.raw.mut_store();
+            store.save(entries, hard_state.as_ref(), ready.must_sync());
+        }
+        let is_submitted = effects.submit_since(from, number);
+        self.assert_saved();
+        let held = Held {
+            number,
+            is_submitted,
+            messages: ready.take_persisted_messages(),
+            note: ready.must_sync().then(|| self.saved()),
+        };
+        self.raw.advance_append_async(ready);
+        self.raw.advance_apply_to(self.applied);
+        let is_durable = !is_submitted && self.unsaved.is_empty();
+        self.unsaved.push(held);
+        if is_durable {
+            self.persisted(number, effects);
+        }
+    }
+
+    /// Handles the completion of the submission for `Ready` `number` by releasing the held
+    /// messages. Does nothing if a synchronous save has already released them.
+    pub(super) fn persisted(&mut self, number: u64, effects: &Effects) {
+        let mut last = None;
+        while let Some(held) = self.unsaved.take_saved(number) {
+            last = Some(held.number);
+            held.note.into_iter().for_each(|note| effects.note(note));
+            self.send(held.messages, effects);
+        }
+        if let Some(last) = last {
+            self.raw.on_persist_ready(last);
+            self.observe(effects);
+        }
+    }
+
+    /// Releases all held messages after a synchronous save, which waits for every earlier
+    /// submission. The library learns of their completion from the synchronous `Ready`.
+    ///
+    /// If `is_reported`, a newer `Persisted` event has just been reported, so the held ones are
+    /// dropped.
+    fn release_held(&mut self, is_reported: bool, effects: &Effects) {
+        while let Some(held) = self.unsaved.take_saved(u64::MAX) {
+            let note = held.note.filter(|_| !is_reported);
+            note.into_iter().for_each(|note| effects.note(note));
+            self.send(held.messages, effects);
+        }
+    }
+
+    /// Accepts committed entries from the library and applies them, immediately or on the next
+    /// tick.
+    fn deliver(&mut self, entries: Vec<Entry>, effects: &Effects) {
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        let next = self.applied + self.waiting.len() as u64 + 1;
+        assert!(first.index == next, "entry {} is delivered instead of {next}", first.index);
+        let committed = self.raw.raft.raft_log.committed;
+        assert!(
+            last.index <= committed,
+            "{} is delivered, but {committed} is the commit",
+            last.index
+        );
+        let saved = self.raw.store().last_index();
+        assert!(last.index <= saved, "{} is delivered, but {saved} is saved", last.index);
+        if self.config.semantics.acknowledge == Acknowledge::Committed {
+            self.acknowledge(&entries, effects);
+        }
+        match self.config.semantics.apply {
+            Apply::AtOnce => self.apply(entries, effects),
+            Apply::WithTick => self.waiting.extend(entries),
+        }
+    }
+
+    /// Applies the entries deferred by [`ApplyMode::NextTick`].
+    pub(super) fn apply_waiting(&mut self, effects: &Effects) {
+        if !self.waiting.is_empty() {
+            let entries = std::mem::take(&mut self.waiting);
+            self.apply(entries, effects);
+            self.raw.advance_apply_to(self.applied);
+            self.answer_reads(effects);
+        }
+    }
+
+    /// Acknowledges committed blind writes before they are applied.
+    fn acknowledge(&mut self, entries: &[Entry], effects: &Effects) {
+        for entry in entries {
+            let Some(command) = format::command(&entry.data) else { continue };
+            if command.action.needs_no_state()
+                && let Some(request) = self.proposals.take(command.id)
+            {
+                effects.reply(request, ok(Response::Output(Output::Done), entry.index));
+            }
+        }
+    }
+
+    /// Applies committed entries in order and replies to the requests that proposed them.
+    fn apply(&mut self, entries: Vec<Entry>, effects: &Effects) {
+        for entry in entries {
+            let index = entry.index;
+            assert!(index == self.applied + 1, "{index} is applied after {}", self.applied);
+            self.applied = index;
+            self.applied_bytes += entry_bytes(&entry);
+            let (now, term) = (self.raw.raft.term, entry.term);
+            assert!(term <= now, "entry {index} of term {term} is applied in term {now}");
+            let passes = self.config.semantics.pass_empty && entry.data.is_empty();
+            let is_command = passes || entry.get_entry_type() == EntryType::EntryNormal;
+            let command = if is_command { self.command(&entry) } else { None };
+            let reply = command.as_ref().map(|command| self.machine.apply(index, command));
+            let digest = self.machine.digest();
+            effects.note(Note::Apply { index, term: entry.term, digest });
+            let context = if is_command { None } else { ChangeContext::decode(&entry.context) };
+            let id = command.as_ref().map(|command| command.id).or(context.map(|c| c.id));
+            let request = id.and_then(|id| self.proposals.take(id));
+            // Any other proposal that this node appended at this index can no longer commit.
+            self.proposals.take_overwritten(index, |request| effects.reply(request, OVERWRITTEN));
+            if !is_command {
+                self.apply_change(&entry, context, request, effects);
+            } else if let (Some(request), Some(command), Some(reply)) = (request, &command, reply) {
+                answer(request, command, reply, effects);
+            }
+        }
+    }
+
+    /// Decodes the command in an entry. Returns `None` if it has none or if this node skips its
+    /// format.
+    fn command(&self, entry: &Entry) -> Option<Command> {
+        let is_unknown =
+            self.config.semantics.skip_newer && self.config.format < format::of(&entry.data);
+        if is_unknown { None } else { format::command(&entry.data) }
+    }
+
+    /// Applies a membership change and replies to `request` once it is complete. If the library
+    /// rejects the change, it does so on every node, and the entry is a no-op.
+    fn apply_change(
+        &mut self,
+        entry: &Entry,
+        context: Option<ChangeContext>,
+        request: Option<RequestId>,
+        effects: &Effects,
+    ) {
+        if let Some(context) = context.filter(|_| self.conf.is_empty()) {
+            for step in context.steps() {
+                self.raw.apply_conf_change(&step).expect("single steps from nothing are valid");
+            }
+        }
+        self.count_as_logged();
+        let change = decode_change(entry);
+        let state = change.and_then(|change| self.raw.apply_conf_change(&change).ok());
+        let old = self.conf.clone();
+        let Some(state) = state else {
+            self.force_members();
+            if let Some(request) = request {
+                effects.reply(request, Reply::Failed(Refusal::InvalidChange));
+            }
+            return;
+        };
+        self.enter_conf(Conf::new(entry.index, state), effects);
+        self.conf.assert_follows(&old);
+        self.raw.mut_store().set_applied_conf(self.conf.state.clone());
+        self.force_members();
+        if self.conf.is_joint() {
+            (self.joint, self.joint_deadline) = (request, self.proposal_deadline());
+        } else if let Some(request) = request.or_else(|| self.joint.take()) {
+            effects.reply(request, ok(Response::Changed, entry.index));
+        }
+    }
+
+    /// Switches to a new configuration, which invalidates the lease.
+    pub(super) fn enter_conf(&mut self, conf: Conf, effects: &Effects) {
+        self.conf = conf;
+        self.was_member |= self.conf.contains(self.id);
+        self.lease.forget(self.reads.last_number());
+        if matches!(self.lifecycle, Lifecycle::Leaving { .. }) && self.conf.contains(self.id) {
+            self.lifecycle = Lifecycle::Member;
+        }
+        effects.note(self.conf.note());
+    }
+
+    /// Abandons the proposals covered by an installed snapshot. Their outcome is unknown, because
+    /// the snapshot may or may not include them.
+    pub(super) fn give_up_covered(&mut self, index: u64, effects: &Effects) {
+        let unknown = |request| {
+            effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
+        };
+        let applied = self.applied;
+        assert!(index == applied, "a snapshot up to {index} is installed, {applied} is applied");
+        self.proposals.take_overwritten(index, unknown);
+        if !self.conf.is_joint() {
+            self.joint.take().into_iter().for_each(unknown);
+        }
+    }
+
+    /// Reports any change of role, term, leader or vote. Must be called after every call into the
+    /// library, or an intermediate state could be missed.
+    #[inline]
+    pub(super) fn observe(&mut self, effects: &Effects) {
+        let raft = &self.raw.raft;
+        if (self.role(), raft.term, raft.leader_id) != self.reported.role
+            || (raft.term, raft.vote) != self.reported.vote
+        {
+            self.note_election(effects);
+        }
+    }
+
+    #[cold]
+    fn note_election(&mut self, effects: &Effects) {
+        let role = (self.role(), self.raw.raft.term, self.raw.raft.leader_id);
+        let raft = &self.raw.raft;
+        let vote = (raft.term, raft.vote);
+        if vote != self.reported.vote {
+            let (term, candidate) = self.reported.vote;
+            assert!(raft.term >= term, "the term fell from {term} to {}", raft.term);
+            let is_first = raft.term > term || candidate == 0;
+            assert!(is_first, "in term {term} n{candidate} had the vote, now n{}", raft.vote);
+            self.reported.vote = vote;
+            if raft.vote != 0 {
+                effects.note(Note::Vote { term: raft.term, candidate: raft.vote });
+            }
+        }
+        if role != self.reported.role {
+            self.reported.role = role;
+            let (role, term, leader) = role;
+            let (leads, id) = (role == Role::Leader, self.id);
+            assert!(leads == (leader == id), "n{id} is {role:?} in term {term}, n{leader} leads");
+            assert!(!leads || raft.vote == id, "n{id} leads term {term}, its vote is for {vote:?}");
+            effects.note(Note::Role { role, term, leader });
+        }
+    }
+
+    /// Reports an increase of the commit index. Must be called after [`RaftNode::report_entries`],
+    /// because the committed entries may be new.
+    fn note_commit(&mut self, effects: &Effects) {
+        let committed = self.raw.raft.raft_log.committed;
+        let before = self.reported.commit;
+        assert!(committed >= before, "the commit index fell from {before} to {committed}");
+        if committed > self.reported.commit {
+            self.reported.commit = committed;
+            effects.note(Note::Commit { index: committed });
+        }
+    }
+
+    /// Reports appended entries, preceded by a truncation if they overwrite existing ones.
+    fn note_entries(&mut self, entries: &[Entry], effects: &Effects) {
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        let Reported { commit, last_index: end, .. } = self.reported;
+        assert!(first.index > commit, "entry {} replaces one up to commit {commit}", first.index);
+        assert!(first.index <= end + 1, "entry {} leaves a gap after {end}", first.index);
+        if first.index <= self.reported.last_index {
+            self.unsaved.replace_from(first.index);
+            effects.note(Note::Truncate { from: first.index });
+        }
+        entries.iter().for_each(|entry| effects.note(message::appended(entry)));
+        self.reported.last_index = last.index;
+    }
+
+    /// Asserts that the library, the store, the state machine and the reported events agree. This
+    /// holds at the end of every turn.
+    fn assert_settled(&self) {
+        let (log, store) = (&self.raw.raft.raft_log, self.raw.store());
+        let (applied, committed, last) = (self.applied, log.committed, store.last_index());
+        assert!(applied <= committed, "{applied} is applied, but only {committed} is committed");
+        assert!(committed <= last, "{committed} is committed, but the log ends at {last}");
+        let (taken, durable) = (log.applied, log.persisted);
+        assert!(taken == applied, "{applied} is applied, the library counts {taken}");
+        let is_saved = durable == last || !self.unsaved.is_empty();
+        assert!(is_saved, "the log is saved up to {last}, the library counts {durable}");
+        let Reported { commit, last_index, .. } = self.reported;
+        assert!(commit == committed, "{committed} is committed, the notes say {commit}");
+        assert!(last_index == last, "the log ends at {last}, the notes say {last_index}");
+        let waiting = self.waiting.len() as u64;
+        assert!(applied + waiting <= committed, "{waiting} entries wait after {applied}");
+        let (noted, now) =
+            ((self.reported.role.0, self.reported.vote), (self.role(), self.raw.raft.vote));
+        assert!((noted.0, noted.1.1) == now, "role and vote are {now:?}, the notes say {noted:?}");
+        let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
+        assert!(!is_leaving || !self.conf.contains(self.id), "a member is about to leave");
+        let next = self.proposals.first_appended();
+        let is_answered = next.is_none_or(|index| index > applied);
+        assert!(is_answered, "a request waits for entry {next:?}, but {applied} is applied");
+        let is_awaited = self.joint.is_some();
+        assert!(!is_awaited || self.conf.is_joint(), "a request waits for the end of no change");
+    }
+}
+
+fn has_change(entries: &[Entry]) -> bool {
+    entries.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
+}
+
+fn answer(request: RequestId, command: &Command, reply: Reply, effects: &Effects) {
+    let is_read = matches!(&command.action, squall_kit::command::Action::Op(op) if op.is_read());
+    if let (true, Reply::Ok { index, path, .. }) = (is_read, &reply) {
+        let (index, path): (u64, ReadPath) = (*index, *path);
+        effects.note(Note::Read { request, path, index });
+    }
+    effects.reply(request, reply);
+}
+
+/// Decodes a membership change. An entry with no data decodes to the change that leaves a joint
+/// configuration. The legacy `ConfChange` type is never proposed.
+fn decode_change(entry: &Entry) -> Option<ConfChangeV2> {
+    match entry.get_entry_type() {
+        EntryType::EntryConfChangeV2 => ConfChangeV2::parse_from_bytes(&entry.data).ok(),
+        _ => None,
+    }
+}
+
+/// The state that has been reported as Raft events so far, used to report each change exactly once.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Reported {
+    pub(super) role: (Role, u64, NodeId),
+    pub(super) vote: (u64, NodeId),
+    pub(super) commit: u64,
+    pub(super) last_index: u64,
+}
+
+/// The `Ready`s whose writes are still in flight, oldest first.
+#[derive(Default)]
+pub(super) struct Unsaved(VecDeque<Held>);
+
+/// The output that is held back until one `Ready` is durable.
+struct Held {
+    /// The library's number for the `Ready`, also used as the submission token.
+    number: u64,
+    /// Whether the `Ready` had any writes. If not, it is complete as soon as its predecessor is.
+    is_submitted: bool,
+    /// The messages that acknowledge the writes.
+    pub(super) messages: Vec<Message>,
+    /// The `Persisted` event to report on completion.
+    pub(super) note: Option<Note>,
+}
+
+impl Unsaved {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn push(&mut self, held: Held) {
+        let last = self.0.back().map(|last| last.number);
+        assert!(last < Some(held.number), "Ready {} comes after {last:?}", held.number);
+        self.0.push_back(held);
+    }
+
+    /// Lowers the held `Persisted` events after the log was truncated at `index`, so that they
+    /// don't cover replaced entries.
+    fn replace_from(&mut self, index: u64) {
+        for held in &mut self.0 {
+            if let Some(Note::Persisted { last_index, .. }) = &mut held.note {
+                *last_index = (*last_index).min(index - 1);
+            }
+        }
+    }
+
+    /// Removes and returns the oldest `Ready` if it is complete, given that `Ready` `number` is
+    /// durable.
+    fn take_saved(&mut self, number: u64) -> Option<Held> {
+        let is_saved = |first: &Held| first.number <= number || !first.is_submitted;
+        self.0.front().is_some_and(is_saved).then(|| self.0.pop_front()).flatten()
+    }
+}
