@@ -1,13 +1,20 @@
-//! Does a storage for a Raft library keep what its trait promises, on a disk that fails?
+//! Crash tests for Raft log storage implementations.
 //!
-//! A suite draws the calls that a node makes, cuts the power in and between them, and compares what the library
-//! would read with a model. There is no cluster. `raft::check` takes a `raft::Storage`, and `openraft::check` a
-//! `RaftLogStorage`; each has a feature of its name. A storage reaches the simulated disk through [`fs`], which
-//! has the shape of `std::fs`, or pushes [`Effects`].
+//! These suites test a storage implementation on its own, without a cluster. They generate the
+//! calls that a Raft node would make, inject power failures and disk errors during and between
+//! those calls, and compare what the storage returns with a model. The same options and seed always
+//! produce the same calls and faults.
 //!
-//! **Invariant:** the same options and seed give the same calls and faults.
+//! * `raft::check` tests an implementation of `raft::Storage` (feature `raft`).
+//! * `openraft::check` tests an implementation of openraft's `RaftLogStorage` (feature `openraft`).
 //!
-//! **Not done here:** storages that use threads, timers or real files; the content of snapshots; members.
+//! The storage must access the simulated disk through [`fs`], which mirrors `std::fs`, or by
+//! pushing [`Effects`].
+//!
+//! # Limitations
+//!
+//! Implementations that use threads, timers or real files cannot be tested. Snapshot contents and
+//! cluster membership are not checked.
 
 #![cfg(any(feature = "openraft", feature = "raft"))]
 
@@ -25,55 +32,58 @@ pub use squall_kit::fs;
 pub use squall_sim::{DiskOptions, Ppm};
 pub use squall_system::Effects;
 
-/// Why a call of a storage failed. The suite then restarts the storage, as a node would.
+/// An error returned by the storage under test. If a disk fault caused it, the suite restarts the
+/// storage; otherwise it is a violation.
 pub type Error = Box<dyn std::error::Error>;
 
-/// How long a run is, and what goes wrong in it.
+/// The length of a run and the faults to inject.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Calls that are drawn.
+    /// The number of calls to generate.
     pub calls: u32,
-    /// Chance that the power is cut inside a file operation, and that it is cut after a call.
+    /// The probability of a power failure during each file operation and after each call, in parts
+    /// per million.
     pub power_cut: Ppm,
-    /// What a loss of power leaves, and how often operations fail. A restart after a failed operation keeps
-    /// the cache of the operating system.
+    /// The disk's crash behavior and error rates. The page cache survives a restart that follows a
+    /// disk error.
     pub disk: DiskOptions,
 }
 
-/// What happened in a run that passed.
+/// The number of faults that a passing run survived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Restarts after a loss of power.
+    /// The number of restarts after a power failure.
     pub power_cuts: u32,
-    /// Restarts after a failed file operation.
+    /// The number of restarts after a disk error.
     pub disk_errors: u32,
 }
 
-/// A promise that a storage broke.
+/// A failed run: the storage violated its trait's contract.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The seed that shows it again.
+    /// The seed that reproduces the failure.
     pub seed: u64,
-    /// What was found, and what was expected.
+    /// A description of the observed and expected state.
     pub message: String,
-    /// The calls and restarts that led to it.
+    /// The calls and restarts that led to the failure, in order.
     pub steps: Vec<String>,
 }
 
 impl Options {
-    /// No faults and no restarts: for a storage in memory.
+    /// Returns options with no faults and no restarts, suitable for in-memory storage.
     #[must_use]
     pub fn calm() -> Self {
         Options { calls: 200, power_cut: 0, disk: DiskOptions::default() }
     }
 
-    /// The power is cut in one operation of fifty.
+    /// Returns options that cause a power failure in 2 % of operations.
     #[must_use]
     pub fn power_cuts() -> Self {
         Options { power_cut: 20_000, ..Options::calm() }
     }
 
-    /// Operations also fail, and a sync that fails may drop its data (*Rebello et al., ATC '20*).
+    /// Returns options with power failures, I/O errors, and failed fsyncs that may drop dirty data
+    /// (*Rebello et al., ATC '20*).
     #[must_use]
     pub fn failing_disk() -> Self {
         let (io_error, sync_drops, sync_keeps) = (5_000, 10_000, 10_000);

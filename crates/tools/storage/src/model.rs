@@ -1,29 +1,33 @@
-//! What a storage must hold now, and what a restart may find.
+//! The model of a log storage: its expected contents, and the states that it may recover to.
 //!
-//! Index and term name an entry (*Raft §5.3*), and a suite makes its content from them. So a log is a list of
-//! terms here. The first index is 1.
+//! An entry is identified by its index and term (*Raft §5.3*), and the suites derive its payload
+//! from those, so the model only stores terms. Indexes start at 1.
+//!
+//! Each call is split into atomic steps, and every intermediate state is kept until the next
+//! durable call. For example, a crash while appending entries 4 and 5 may leave a log that ends at
+//! 3, 4 or 5. Recovering to any other state is a violation.
 
 use std::fmt::Debug;
 
-/// What a library reads from a storage.
+/// The state that a Raft library can read from a storage.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Contents {
     pub(crate) log: Log,
-    /// The term, and the vote in it.
+    /// The term and the vote. For openraft, the second value is 1 if the vote is committed.
     pub(crate) vote: (u64, u64),
-    /// `None` from a storage that need not keep it, and does not.
+    /// The commit index, or `None` if the storage doesn't persist it.
     pub(crate) commit: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Log {
-    /// The index of the entry before the first one.
+    /// The index just before the first entry.
     pub(crate) base: u64,
     pub(crate) base_term: u64,
     pub(crate) terms: Vec<u64>,
 }
 
-/// The contents now, and all that a storage may have passed through since it was last durable.
+/// The expected contents, and every intermediate state since the last durable call.
 #[derive(Default)]
 pub(crate) struct Model {
     pub(crate) now: Contents,
@@ -42,14 +46,14 @@ impl Log {
 }
 
 impl Contents {
-    /// The last index that no leader can replace.
+    /// Returns the highest index that can no longer be overwritten.
     pub(crate) fn committed(&self) -> u64 {
         self.commit.unwrap_or(0).max(self.log.base)
     }
 }
 
 impl Model {
-    /// A change that a crash cannot divide.
+    /// Applies one atomic step.
     pub(crate) fn change(&mut self, change: impl FnOnce(&mut Contents)) {
         self.earlier.push(self.now.clone());
         change(&mut self.now);
@@ -59,14 +63,14 @@ impl Model {
         (0..count).for_each(|_| self.change(|now| now.log.terms.push(term)));
     }
 
-    /// Entries go from the end, so that there is no hole at any time.
+    /// Removes entries from the end one at a time, so that no intermediate state has a gap.
     pub(crate) fn truncate(&mut self, from: u64) {
         while self.now.log.last() >= from {
             self.change(|now| _ = now.log.terms.pop());
         }
     }
 
-    /// Entries go from the beginning. `last` may be after the end of the log.
+    /// Removes entries from the front through `last`, which may be past the end of the log.
     pub(crate) fn purge(&mut self, last: u64, term: u64) {
         for index in self.now.log.base + 1..=last.min(self.now.log.last()) {
             self.change(|now| (now.log.base, now.log.base_term) = (index, now.log.terms.remove(0)));
@@ -74,17 +78,18 @@ impl Model {
         self.change(|now| (now.log.base, now.log.base_term) = (last, term));
     }
 
-    /// All changes so far are durable.
+    /// Marks all changes so far as durable.
     pub(crate) fn settle(&mut self) {
         self.earlier.clear();
     }
 
-    /// Judges what a running storage holds.
+    /// Checks that a running storage has exactly the expected contents.
     pub(crate) fn compare(&self, found: &Contents) -> Result<(), String> {
         self.allows(found, &[])
     }
 
-    /// Judges what a restart finds. A node acts on it, so it must be durable from now on.
+    /// Checks that the contents after a restart are a valid earlier state, and adopts them. A node
+    /// would act on them, so they count as durable from now on.
     pub(crate) fn recover(&mut self, found: Contents) -> Result<(), String> {
         self.allows(&found, &self.earlier)?;
         if found.committed() > found.log.last() {
@@ -94,7 +99,7 @@ impl Model {
         Ok(())
     }
 
-    /// Log, vote and commit index may be in different files, so each is judged by itself.
+    /// Checks the log, vote and commit index independently, because they may be in separate files.
     fn allows(&self, found: &Contents, earlier: &[Contents]) -> Result<(), String> {
         let all = || earlier.iter().chain([&self.now]);
         one_of("log", &found.log, all().map(|contents| &contents.log))?;

@@ -1,9 +1,11 @@
-//! The suite for `RaftLogStorage` of `openraft` 0.9.
+//! The test suite for `RaftLogStorage` in `openraft` 0.9.
 //!
-//! The trait asks that a vote is durable when `save_vote` returns, and entries when their callback is called.
-//! Other writes must keep their order, so they are durable with the next of these. There is never a hole.
+//! The trait requires a vote to be durable when `save_vote` returns, and entries to be durable when
+//! their callback is invoked. Writes must not be reordered, so other writes become durable with the
+//! next of these at the latest. The log must never have a gap.
 //!
-//! The library counts entries from 0; the model, and so the text of a violation, counts from 1.
+//! openraft numbers entries from 0, but violation messages use the model's indexes, which start at
+//! 1.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -18,15 +20,18 @@ use crate::model::{Contents, Log, Model};
 use crate::run::{Driver, run};
 use crate::{Counts, Effects, Error, Options, Violation};
 
-/// How often a call may yield.
+/// The number of times a call may return `Pending` before it is considered stuck.
 const POLLS_MAX: u32 = 10_000;
 
-/// Runs one seed. `open` opens the storage on what the disk holds, at first nothing. `entry` makes the entry
-/// that has an id; its content should depend on that id.
+/// Runs the suite with one seed.
+///
+/// `open` opens the storage on the simulated disk, which is initially empty, and is called again
+/// after every crash. `entry` builds the entry with a given log ID; its payload should depend on
+/// the ID, so that mixed-up entries are detected.
 ///
 /// # Errors
 ///
-/// The first promise that the storage broke.
+/// Returns the first violation found.
 pub fn check<C, S>(
     open: impl Fn(&Effects<()>) -> Result<S, Error>,
     entry: fn(LogId<C::NodeId>) -> C::Entry,
@@ -46,7 +51,7 @@ where
 
 struct Opened<C: RaftTypeConfig, S: RaftLogStorage<C>> {
     storage: S,
-    /// It is taken once, as by a task that replicates, and must see later writes.
+    /// Created once, as by a replication task, to check that it sees later writes.
     reader: S::LogReader,
     entry: fn(LogId<C::NodeId>) -> C::Entry,
 }
@@ -89,7 +94,7 @@ where
                 model.truncate(index);
                 Call::Truncate { index, term: log.term(index) }
             }
-            // A snapshot from the leader may end after the log.
+            // Installing a leader's snapshot may purge past the end of the log.
             8 => {
                 let index = after(log.base, last + 3);
                 let term = if index > last { term } else { log.term(index) };
@@ -158,7 +163,7 @@ where
     }
 }
 
-/// Nodes lead in turn, so a term names its leader.
+/// Returns the leader of `term`. Three nodes take turns.
 fn leader<N: From<u64>>(term: u64) -> N {
     N::from(term % 3)
 }
@@ -171,7 +176,7 @@ fn id<N: openraft::NodeId + From<u64>>(index: u64, term: u64) -> LogId<N> {
     LogId::new(CommittedLeaderId::new(term, leader(term)), index - 1)
 }
 
-/// The simulated disk answers at once, so a call has nothing to wait for.
+/// Polls a future to completion. The simulated disk never blocks, so no executor is needed.
 fn wait<T>(call: impl Future<Output = T>) -> Result<T, Error> {
     let mut call = pin!(call);
     for _ in 0..POLLS_MAX {

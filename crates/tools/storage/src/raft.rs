@@ -1,6 +1,6 @@
-//! The suite for `Storage` of the `raft` crate, 0.7.
+//! The test suite for the `Storage` trait in `raft` 0.7.
 //!
-//! That trait only reads. [`Subject`] adds what a program writes.
+//! That trait is read-only, so the suite also needs an implementation of [`WritableStorage`].
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::storage::MemStorage;
@@ -11,21 +11,40 @@ use crate::model::{Contents, Log, Model};
 use crate::run::{Driver, run};
 use crate::{Counts, Effects, Error, Options, Violation};
 
-/// A storage under test. A method returns an error if the disk fails.
+/// The write operations of a `raft::Storage` under test. Each method should return an error if the
+/// disk fails.
 pub trait Subject: Storage {
-    /// Makes durable what a `Ready` holds. The entries replace those from the first one's index on.
+    /// Durably saves the entries and hard state of a `Ready`. The entries replace any existing ones
+    /// from their first index onward.
     fn save(&mut self, entries: &[Entry], state: &HardState) -> Result<(), Error>;
-    /// Replaces the log by a snapshot, durably. Its index becomes the commit index.
+    /// Durably replaces the log with a snapshot, and sets the commit index to the snapshot's index.
     fn install(&mut self, snapshot: &Snapshot) -> Result<(), Error>;
-    /// Forgets the entries before `first`, which is committed. This is durable with the next other call.
+    /// Discards the entries before the committed index `first`. This only has to be durable after
+    /// the next `save` or `install`.
     fn compact(&mut self, first: u64) -> Result<(), Error>;
 }
 
-/// Runs one seed. `open` opens the storage on what the disk holds, at first nothing.
+/// Runs the suite with one seed.
+///
+/// `open` opens the storage on the simulated disk, which is initially empty, and is called again
+/// after every crash.
 ///
 /// # Errors
 ///
-/// The first promise that the storage broke.
+/// Returns the first violation found.
+///
+/// # Example
+///
+/// The suite finds that `MemStorage` forgets the term of the last compacted entry:
+///
+/// ```
+/// use raft::storage::MemStorage;
+/// use squall_storage::StorageTestOptions;
+///
+/// let options = StorageTestOptions::fault_free();
+/// let result = squall_storage::raft::check(|_| Ok(MemStorage::new()), options, 0);
+/// assert!(result.unwrap_err().message.ends_with("log compacted"));
+/// ```
 pub fn check<S: Subject>(
     open: impl Fn(&Effects<()>) -> Result<S, Error>,
     options: Options,
@@ -69,7 +88,7 @@ impl<S: Subject> Driver for Opened<S> {
                 model.purge(last, log.term(last));
                 Call::Compact { first: last + 1 }
             }
-            // The snapshot may end inside a log that contradicts it.
+            // The snapshot's index may fall inside a log that conflicts with it.
             1 if term > log.term(log.last()) => {
                 let index = commit + 1 + stream.below(8);
                 model.truncate(commit + 1);
@@ -113,7 +132,7 @@ impl<S: Subject> Driver for Opened<S> {
         let log = Log { base, base_term: term(base)?, terms };
         let HardState { term, vote, commit, .. } = self.0.initial_state()?.hard_state;
         if !(base..=last).contains(&commit) {
-            // The library panics at its start (`load_state`).
+            // The library would panic at startup, in `load_state`.
             return Err(format!("the commit index {commit} is outside {base}..={last}").into());
         }
         if last >= first {
@@ -138,7 +157,7 @@ fn draw_save(model: &mut Model, stream: &mut Stream) -> Call {
     Call::Save { first, count, term, vote, commit }
 }
 
-/// Reads all entries, some of them, some with a limit of size, and one that is compacted.
+/// Checks `entries` for the whole log, a random range, a size-limited range and a compacted index.
 fn read_entries(storage: &impl Storage, log: &Log, stream: &mut Stream) -> Result<(), Error> {
     let read = |low, high, max| storage.entries(low, high, max, GetEntriesContext::empty(false));
     let (first, end) = (log.base + 1, log.last() + 1);
@@ -159,7 +178,7 @@ fn read_entries(storage: &impl Storage, log: &Log, stream: &mut Stream) -> Resul
     Ok(())
 }
 
-/// Some entries are empty, and some are longer than a sector.
+/// Builds the entry for an index and term. Payloads range from empty to larger than a sector.
 fn entry(index: u64, term: u64) -> Entry {
     let data = format!("{index} of {term};").repeat((index + term) as usize % 5 * 20);
     Entry { index, term, data: data.into_bytes().into(), ..Entry::default() }

@@ -1,6 +1,8 @@
-//! The loop of both suites: draw a call, make it, perform its file operations, read, compare.
+//! The test loop shared by both suites: generate a call, invoke it, execute its file operations,
+//! then read the storage back and compare it with the model.
 //!
-//! An error of the storage is a violation, unless the disk has failed. Then the storage starts again.
+//! An error from the storage is a violation unless a disk fault was injected, in which case the
+//! storage is restarted.
 
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,23 +14,23 @@ use squall_system::{Effect, Effects};
 use crate::model::{Contents, Model};
 use crate::{Counts, Error, Options, Violation};
 
-/// Starts in a row that a fault may interrupt.
+/// The number of consecutive restarts without progress after which the run gives up.
 const STARTS_MAX: u32 = 100;
 
-/// An open storage, as one library uses it.
+/// Adapts an open storage of one Raft library to the test loop.
 pub(crate) trait Driver {
     type Call: Debug;
 
-    /// Draws a call that the library could make now, and makes it on the model.
+    /// Generates a call that is valid in the current state, and applies it to the model.
     fn draw(model: &mut Model, stream: &mut Stream) -> Self::Call;
-    /// Whether the call, and all before it, must be durable when it ends.
+    /// Returns whether this call and all earlier ones must be durable when it returns.
     fn is_durable(call: &Self::Call) -> bool;
     fn call(&mut self, call: &Self::Call) -> Result<(), Error>;
-    /// Reads everything, and a part that is drawn. Fails if the answers contradict each other.
+    /// Reads the whole storage and a random range. Fails if the results are inconsistent.
     fn read(&mut self, stream: &mut Stream) -> Result<Contents, Error>;
 }
 
-/// Why a storage runs no longer.
+/// The reason why an incarnation of the storage ended.
 enum End {
     PowerCut,
     DiskError,
@@ -62,7 +64,7 @@ pub(crate) fn run<D: Driver>(
 }
 
 impl Run {
-    /// Starts the storage again and again, until all calls are made.
+    /// Runs the storage, restarting it after each fault, until all calls have been made.
     fn lives<D: Driver>(
         &mut self,
         open: &impl Fn(&Effects<()>) -> Result<D, Error>,
@@ -71,7 +73,8 @@ impl Run {
         while starts < STARTS_MAX {
             let calls = self.calls;
             let end = squall_kit::fs::Disk::new(self.effects.disk()).enter(|| self.life(open));
-            // What the storage wrote when it was dropped is never performed: a crash runs no code.
+            // Discard anything that the storage wrote in its destructor, which a crash wouldn't
+            // run.
             self.effects.clear();
             self.disk.borrow_mut().take_injected();
             match end {
@@ -121,7 +124,8 @@ impl Run {
         self.perform(found)
     }
 
-    /// Performs the file operations that led to a result. The result counts if the storage survives them.
+    /// Executes the file operations queued by a call, and returns its result unless a fault
+    /// intervenes.
     fn perform<T>(&mut self, result: Result<T, Error>) -> Result<T, End> {
         while let Some(effect) = self.effects.pop() {
             let mut disk = self.disk.borrow_mut();
@@ -129,7 +133,7 @@ impl Run {
                 disk.perform_inside(&effect);
                 return Err(End::PowerCut);
             }
-            // A storage that got the error as a result decides what follows.
+            // If the error was returned to the storage, it is up to the storage to handle it.
             let is_answered = matches!(&effect, Effect::Called(called) if called.is_answered);
             if disk.perform(&effect).is_err() && !is_answered {
                 return Err(End::DiskError);

@@ -1,4 +1,4 @@
-//! Two ways to keep a log on the disk: the journal of `kit`, and the published engine `redb`.
+//! Two storage engines for the tests: the `squall-kit` write-ahead log and the `redb` database.
 
 use redb::{BackendError, Database, ReadableTable, StorageBackend, TableDefinition};
 use squall_kit::{Entry, Journal, Recovered};
@@ -6,9 +6,9 @@ use squall_storage::fs::{self, File, FileExt};
 use squall_storage::{Effects, Error};
 use squall_system::EntryKind;
 
-/// Term and content by index.
+/// The term and payload of each entry, by index.
 const ENTRIES: TableDefinition<u64, (u64, &[u8])> = TableDefinition::new("entries");
-/// Term, vote, commit index, and index and term of the entry before the log.
+/// The term, vote, commit index, snapshot index and snapshot term.
 const STATE: TableDefinition<(), [u64; 5]> = TableDefinition::new("state");
 
 pub(crate) enum Engine {
@@ -16,7 +16,7 @@ pub(crate) enum Engine {
     Redb(Database),
 }
 
-/// A file of the simulated disk, for `redb`.
+/// A `redb` backend on the simulated disk.
 #[derive(Debug)]
 struct Backend(File);
 
@@ -28,7 +28,7 @@ impl Engine {
 
     pub(crate) fn redb(_: &Effects<()>) -> Result<(Engine, Recovered), Error> {
         let open = |file| Database::builder().create_with_backend(Backend(file));
-        // A file gets its name when it is a database: `redb` refuses one that is half made.
+        // Initialize under a temporary name, because `redb` can't open a half-created database.
         let database = if fs::exists("data/log")? {
             open(File::options().write(true).open("data/log")?)?
         } else {

@@ -1,4 +1,4 @@
-//! Both suites pass correct storages, and find each planted flaw.
+//! Checks that both suites pass correct storage implementations and detect each injected bug.
 
 mod engines;
 mod store;
@@ -13,21 +13,21 @@ use squall_storage::{Counts, Effects, Error, Options, Violation};
 use engines::Engine;
 use store::{Store, Types};
 
-/// A planted mistake.
+/// A bug injected into the test storage.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Flaw {
     None,
-    /// A write that leaves the log as it is has no sync.
+    /// Writes that don't change the log are not synced.
     VoteNotSynced,
-    /// A write that changes the log has no sync.
+    /// Writes that change the log are not synced.
     LogNotSynced,
-    /// A write that failed is reported as done.
+    /// Failed writes are reported as successful.
     ErrorIgnored,
-    /// Entries are removed first, and the new beginning of the log is written afterwards.
+    /// A purge removes the entries and updates the first index in two separate writes.
     PurgeInTwoSteps,
-    /// The term of the entry before the log is not kept.
+    /// The term of the last purged entry is not saved.
     BaseTermLost,
-    /// The end of a range of entries is ignored.
+    /// Range reads ignore the upper bound.
     ReadsToTheEnd,
 }
 
@@ -103,8 +103,9 @@ fn the_suite_finds_the_defect_of_mem_storage() {
     }
 }
 
-/// The trait: "the term of the entry before `first_index` is retained for matching purpose". This test uses the
-/// library alone. If it fails, the library has been mended.
+/// Reproduces the `MemStorage` bug without Squall. The trait documents that "the term of the entry
+/// before `first_index` is retained for matching purpose". If this test fails, the bug was fixed
+/// upstream.
 #[test]
 fn mem_storage_forgets_the_term_before_its_log() {
     let storage = MemStorage::new();
@@ -130,7 +131,7 @@ fn redb_in_many_seeds() {
             let runs = (0..50).map(|seed| suite(Engine::redb, Flaw::None, options, seed));
             let found: Vec<Violation> = runs.filter_map(Result::err).collect();
             println!("{name}: {} of 50 seeds fail", found.len());
-            // `redb` assumes that a sync which fails keeps its data.
+            // `redb` assumes that a failed fsync leaves its data dirty.
             assert_eq!(found.is_empty(), must_pass, "{name}: {found:?}");
             for Violation { seed, message, steps } in found {
                 println!("  {seed}: {message} after {:?}", &steps[steps.len().saturating_sub(4)..]);

@@ -1,4 +1,5 @@
-//! A storage for both libraries: a log in memory, which an engine keeps on the disk. It can have a flaw.
+//! A test storage for both libraries: an in-memory log backed by an engine, with an optional
+//! injected bug.
 
 use std::cell::RefCell;
 use std::io::Cursor;
@@ -208,7 +209,7 @@ impl RaftLogStorage<Types> for Store {
     }
 }
 
-/// Term and node in one number.
+/// Packs a term and a node ID into one number.
 fn pack(leader: LeaderId<u64>) -> u64 {
     leader.term * 100 + leader.node_id
 }
