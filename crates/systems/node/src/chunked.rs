@@ -138,7 +138,10 @@ pub(crate) struct Sending {
 impl Sending {
     /// Prepares to send the state produced by `rest`, using the library's `message` as a template.
     pub(crate) fn new(message: Message, rest: StateWriter, now: u64) -> Self {
-        assert!(message.get_snapshot().data.is_empty(), "a state is sent whole and in pieces");
+        assert!(
+            message.get_snapshot().data.is_empty(),
+            "a chunked snapshot's message must contain only metadata"
+        );
         let window = VecDeque::new();
         Sending { message, rest, durable: 0, window, moved: now, sent: now, repeated: 0 }
     }
@@ -151,18 +154,22 @@ impl Sending {
     /// Slides the window to offset `durable`. This can be past what we have sent, if an earlier
     /// leader sent part of the same snapshot.
     pub(crate) fn advance(&mut self, durable: u64, piece_bytes: usize) {
-        assert!(durable > self.durable, "a follower goes from {} to {durable}", self.durable);
+        assert!(
+            durable > self.durable,
+            "acknowledged offset went from {} to {durable}",
+            self.durable
+        );
         while self.durable < durable {
             if self.window.is_empty() && !self.write_piece(piece_bytes) {
                 return;
             }
-            let piece = self.window.pop_front().expect("a piece was just written");
+            let piece = self.window.pop_front().expect("the window is not empty");
             self.durable += piece.len() as u64;
         }
     }
 
     fn write_piece(&mut self, piece_bytes: usize) -> bool {
-        assert!(self.window.len() < WINDOW_PIECES, "a piece is written into a full window");
+        assert!(self.window.len() < WINDOW_PIECES, "the window is already full");
         let is_written = !self.rest.has_ended();
         if is_written {
             self.window.push_back(self.rest.next(piece_bytes).into());
@@ -222,7 +229,7 @@ pub(crate) struct Arrived {
 impl Receiving {
     /// Starts receiving the snapshot described by `snapshot`, whose data must be empty.
     pub(crate) fn new(snapshot: Snapshot, state: StateReader) -> Self {
-        assert!(snapshot.data.is_empty(), "a piece is left in the snapshot");
+        assert!(snapshot.data.is_empty(), "the snapshot must contain only metadata");
         let metadata = snapshot.get_metadata();
         let place = Place { index: metadata.index, term: metadata.term };
         Receiving {
@@ -265,7 +272,7 @@ impl Receiving {
             files.extend(self.draft.seal());
         }
         let last = self.unsaved.back().map(|(last, _)| *last);
-        assert!(last < Some(token), "submission {token} comes after {last:?}");
+        assert!(last < Some(token), "submission token {token} is not greater than {last:?}");
         self.unsaved.push_back((token, self.arrived));
         Ok(files)
     }
@@ -279,7 +286,7 @@ impl Receiving {
         }
         self.unsaved.pop_front();
         let open = self.durable..=self.arrived;
-        assert!(open.contains(&durable), "{durable} bytes are durable, outside of {open:?}");
+        assert!(open.contains(&durable), "durable offset {durable} is outside {open:?}");
         self.durable = durable;
         Some(durable)
     }
@@ -292,8 +299,8 @@ impl Receiving {
     /// Returns the metadata for the library and the restored state, which is `None` if the data was
     /// invalid.
     pub(crate) fn finish(self) -> (Snapshot, Option<Arrived>) {
-        assert!(self.has_ended, "a snapshot is installed without its last piece");
-        assert_eq!(self.durable, self.arrived, "a snapshot is installed before it is durable");
+        assert!(self.has_ended, "installing a snapshot before its last chunk arrived");
+        assert_eq!(self.durable, self.arrived, "installing a snapshot before it is durable");
         let Receiving { snapshot, draft, state, .. } = self;
         let arrived = state.finish();
         let arrived = arrived.map(|(conf_index, machine)| Arrived { draft, conf_index, machine });

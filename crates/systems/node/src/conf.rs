@@ -31,15 +31,18 @@ impl Conf {
         let [voters, outgoing] = [set(&state.voters), set(&state.voters_outgoing)];
         let learners = set(&state.learners);
         let (named, found) = (state.voters.len(), voters.len());
-        assert!(named == found, "entry {index} names {named} voters, {found} different ones");
+        assert!(
+            named == found,
+            "entry {index} lists {named} voters, but only {found} are distinct"
+        );
         Conf { index, state, voters, outgoing, learners }
     }
 
     /// Creates the initial configuration of a new cluster.
     pub(crate) fn founding(voters: NodeSet, learners: NodeSet) -> Self {
-        assert!(!voters.is_empty(), "a cluster is founded without a voter");
+        assert!(!voters.is_empty(), "the initial configuration has no voters");
         let both = voters.intersection(learners);
-        assert!(both.is_empty(), "{both} are founding voters and learners");
+        assert!(both.is_empty(), "{both} are both initial voters and initial learners");
         let (voters, learners) = (voters.iter().collect(), learners.iter().collect());
         Conf::new(0, ConfState { voters, learners, ..ConfState::default() })
     }
@@ -47,19 +50,28 @@ impl Conf {
     /// Asserts that this configuration is a valid successor of `old` (*thesis §4.3*).
     pub(crate) fn assert_follows(&self, old: &Conf) {
         let Conf { index, voters, learners, outgoing, .. } = *self;
-        assert!(!voters.is_empty(), "entry {index} leaves no voter");
+        assert!(!voters.is_empty(), "entry {index} removes every voter");
         let both = voters.union(outgoing).intersection(learners);
-        assert!(both.is_empty(), "entry {index} makes {both} voters and learners");
+        assert!(both.is_empty(), "entry {index} makes {both} both voters and learners");
         // A joining node that replays the log from the start may not know the previous
         // configuration.
         if old.is_empty() {
             return;
         }
         let (was, joint) = (old.voters, self.is_joint());
-        assert!(!joint || outgoing == was, "entry {index} leaves {outgoing}, in force is {was}");
-        assert!(!joint || !old.is_joint(), "entry {index} changes a joint configuration");
+        assert!(
+            !joint || outgoing == was,
+            "entry {index} has outgoing voters {outgoing}, but the previous voters were {was}"
+        );
+        assert!(
+            !joint || !old.is_joint(),
+            "entry {index} enters a joint configuration from another one"
+        );
         let is_kept = !old.is_joint() || voters == was;
-        assert!(is_kept, "the joint configuration ends with {voters} instead of {was}");
+        assert!(
+            is_kept,
+            "leaving the joint configuration changed the voters to {voters} from {was}"
+        );
     }
 
     /// Returns whether there are no voters, as on a joining node that hasn't learned a
@@ -115,7 +127,7 @@ impl Conf {
 
 /// Converts changes to the library's type. A joint configuration is always left automatically.
 pub(crate) fn conf_change(changes: &[ConfChange], transition: Transition) -> ConfChangeV2 {
-    assert!(!changes.is_empty(), "a change of nothing means to leave a joint configuration");
+    assert!(!changes.is_empty(), "an empty change would leave the joint configuration");
     let mut result = ConfChangeV2::default();
     result.set_transition(match transition {
         Transition::Auto => ConfChangeTransition::Auto,

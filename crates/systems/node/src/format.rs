@@ -16,7 +16,7 @@ const MARK: [u8; 10] = [0xff; 10];
 
 /// Converts `data` from format 2 to `format`.
 pub(crate) fn write(format: u64, data: Vec<u8>) -> Vec<u8> {
-    assert!(of(&data) == 2, "data of format 2 begins with the mark of format 1");
+    assert!(of(&data) == 2, "format 2 data starts with the format 1 marker");
     match format {
         1 => [&MARK[..], &crc32fast::hash(&data).to_le_bytes(), &data].concat(),
         _ => data,

@@ -62,7 +62,10 @@ impl Lease {
     pub(crate) fn bar(&mut self, term: u64) {
         if self.scope == LeaseScope::Configuration {
             let before = self.barred_term;
-            assert!(term >= before, "a transfer in term {term}, after one in {before}");
+            assert!(
+                term >= before,
+                "leadership transfer in term {term} after one in term {before}"
+            );
             self.barred_term = term;
         }
     }
@@ -72,7 +75,7 @@ impl Lease {
     pub(crate) fn forget(&mut self, number: u64) {
         if self.scope == LeaseScope::Configuration {
             let void = self.void_number;
-            assert!(number >= void, "attempt {number} was the last, but {void} was before it");
+            assert!(number >= void, "attempt number went back to {number} from {void}");
             (self.is_held, self.void_number) = (false, number);
         }
     }

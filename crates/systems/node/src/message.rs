@@ -126,7 +126,7 @@ fn message_kind(kind: MessageType) -> MessageKind {
 
 /// Appends the protobuf encoding of `message` to `out`.
 pub(crate) fn encode(message: &Message, out: &mut Vec<u8>) {
-    message.write_to_vec(out).expect("a message in memory can be written to memory");
+    message.write_to_vec(out).expect("writing to a Vec cannot fail");
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Message, String> {
@@ -160,7 +160,7 @@ mod tests {
         }
         let vote = message(MessageType::MsgRequestVote, 3);
         assert!(is_acceptable(&vote, 1));
-        assert!(!is_acceptable(&vote, 3), "it is for another node");
+        assert!(!is_acceptable(&vote, 3), "the message is addressed to another node");
     }
 
     #[test]

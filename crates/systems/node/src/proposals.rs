@@ -56,13 +56,16 @@ impl Proposals {
         let own = (self.origin, self.nonce);
         assert!(
             (id.origin, id.nonce) == own,
-            "{id:?} waits in {own:?}, where it will not be found"
+            "{id:?} does not belong to this incarnation, {own:?}"
         );
         // Deadlines must be in order, because `take_expired` only checks the first.
         if let Some((&last, waiting)) = self.waiting.last_key_value() {
             let (counter, until) = (id.counter, waiting.deadline);
-            assert!(counter > last, "proposal {counter} waits after {last}");
-            assert!(deadline >= until, "a wait until tick {deadline} begins after one to {until}");
+            assert!(counter > last, "proposal {counter} is registered after proposal {last}");
+            assert!(
+                deadline >= until,
+                "deadline {deadline} is earlier than the previous deadline {until}"
+            );
         }
         self.waiting.insert(id.counter, Waiting { request, deadline });
         if index > 0 {
@@ -82,7 +85,7 @@ impl Proposals {
     /// callback. Call this after applying `index` and replying to its own request.
     pub(crate) fn take_overwritten(&mut self, index: u64, mut taken: impl FnMut(RequestId)) {
         while self.first_appended().is_some_and(|first| first <= index) {
-            let (_, counter) = self.appended.pop_first().expect("it was just found");
+            let (_, counter) = self.appended.pop_first().expect("the set is not empty");
             if let Some(waiting) = self.waiting.remove(&counter) {
                 taken(waiting.request);
             }

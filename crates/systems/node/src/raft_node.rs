@@ -283,7 +283,7 @@ impl RaftNode {
         let (leader_heard, now) = (self.leader_heard, self.ticks);
         assert!(
             leader_heard <= now,
-            "a leader was heard at tick {leader_heard}, and it is tick {now}"
+            "last heard from a leader at tick {leader_heard}, but the current tick is {now}"
         );
         if message::is_from_leader(&message) {
             if message.term >= self.raw.raft.term {
@@ -314,7 +314,7 @@ impl RaftNode {
 
     /// Advances the Raft clock by one tick and handles timeouts and retries.
     fn tick(&mut self, now: Nanos, effects: &Effects) {
-        assert!(self.lifecycle != Lifecycle::Halted, "a tick of a node that has ended");
+        assert!(self.lifecycle != Lifecycle::Halted, "ticking a halted node");
         self.ticks += 1;
         self.election_timeout.before_tick(&mut self.raw.raft);
         self.raw.tick();
@@ -393,7 +393,7 @@ impl RaftNode {
         let len = data.len() as u64;
         debug_assert!(
             format::command(&data.clone().into()).as_ref() == Some(command),
-            "{command:?} is another command when it is read"
+            "{command:?} does not round-trip"
         );
         match self.raw.propose(Vec::new(), data) {
             Ok(()) => {}
@@ -406,7 +406,10 @@ impl RaftNode {
         } else {
             let index = if leads { self.raw.raft.raft_log.last_index() } else { 0 };
             let commit = self.raw.raft.raft_log.committed;
-            assert!(!leads || index > commit, "proposed at {index}, but {commit} is committed");
+            assert!(
+                !leads || index > commit,
+                "proposed at index {index}, which is not after the commit index {commit}"
+            );
             self.proposals.wait(command.id, request, index, self.proposal_deadline());
         }
         Ok(())
@@ -534,7 +537,7 @@ impl RaftNode {
         let context = self.change_context(id);
         debug_assert!(
             ChangeContext::decode(&context.encode().into()) == Some(context),
-            "{context:?} is another context when it is read"
+            "{context:?} does not round-trip"
         );
         let change = conf_change(changes, transition);
         if self.raw.propose_conf_change(context.encode(), change).is_err() {
@@ -543,7 +546,10 @@ impl RaftNode {
         effects.note(Note::Proposed { request, forwarded: false });
         let index = self.raw.raft.raft_log.last_index();
         let pending = self.raw.raft.pending_conf_index;
-        assert!(pending == index, "the change at {index} is not pending, but that at {pending}");
+        assert!(
+            pending == index,
+            "proposed a membership change at {index}, but the pending one is at {pending}"
+        );
         self.proposals.wait(id, request, index, self.proposal_deadline());
         Ok(())
     }
@@ -608,7 +614,10 @@ impl RaftNode {
         let Some(moved) = transfer.outcome(raft.term, raft.leader_id, self.ticks) else { return };
         self.transfer = None;
         let (id, to) = (self.id, transfer.to);
-        assert!(!moved || !self.leads(), "n{id} leads, although its leadership moved to n{to}");
+        assert!(
+            !moved || !self.leads(),
+            "n{id} is still the leader after transferring leadership to n{to}"
+        );
         effects.note(Note::TransferEnded { to: transfer.to, moved });
         let failed = Reply::Failed(Refusal::TransferFailed);
         effects.reply(transfer.request, if moved { ok(Response::Changed, 0) } else { failed });
@@ -637,7 +646,11 @@ impl RaftNode {
 
     /// Advances the shutdown of a removed node by one tick.
     fn leave(&mut self, yields: u64, halts: u64, effects: &Effects) {
-        assert!(self.ticks <= halts, "tick {} of a node that ends at {halts}", self.ticks);
+        assert!(
+            self.ticks <= halts,
+            "still running at tick {}, but should have halted at {halts}",
+            self.ticks
+        );
         if self.ticks >= halts {
             let detail = format!("removed by entry {}", self.conf.index);
             self.halt(HaltReason::Removed, detail, effects);
@@ -670,7 +683,7 @@ impl RaftNode {
     }
 
     fn halt(&mut self, reason: HaltReason, detail: String, effects: &Effects) {
-        assert!(self.lifecycle != Lifecycle::Halted, "a node ends once");
+        assert!(self.lifecycle != Lifecycle::Halted, "the node has already halted");
         self.lifecycle = Lifecycle::Halted;
         effects.push(Effect::Halt(Halt { reason, detail }));
     }
@@ -686,7 +699,7 @@ impl RaftNode {
             effects.note(Note::TransferEnded { to: transfer.to, moved: false });
             effects.reply(transfer.request, Reply::Failed(Refusal::TransferFailed));
         }
-        assert!(!self.reads.has_new(), "a read waits for a node that takes no more part");
+        assert!(!self.reads.has_new(), "a read is still pending after shutdown");
     }
 }
 
@@ -703,11 +716,15 @@ pub(crate) fn boot(
         let detail = "the files of an earlier life are gone".to_owned();
         return Err(Halt { reason: HaltReason::Corrupt, detail });
     }
-    assert!((1..=NodeSet::MAX).contains(&boot.id), "a node with the id {}", boot.id);
-    assert!(recovered.is_new || !recovered.is_blank, "without a log, the files hold promises");
+    assert!((1..=NodeSet::MAX).contains(&boot.id), "node ID {} is out of range", boot.id);
+    assert!(recovered.is_new || !recovered.is_blank, "recovered state without a WAL");
     if let (true, Start::Found { voters, learners }) = (recovered.is_new, boot.start) {
         let members = voters.union(learners);
-        assert!(members.contains(boot.id), "n{} is not among the founders {members}", boot.id);
+        assert!(
+            members.contains(boot.id),
+            "n{} is not one of the initial members {members}",
+            boot.id
+        );
         store.found(Conf::founding(voters, learners).state);
     }
     let mut machine = Machine::with(custom, config.sessions_max);
@@ -841,7 +858,11 @@ impl Transfer {
     /// Returns whether the transfer succeeded, or `None` if it is still in progress. `leader` is
     /// the known leader of `term`, or 0.
     fn outcome(&self, term: u64, leader: NodeId, tick: u64) -> Option<bool> {
-        assert!(term >= self.term, "a transfer of term {} is looked at in {term}", self.term);
+        assert!(
+            term >= self.term,
+            "the transfer started in term {}, but the current term is {term}",
+            self.term
+        );
         if term > self.term && leader != 0 {
             Some(leader == self.to)
         } else {
@@ -864,7 +885,7 @@ struct ElectionTimeout {
 
 impl ElectionTimeout {
     fn new(random: Box<dyn Random>, election_ticks: u32) -> Self {
-        assert!(election_ticks > 0, "an election would begin with each tick");
+        assert!(election_ticks > 0, "`election_ticks` must be positive");
         ElectionTimeout { random, election_ticks: u64::from(election_ticks), timeout: 0 }
     }
 
@@ -875,8 +896,12 @@ impl ElectionTimeout {
         }
         let ticks = self.election_ticks + self.random.below(self.election_ticks);
         let shortest = self.election_ticks;
-        assert!(ticks / shortest == 1, "{ticks} ticks are not in {shortest}..{}", 2 * shortest);
-        self.timeout = usize::try_from(ticks).expect("ticks fit the address space");
+        assert!(
+            ticks / shortest == 1,
+            "timeout of {ticks} ticks is outside {shortest}..{}",
+            2 * shortest
+        );
+        self.timeout = usize::try_from(ticks).expect("timeout fits in usize");
         raft.set_randomized_election_timeout(self.timeout);
     }
 }

@@ -82,7 +82,11 @@ impl Reads {
     /// Queues a read for the next round.
     pub(crate) fn push(&mut self, read: PendingRead) {
         let last = self.fresh.last().map_or(0, |last| last.deadline);
-        assert!(last <= read.deadline, "a deadline of {} after one of {last}", read.deadline);
+        assert!(
+            last <= read.deadline,
+            "deadline {} is earlier than the previous deadline {last}",
+            read.deadline
+        );
         self.fresh.push(read);
     }
 
@@ -106,7 +110,7 @@ impl Reads {
     /// Starts a round with all fresh reads, and returns the context to pass to the library.
     pub(crate) fn begin(&mut self, retry: u64, at: Nanos, term: u64, leads: bool) -> Vec<u8> {
         let reads = std::mem::take(&mut self.fresh);
-        assert!(!reads.is_empty(), "a round begins for no read");
+        assert!(!reads.is_empty(), "starting a round with no reads");
         let attempt = self.attempt(at, term, leads);
         self.rounds.push_back(Round { reads, attempts: vec![attempt], retry });
         self.assert_rounds();
@@ -121,7 +125,7 @@ impl Reads {
         next: u64,
         (at, term, leads): (Nanos, u64, bool),
     ) -> Option<Vec<u8>> {
-        assert!(next > tick, "a round would be tried again at tick {next}, for ever");
+        assert!(next > tick, "the next retry at tick {next} is not in the future");
         let position = self.rounds.iter().position(|round| round.retry <= tick)?;
         let attempt = self.attempt(at, term, leads);
         let round = &mut self.rounds[position];
@@ -155,7 +159,7 @@ impl Reads {
             return None;
         }
         let ConfirmedReads { index, path, reads } = self.confirmed.pop_front()?;
-        assert!(!reads.is_empty(), "index {index} is confirmed for no read");
+        assert!(!reads.is_empty(), "confirmed batch at index {index} has no reads");
         Some((path, reads))
     }
 
@@ -179,9 +183,9 @@ impl Reads {
     /// Asserts that no round is empty and that rounds are ordered by their first attempt.
     fn assert_rounds(&self) {
         let count = self.rounds.iter().filter(|round| round.reads.is_empty()).count();
-        assert!(count == 0, "{count} rounds have no read");
+        assert!(count == 0, "{count} rounds have no reads");
         let first = |round: &Round| round.attempts.first().map(|attempt| attempt.number);
-        assert!(self.rounds.iter().is_sorted_by_key(first), "a round is older than one before it");
+        assert!(self.rounds.iter().is_sorted_by_key(first), "rounds are out of order");
     }
 
     fn attempt(&mut self, at: Nanos, term: u64, leads: bool) -> Attempt {
@@ -193,7 +197,7 @@ impl Reads {
         let mut name = Vec::with_capacity(24);
         name.extend_from_slice(&self.prefix);
         name.extend_from_slice(&number.to_le_bytes());
-        assert!(number <= self.last_number, "attempt {number} is named before it begins");
+        assert!(number <= self.last_number, "attempt {number} has not begun");
         name
     }
 }
@@ -281,7 +285,10 @@ mod tests {
         let (first, second, other) = (name(&mut of_n2), name(&mut of_n2), name(&mut of_n3));
         assert!(asked.is_new(1, &first) && asked.is_new(1, &second) && asked.is_new(1, &other));
         assert!(!asked.is_new(1, &first) && !asked.is_new(1, &second));
-        assert!(asked.is_new(2, &first), "another leader was asked before");
-        assert!(asked.is_new(2, b"7") && asked.is_new(2, b"7"), "names of others");
+        assert!(asked.is_new(2, &first), "a new term resets the filter");
+        assert!(
+            asked.is_new(2, b"7") && asked.is_new(2, b"7"),
+            "contexts in an unknown format are always accepted"
+        );
     }
 }

@@ -94,7 +94,7 @@ impl Options {
 
 impl fmt::Display for Violation {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "seed {}: {}\nafter\n  {}", self.seed, self.message, self.steps.join("\n  "))
+        write!(out, "seed {}: {}\nsteps:\n  {}", self.seed, self.message, self.steps.join("\n  "))
     }
 }
 

@@ -93,7 +93,7 @@ impl Model {
     pub(crate) fn recover(&mut self, found: Contents) -> Result<(), String> {
         self.allows(&found, &self.earlier)?;
         if found.committed() > found.log.last() {
-            return Err(format!("the commit index is after the end of the log: {found:?}"));
+            return Err(format!("the commit index is past the end of the log: {found:?}"));
         }
         *self = Model { now: found, earlier: Vec::new() };
         Ok(())

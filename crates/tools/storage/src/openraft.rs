@@ -139,24 +139,33 @@ where
         let log = Log { base, base_term, terms };
         for (index, found) in (base + 1..).zip(&entries) {
             if *found != (self.entry)(id(index, log.term(index))) {
-                return Err(format!("entry {index} is missing or changed: found {found}").into());
+                return Err(format!(
+                    "entry {index} is missing or differs from what was appended: found {found}"
+                )
+                .into());
             }
         }
         if state.last_log_id != (log.last() > 0).then(|| id(log.last(), log.term(log.last()))) {
-            return Err(format!("last_log_id is {:?} in {log:?}", state.last_log_id).into());
+            return Err(format!(
+                "last_log_id {:?} does not match the end of {log:?}",
+                state.last_log_id
+            )
+            .into());
         }
         let high = stream.below(entries.len() as u64 + 1);
         let low = stream.below(high + 1);
         let part = wait(self.reader.try_get_log_entries(base + low..base + high))??;
         if part[..] != entries[low as usize..high as usize] {
-            return Err(
-                format!("the reader has other entries at places {low}..{high} of {log:?}").into()
-            );
+            return Err(format!(
+                "the log reader returned the wrong entries for positions {low}..{high} of \
+                     {log:?}"
+            )
+            .into());
         }
         let found = wait(self.storage.read_vote())??.unwrap_or(vote(0, false));
         let (term, committed) = (found.leader_id.term, found.committed);
         if found != vote(term, committed) {
-            return Err(format!("the vote {found} was never saved").into());
+            return Err(format!("read_vote returned {found}, which was never saved").into());
         }
         let commit = wait(self.storage.read_committed())??.map(|id| id.index + 1);
         Ok(Contents { log, vote: (term, committed.into()), commit })
@@ -184,5 +193,5 @@ fn wait<T>(call: impl Future<Output = T>) -> Result<T, Error> {
             return Ok(result);
         }
     }
-    Err("a call does not end, or its callback is never called".into())
+    Err("the call never completed, or its callback was never invoked".into())
 }

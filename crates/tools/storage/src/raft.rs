@@ -125,9 +125,11 @@ impl<S: Subject> Driver for Opened<S> {
         let (first, last) = (self.0.first_index()?, self.0.last_index()?);
         let term = |index| {
             let term = self.0.term(index);
-            term.map_err(|error| format!("term({index}) of a log {first}..={last}: {error}"))
+            term.map_err(|error| {
+                format!("term({index}) failed for the log {first}..={last}: {error}")
+            })
         };
-        let base = first.checked_sub(1).ok_or("the first index is 0")?;
+        let base = first.checked_sub(1).ok_or("first_index() returned 0")?;
         let terms = (first..=last).map(term).collect::<Result<_, _>>()?;
         let log = Log { base, base_term: term(base)?, terms };
         let HardState { term, vote, commit, .. } = self.0.initial_state()?.hard_state;
@@ -167,13 +169,19 @@ fn read_entries(storage: &impl Storage, log: &Log, stream: &mut Stream) -> Resul
         let expected = low..max.map_or(high, |_| low + 1);
         let entries = expected.clone().map(|index| entry(index, log.term(index)));
         if !entries.eq(read(low, high, max)?) {
-            return Err(
-                format!("entries({low}, {high}, {max:?}) are not the saved {expected:?}").into()
-            );
+            return Err(format!(
+                "entries({low}, {high}, {max:?}) did not return the saved entries \
+                     {expected:?}"
+            )
+            .into());
         }
     }
     if log.base > 0 && read(log.base, end, None) != Err(StorageError::Compacted.into()) {
-        return Err(format!("entries({}, {end}) must fail as compacted", log.base).into());
+        return Err(format!(
+            "entries({}, {end}) must fail with `StorageError::Compacted`",
+            log.base
+        )
+        .into());
     }
     Ok(())
 }

@@ -59,7 +59,7 @@ pub(crate) fn run<D: Driver>(
     let (model, steps) = Default::default();
     let mut run = Run { options, stream, disk, effects, model, calls: 0, steps };
     let ended = catch_unwind(AssertUnwindSafe(|| run.lives(&open)));
-    let ended = ended.unwrap_or_else(|_| Err("there was a panic".to_owned()));
+    let ended = ended.unwrap_or_else(|_| Err("the storage panicked".to_owned()));
     ended.map_err(|message| Violation { seed, message, steps: run.steps })
 }
 
@@ -83,7 +83,7 @@ impl Run {
                 Err(End::PowerCut) => {
                     self.disk.borrow_mut().power_loss();
                     counts.power_cuts += 1;
-                    self.steps.push("restart after a loss of power".to_owned());
+                    self.steps.push("restart after a power failure".to_owned());
                 }
                 Err(End::DiskError) => {
                     counts.disk_errors += 1;
@@ -92,7 +92,9 @@ impl Run {
             }
             starts = if self.calls == calls { starts + 1 } else { 0 };
         }
-        Err(format!("faults interrupted {STARTS_MAX} starts in a row: lower their chances"))
+        Err(format!(
+            "faults interrupted {STARTS_MAX} restarts in a row; lower the fault probabilities"
+        ))
     }
 
     fn life<D: Driver>(

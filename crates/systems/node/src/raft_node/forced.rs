@@ -49,7 +49,10 @@ impl RaftNode {
         let members = self.conf.voters.union(self.conf.learners);
         let newcomers = forced.difference(self.conf.voters).iter().map(ConfChange::AddVoter);
         let others = members.difference(forced).iter().map(ConfChange::Remove);
-        let change = newcomers.chain(others).next().expect("the log names other members");
+        let change = newcomers
+            .chain(others)
+            .next()
+            .expect("the logged membership differs from the forced one");
         let (voters, learners) = (self.conf.voters, self.conf.learners);
         let context = ChangeContext { id: self.proposals.next_id(), voters, learners };
         // A rejected proposal is retried on the next tick.
@@ -61,7 +64,10 @@ impl RaftNode {
     /// Changes the library's configuration one node at a time, without writing to the log.
     fn count_among(&mut self, voters: NodeSet, learners: NodeSet) {
         let now: &ConfState = &self.raw.raft.prs().conf().to_conf_state();
-        assert!(voters.intersection(learners).is_empty(), "{voters} vote, and {learners} learn");
+        assert!(
+            voters.intersection(learners).is_empty(),
+            "voters {voters} and learners {learners} overlap"
+        );
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
         let (old_voters, old_learners) = (set(&now.voters), set(&now.learners));
         let new = voters.difference(old_voters).iter().map(ConfChange::AddVoter);
@@ -69,7 +75,7 @@ impl RaftNode {
         let gone = old_voters.union(old_learners).difference(voters.union(learners));
         for step in new.chain(taught).chain(gone.iter().map(ConfChange::Remove)) {
             let change: ConfChangeV2 = conf_change(&[step], Transition::Auto);
-            self.raw.apply_conf_change(&change).expect("a voter remains after each step");
+            self.raw.apply_conf_change(&change).expect("every step leaves at least one voter");
         }
     }
 }

@@ -82,7 +82,7 @@ impl RaftNode {
         self.assert_saved();
         let messages = std::mem::take(&mut self.raw.raft.msgs);
         self.send(messages, effects);
-        assert!(self.raw.raft.msgs.is_empty(), "sending made new messages");
+        assert!(self.raw.raft.msgs.is_empty(), "sending messages produced more messages");
         // This call is also where a new leader automatically leaves a joint configuration.
         self.raw.advance_apply_to(self.applied);
     }
@@ -118,14 +118,17 @@ impl RaftNode {
         self.save_commit_of_change(ready.committed_entries());
         let mut messages = ready.take_messages();
         let early = messages.len();
-        assert!(early == 0 || self.leads(), "{early} messages leave before what they promise");
+        assert!(
+            early == 0 || self.leads(),
+            "a non-leader has {early} messages to send before persisting"
+        );
         // A sole voter becomes leader before its vote is durable, and must not send anything yet.
         if self.raw.store().hard_state().term == self.raw.raft.term {
             self.send(std::mem::take(&mut messages), effects);
         }
         let mut committed = ready.take_committed_entries();
         let is_apart = committed.is_empty() || ready.snapshot().is_empty();
-        assert!(is_apart, "{} entries are committed beside a snapshot", committed.len());
+        assert!(is_apart, "a Ready has both a snapshot and {} committed entries", committed.len());
         // A membership change may remove this node from the library's progress table, which the
         // library still needs when entries become durable. Apply such entries after
         // `advance_append`.
@@ -160,9 +163,12 @@ impl RaftNode {
         let (raft, store) = (&self.raw.raft, self.raw.store());
         let (now, saved) = ((raft.term, raft.vote), store.hard_state());
         let is_saved = now == (saved.term, saved.vote);
-        assert!(is_saved, "term and vote {now:?} would be promised, but saved is {saved:?}");
+        assert!(
+            is_saved,
+            "about to acknowledge term and vote {now:?}, but the store has {saved:?}"
+        );
         let [last, end] = [raft.raft_log.last_index(), store.last_index()];
-        assert!(last == end, "entry {last} would be promised, but the saved log ends at {end}");
+        assert!(last == end, "about to acknowledge entry {last}, but the saved log ends at {end}");
     }
 
     /// Syncs the commit index if `committed` includes a membership change, before other nodes learn
@@ -175,7 +181,7 @@ impl RaftNode {
         let commit = self.raw.raft.raft_log.committed;
         assert!(
             last.index <= commit,
-            "{} is to be applied, but {commit} is the commit",
+            "about to apply entry {}, but the commit index is {commit}",
             last.index
         );
         let mut hard_state = self.raw.raft.hard_state();
@@ -189,11 +195,19 @@ impl RaftNode {
         let entries = ready.take_entries();
         let hard_state = ready.hs().cloned();
         let must_sync = ready.must_sync();
-        assert!(must_sync || entries.is_empty(), "{} entries want no sync", entries.len());
+        assert!(
+            must_sync || entries.is_empty(),
+            "a Ready with {} entries does not require a sync",
+            entries.len()
+        );
         if let Some(new) = &hard_state {
             let old = self.raw.store().hard_state();
             let promises = (new.term, new.vote) != (old.term, old.vote);
-            assert!(must_sync || !promises, "{new:?} wants no sync, although saved is {old:?}");
+            assert!(
+                must_sync || !promises,
+                "a Ready that changes the hard state to {new:?} from {old:?} does not require a \
+                 sync"
+            );
         }
         if ready.snapshot().is_empty() {
             if !entries.is_empty() || hard_state.is_some() {
@@ -244,7 +258,11 @@ impl RaftNode {
         for (empty, message) in boxes.zip(messages.drain(..)) {
             let message = Box::write(empty, message);
             let to = message.to;
-            assert!(to != self.id && to != 0, "n{} sends a message to n{to}", self.id);
+            assert!(
+                to != self.id && to != 0,
+                "n{} is sending a message to the invalid recipient n{to}",
+                self.id
+            );
             if message.get_msg_type() == MessageType::MsgSnapshot
                 && let Some(state) = self.pieces.offered.clone()
             {
@@ -291,12 +309,15 @@ impl RaftNode {
     /// Handles a `Ready` asynchronously: submits its writes, and holds the messages that depend on
     /// them.
     pub(super) fn submit(&mut self, mut ready: Ready, effects: &Effects) {
-        assert!(ready.snapshot().is_empty(), "the node goes on while its log is replaced");
+        assert!(ready.snapshot().is_empty(), "snapshots must be saved synchronously");
         let number = ready.number();
         self.begin_ready(&mut ready, effects);
         // A leader's messages only depend on its vote, which was durable before it was elected.
         let messages = ready.take_messages();
-        assert!(messages.is_empty() || self.leads(), "messages leave before what they promise");
+        assert!(
+            messages.is_empty() || self.leads(),
+            "only a leader may send messages before persisting"
+        );
         self.send(messages, effects);
         let committed = ready.take_committed_entries();
         self.deliver(committed, effects);
@@ -356,15 +377,19 @@ impl RaftNode {
     fn deliver(&mut self, entries: Vec<Entry>, effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let next = self.applied + self.waiting.len() as u64 + 1;
-        assert!(first.index == next, "entry {} is delivered instead of {next}", first.index);
+        assert!(first.index == next, "got committed entry {}, expected entry {next}", first.index);
         let committed = self.raw.raft.raft_log.committed;
         assert!(
             last.index <= committed,
-            "{} is delivered, but {committed} is the commit",
+            "got entry {} to apply, but the commit index is {committed}",
             last.index
         );
         let saved = self.raw.store().last_index();
-        assert!(last.index <= saved, "{} is delivered, but {saved} is saved", last.index);
+        assert!(
+            last.index <= saved,
+            "got entry {} to apply, but the saved log ends at {saved}",
+            last.index
+        );
         if self.config.semantics.acknowledge == Acknowledge::Committed {
             self.acknowledge(&entries, effects);
         }
@@ -400,11 +425,15 @@ impl RaftNode {
     fn apply(&mut self, entries: Vec<Entry>, effects: &Effects) {
         for entry in entries {
             let index = entry.index;
-            assert!(index == self.applied + 1, "{index} is applied after {}", self.applied);
+            assert!(
+                index == self.applied + 1,
+                "applying entry {index} after entry {}",
+                self.applied
+            );
             self.applied = index;
             self.applied_bytes += entry_bytes(&entry);
             let (now, term) = (self.raw.raft.term, entry.term);
-            assert!(term <= now, "entry {index} of term {term} is applied in term {now}");
+            assert!(term <= now, "applying entry {index} of term {term} in the earlier term {now}");
             let passes = self.config.semantics.pass_empty && entry.data.is_empty();
             let is_command = passes || entry.get_entry_type() == EntryType::EntryNormal;
             let command = if is_command { self.command(&entry) } else { None };
@@ -443,7 +472,9 @@ impl RaftNode {
     ) {
         if let Some(context) = context.filter(|_| self.conf.is_empty()) {
             for step in context.steps() {
-                self.raw.apply_conf_change(&step).expect("single steps from nothing are valid");
+                self.raw
+                    .apply_conf_change(&step)
+                    .expect("adding members to an empty configuration is valid");
             }
         }
         self.count_as_logged();
@@ -486,7 +517,7 @@ impl RaftNode {
             effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
         };
         let applied = self.applied;
-        assert!(index == applied, "a snapshot up to {index} is installed, {applied} is applied");
+        assert!(index == applied, "installed snapshot {index}, but the applied index is {applied}");
         self.proposals.take_overwritten(index, unknown);
         if !self.conf.is_joint() {
             self.joint.take().into_iter().for_each(unknown);
@@ -512,9 +543,13 @@ impl RaftNode {
         let vote = (raft.term, raft.vote);
         if vote != self.reported.vote {
             let (term, candidate) = self.reported.vote;
-            assert!(raft.term >= term, "the term fell from {term} to {}", raft.term);
+            assert!(raft.term >= term, "the term decreased from {term} to {}", raft.term);
             let is_first = raft.term > term || candidate == 0;
-            assert!(is_first, "in term {term} n{candidate} had the vote, now n{}", raft.vote);
+            assert!(
+                is_first,
+                "the vote in term {term} changed from n{candidate} to n{}",
+                raft.vote
+            );
             self.reported.vote = vote;
             if raft.vote != 0 {
                 effects.note(Note::Vote { term: raft.term, candidate: raft.vote });
@@ -524,8 +559,14 @@ impl RaftNode {
             self.reported.role = role;
             let (role, term, leader) = role;
             let (leads, id) = (role == Role::Leader, self.id);
-            assert!(leads == (leader == id), "n{id} is {role:?} in term {term}, n{leader} leads");
-            assert!(!leads || raft.vote == id, "n{id} leads term {term}, its vote is for {vote:?}");
+            assert!(
+                leads == (leader == id),
+                "n{id} is {role:?} in term {term}, but its leader is n{leader}"
+            );
+            assert!(
+                !leads || raft.vote == id,
+                "n{id} is the leader of term {term}, but its term and vote are {vote:?}"
+            );
             effects.note(Note::Role { role, term, leader });
         }
     }
@@ -535,7 +576,7 @@ impl RaftNode {
     fn note_commit(&mut self, effects: &Effects) {
         let committed = self.raw.raft.raft_log.committed;
         let before = self.reported.commit;
-        assert!(committed >= before, "the commit index fell from {before} to {committed}");
+        assert!(committed >= before, "the commit index decreased from {before} to {committed}");
         if committed > self.reported.commit {
             self.reported.commit = committed;
             effects.note(Note::Commit { index: committed });
@@ -546,8 +587,12 @@ impl RaftNode {
     fn note_entries(&mut self, entries: &[Entry], effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let Reported { commit, last_index: end, .. } = self.reported;
-        assert!(first.index > commit, "entry {} replaces one up to commit {commit}", first.index);
-        assert!(first.index <= end + 1, "entry {} leaves a gap after {end}", first.index);
+        assert!(
+            first.index > commit,
+            "entry {} overwrites a committed entry (commit index {commit})",
+            first.index
+        );
+        assert!(first.index <= end + 1, "entry {} leaves a gap after index {end}", first.index);
         if first.index <= self.reported.last_index {
             self.unsaved.replace_from(first.index);
             effects.note(Note::Truncate { from: first.index });
@@ -561,27 +606,45 @@ impl RaftNode {
     fn assert_settled(&self) {
         let (log, store) = (&self.raw.raft.raft_log, self.raw.store());
         let (applied, committed, last) = (self.applied, log.committed, store.last_index());
-        assert!(applied <= committed, "{applied} is applied, but only {committed} is committed");
-        assert!(committed <= last, "{committed} is committed, but the log ends at {last}");
+        assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
+        assert!(committed <= last, "commit index {committed} is past the last index {last}");
         let (taken, durable) = (log.applied, log.persisted);
-        assert!(taken == applied, "{applied} is applied, the library counts {taken}");
+        assert!(taken == applied, "applied index is {applied}, but the library has {taken}");
         let is_saved = durable == last || !self.unsaved.is_empty();
-        assert!(is_saved, "the log is saved up to {last}, the library counts {durable}");
+        assert!(
+            is_saved,
+            "the log is saved up to {last}, but the library's persisted index is {durable}"
+        );
         let Reported { commit, last_index, .. } = self.reported;
-        assert!(commit == committed, "{committed} is committed, the notes say {commit}");
-        assert!(last_index == last, "the log ends at {last}, the notes say {last_index}");
+        assert!(commit == committed, "commit index is {committed}, but {commit} was reported");
+        assert!(last_index == last, "last index is {last}, but {last_index} was reported");
         let waiting = self.waiting.len() as u64;
-        assert!(applied + waiting <= committed, "{waiting} entries wait after {applied}");
+        assert!(
+            applied + waiting <= committed,
+            "{waiting} deferred entries after index {applied} extend past the commit index"
+        );
         let (noted, now) =
             ((self.reported.role.0, self.reported.vote), (self.role(), self.raw.raft.vote));
-        assert!((noted.0, noted.1.1) == now, "role and vote are {now:?}, the notes say {noted:?}");
+        assert!(
+            (noted.0, noted.1.1) == now,
+            "role and vote are {now:?}, but {noted:?} was reported"
+        );
         let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
-        assert!(!is_leaving || !self.conf.contains(self.id), "a member is about to leave");
+        assert!(
+            !is_leaving || !self.conf.contains(self.id),
+            "the node is leaving but is still a member"
+        );
         let next = self.proposals.first_appended();
         let is_answered = next.is_none_or(|index| index > applied);
-        assert!(is_answered, "a request waits for entry {next:?}, but {applied} is applied");
+        assert!(
+            is_answered,
+            "a proposal is waiting for entry {next:?}, but the applied index is {applied}"
+        );
         let is_awaited = self.joint.is_some();
-        assert!(!is_awaited || self.conf.is_joint(), "a request waits for the end of no change");
+        assert!(
+            !is_awaited || self.conf.is_joint(),
+            "a request is waiting for a joint configuration that has ended"
+        );
     }
 }
 
@@ -639,7 +702,7 @@ impl Unsaved {
 
     fn push(&mut self, held: Held) {
         let last = self.0.back().map(|last| last.number);
-        assert!(last < Some(held.number), "Ready {} comes after {last:?}", held.number);
+        assert!(last < Some(held.number), "Ready {} is not after Ready {last:?}", held.number);
         self.0.push_back(held);
     }
 

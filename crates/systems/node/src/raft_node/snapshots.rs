@@ -48,13 +48,16 @@ impl RaftNode {
         let (index, term) = (metadata.index, metadata.term);
         assert!(
             index > self.applied,
-            "snapshot {index} is installed, but {} is applied",
+            "installing snapshot {index}, but the applied index is already {}",
             self.applied
         );
         let (conf_index, draft) = match self.pieces.arrived.take() {
             Some(Arrived { draft, conf_index, machine }) => {
                 let place = draft.place();
-                assert!(place == Place { index, term }, "{place:?} has arrived, not {index}");
+                assert!(
+                    place == Place { index, term },
+                    "received snapshot {place:?}, but the library is installing {index}"
+                );
                 self.machine = machine;
                 (Some(conf_index), Some(draft))
             }
@@ -69,7 +72,7 @@ impl RaftNode {
             return Err(Halted);
         };
         let commit = self.raw.raft.raft_log.committed;
-        assert!(index <= commit, "snapshot {index} is installed, but the commit is {commit}");
+        assert!(index <= commit, "installing snapshot {index}, but the commit index is {commit}");
         (self.applied, self.reported.last_index) = (index, index);
         self.applied_bytes = 0;
         self.waiting.clear();
@@ -87,14 +90,15 @@ impl RaftNode {
         if !self.raw.mut_store().take_snapshot_request() || !self.leads() {
             return;
         }
-        assert!(!self.conf.is_empty(), "n{} leads and knows no member", self.id);
+        assert!(!self.conf.is_empty(), "n{} is the leader but has an empty configuration", self.id);
         let mut snapshot = Snapshot::default();
         if self.is_large() {
             self.pieces.offered = Some(self.machine.writer(self.conf.index));
         } else {
             snapshot.data = self.state();
         }
-        let term = self.raw.raft.raft_log.term(self.applied).expect("the applied entry is known");
+        let term =
+            self.raw.raft.raft_log.term(self.applied).expect("the applied entry has a known term");
         let metadata = snapshot.mut_metadata();
         (metadata.index, metadata.term) = (self.applied, term);
         metadata.set_conf_state(self.conf.state.clone());
@@ -157,7 +161,10 @@ impl RaftNode {
         if first_index > store.first_index() {
             store.compact(first_index);
             let (first, last) = (store.first_index(), store.last_index());
-            assert!(first <= index && index <= last, "{first}..={last} lacks the snapshot {index}");
+            assert!(
+                first <= index && index <= last,
+                "the log {first}..={last} does not contain snapshot index {index}"
+            );
             effects.note(Note::Compact { first_index });
         }
     }
@@ -226,13 +233,13 @@ impl RaftNode {
 
     /// Starts writing a snapshot of the current state in chunks.
     fn begin_taking(&mut self, draft: Draft, effects: &Effects) {
-        assert!(self.pieces.taking.is_none(), "two snapshots of the own state are written");
+        assert!(self.pieces.taking.is_none(), "a local snapshot is already being written");
         let (state, digest) = (self.machine.writer(self.conf.index), self.machine.digest());
         self.go_on_taking(Taking { draft, state, is_sealed: false, digest, token: 0 }, effects);
     }
 
     fn go_on_taking(&mut self, mut taking: Taking, effects: &Effects) {
-        assert!(!taking.is_sealed, "a snapshot goes on after its checksum");
+        assert!(!taking.is_sealed, "writing to a snapshot that is already sealed");
         taking.token = self.next_submission();
         taking.is_sealed = taking.state.has_ended();
         let files = if taking.is_sealed {
@@ -249,7 +256,7 @@ impl RaftNode {
     pub(super) fn snapshot_saved(&mut self, token: u64, effects: &Effects) {
         assert!(
             token & !BACKGROUND <= self.pieces.last_submission,
-            "{token:x} was never submitted"
+            "token {token:x} was never submitted"
         );
         let Some(taking) = self.pieces.taking.take_if(|taking| taking.token == token) else {
             return self.piece_saved(token, effects);
@@ -263,7 +270,10 @@ impl RaftNode {
             // A newer snapshot from the leader was installed in the meantime.
             return effects.submit(self.next_submission(), draft.discard());
         }
-        assert!(index <= self.raw.raft.raft_log.committed, "snapshot {index} is not committed");
+        assert!(
+            index <= self.raw.raft.raft_log.committed,
+            "snapshot index {index} is not committed"
+        );
         let marked = self.raw.mut_store().take_draft(&draft);
         effects.submit_since(marked, self.next_submission());
         effects.note(Note::SnapshotTaken { index, term, digest });
@@ -273,7 +283,11 @@ impl RaftNode {
     /// Starts sending a snapshot in chunks, in place of the library's `message`.
     pub(super) fn begin_sending(&mut self, message: Message, rest: StateWriter, effects: &Effects) {
         let (to, index) = (message.to, message.get_snapshot().get_metadata().index);
-        assert!(index <= self.applied, "snapshot {index} is sent, {} is applied", self.applied);
+        assert!(
+            index <= self.applied,
+            "sending snapshot {index}, but the applied index is {}",
+            self.applied
+        );
         effects.note(Note::SnapshotSent { to, index });
         let sending = Sending::new(message, rest, self.ticks);
         self.pieces.sending.insert(to, sending);
@@ -347,7 +361,7 @@ impl RaftNode {
 
     fn fail_sending(&mut self, to: NodeId) {
         let failed = self.pieces.sending.remove(&to);
-        assert!(failed.is_some(), "no snapshot was on its way to n{to}");
+        assert!(failed.is_some(), "no snapshot is being sent to n{to}");
         self.raw.report_snapshot(to, SnapshotStatus::Failure);
     }
 
@@ -389,7 +403,7 @@ impl RaftNode {
         place: PiecePlace,
         effects: &Effects,
     ) -> Option<Message> {
-        assert_eq!(message.term, self.raw.raft.term, "a piece of another term is taken");
+        assert_eq!(message.term, self.raw.raft.term, "handling a snapshot chunk from another term");
         self.leader_heard = self.ticks;
         let from = message.from;
         let data = std::mem::take(&mut message.mut_snapshot().data);
@@ -412,7 +426,8 @@ impl RaftNode {
             self.pieces.receiving = Some(new);
         }
         let token = self.next_submission();
-        let receiving = self.pieces.receiving.as_mut().expect("it has just begun");
+        let receiving =
+            self.pieces.receiving.as_mut().expect("the receiver exists or was just created");
         match receiving.take(place, data.into(), token) {
             Ok(files) => effects.submit(token, files),
             Err(progress) => self.report_progress(from, about, progress, effects),
@@ -454,7 +469,7 @@ impl RaftNode {
         let _ = self.raw.step(message);
         self.observe(effects);
         if self.raw.raft.raft_log.unstable_snapshot().is_none() {
-            let arrived = self.pieces.arrived.take().expect("it has just arrived");
+            let arrived = self.pieces.arrived.take().expect("it was stored above");
             effects.submit(self.next_submission(), arrived.draft.discard());
         }
     }

@@ -76,7 +76,7 @@ impl Inspector {
                     PartContent::Damage { reason: explain(bytes, sequence, start) }
                 }
             };
-            assert!(offset > start, "no way on from byte {start} of {path}");
+            assert!(offset > start, "no progress at byte {start} of {path}");
             found.push(SegmentPart { offset: start as u64, bytes: (offset - start) as u64, what });
         }
         Some(found)
@@ -94,7 +94,7 @@ impl Inspector {
             }
             Err(reason) => {
                 self.chain = Some(frame.crc);
-                PartContent::Damage { reason: format!("a whole record without meaning: {reason}") }
+                PartContent::Damage { reason: format!("valid checksum, but undecodable: {reason}") }
             }
         }
     }
@@ -106,8 +106,9 @@ impl Inspector {
 ///
 /// Returns the reason if `path` is not the name of a snapshot or the contents are invalid.
 pub fn read_snapshot(path: &str, bytes: Vec<u8>) -> Result<SnapshotFile, &'static str> {
-    let place = snapshot::place_of(path).ok_or("not the name of a snapshot")?;
-    snapshot::decode(bytes, place).ok_or("damaged: the checksum or the place does not fit")
+    let place = snapshot::place_of(path).ok_or("not a snapshot file name")?;
+    snapshot::decode(bytes, place)
+        .ok_or("damaged: bad checksum, or the contents don't match the file name")
 }
 
 /// Formats a cluster configuration for display.
@@ -120,7 +121,7 @@ pub fn conf_words(conf_state: &ConfState) -> String {
         ("learners next", &conf_state.learners_next),
     ];
     for (name, ids) in others.into_iter().filter(|(_, ids)| !ids.is_empty()) {
-        write!(text, ", {name} {ids:?}").expect("text grows in memory");
+        write!(text, ", {name} {ids:?}").expect("writing to a String cannot fail");
     }
     text
 }
@@ -134,11 +135,11 @@ fn next_frame(bytes: &[u8], sequence: u64, bad: usize) -> usize {
 
 fn explain(bytes: &[u8], sequence: u64, bad: usize) -> String {
     if let Some(later) = frame::durable_beyond(bytes, sequence, bad) {
-        format!("damage to what was durable, as the record at {later} tells")
+        format!("corrupt: the record at byte {later} shows that this data was synced")
     } else if frame::explained_by_tear(bytes, sequence, bad) {
-        "like the tail of a write that was not synced".to_owned()
+        "looks like a torn, unsynced write".to_owned()
     } else {
-        "damage that no lost write explains".to_owned()
+        "corrupt: the damage is not a torn write".to_owned()
     }
 }
 
@@ -153,7 +154,7 @@ fn words(item: &Item) -> Vec<String> {
         Item::Entries(entries) => return entries.iter().map(entry_words).collect(),
         Item::Mark(at) => format!("snapshot {} taken", place(*at)),
         Item::Install(at) => format!("snapshot {} installed in place of the log", place(*at)),
-        Item::Founding(conf_state) => format!("founded by {}", conf_words(conf_state)),
+        Item::Founding(conf_state) => format!("bootstrapped with {}", conf_words(conf_state)),
         Item::Next(sequence) => format!("segment {sequence} follows"),
     }]
 }
@@ -170,7 +171,7 @@ fn entry_words(entry: &Entry) -> String {
             None => format!("{} bytes that are not a command", entry.data.len()),
         },
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
-            format!("change of the configuration, {} bytes", entry.data.len())
+            format!("membership change, {} bytes", entry.data.len())
         }
     };
     format!("entry {} of term {}: {what}", entry.index, entry.term)
@@ -183,7 +184,8 @@ fn command_words(command: &Command) -> String {
     };
     if let Some(place) = command.session {
         let (session, seq) = (place.session, place.seq);
-        write!(text, ", number {seq} of session {session}").expect("text grows in memory");
+        write!(text, ", request {seq} of session {session}")
+            .expect("writing to a String cannot fail");
     }
     text
 }
@@ -192,7 +194,7 @@ fn command_words(command: &Command) -> String {
 fn shown(bytes: &[u8]) -> String {
     let part = &bytes[..bytes.len().min(SHOWN)];
     let rest = bytes.len() - part.len();
-    let more = if rest > 0 { format!(" and {rest} bytes") } else { String::new() };
+    let more = if rest > 0 { format!(" and {rest} more bytes") } else { String::new() };
     format!("\"{}\"{more}", part.escape_ascii())
 }
 
@@ -241,7 +243,7 @@ mod tests {
             |text: &str| PartContent::Record { items: vec![text.to_owned()], follows: true };
         assert_eq!(found[0].what, record("header of segment 1, after 0 of term 0"));
         let zeros = "\\x00".repeat(SHOWN);
-        let entry = format!("entry 1 of term 2: put \"k\" \"{zeros}\" and 10 bytes");
+        let entry = format!("entry 1 of term 2: put \"k\" \"{zeros}\" and 10 more bytes");
         assert_eq!(found[1].what, record(&entry));
         assert_eq!(found[2].what, record("term 2, vote 1, commit 1"));
         assert!(found.iter().map(|found| found.offset as usize).eq(offsets));
@@ -252,13 +254,14 @@ mod tests {
         let (mut bytes, offsets) = segment();
         bytes[offsets[1] + frame::HEAD_BYTES + 3] ^= 1;
         let found = read(&bytes);
-        let reason = format!("damage to what was durable, as the record at {} tells", offsets[2]);
+        let reason =
+            format!("corrupt: the record at byte {} shows that this data was synced", offsets[2]);
         assert_eq!(found[1].what, PartContent::Damage { reason });
         assert_eq!((found[1].bytes as usize, found.len()), (offsets[2] - offsets[1], 3));
 
         let (bytes, offsets) = segment();
         let found = read(&bytes[..offsets[2] + 9]);
-        let reason = "like the tail of a write that was not synced".to_owned();
+        let reason = "looks like a torn, unsynced write".to_owned();
         assert_eq!(found[2].what, PartContent::Damage { reason });
         assert_eq!(Inspector::default().segment("wal/x", &bytes), None);
     }

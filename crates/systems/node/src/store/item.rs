@@ -41,7 +41,7 @@ pub(super) enum Item {
 }
 
 pub(super) fn put_header(out: &mut Vec<u8>, sequence: u64, last: Place) {
-    assert!(sequence > 0, "segments are counted from 1");
+    assert!(sequence > 0, "segment numbers start at 1");
     out.push(HEADER);
     put_u64(out, VERSION);
     put_u64(out, sequence);
@@ -56,13 +56,13 @@ pub(super) fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
 }
 
 pub(super) fn put_mark(out: &mut Vec<u8>, place: Place) {
-    assert!(place.index > 0, "a snapshot of nothing is recorded");
+    assert!(place.index > 0, "snapshot index must be positive");
     out.push(MARK);
     put_place(out, place);
 }
 
 pub(super) fn put_install(out: &mut Vec<u8>, place: Place) {
-    assert!(place.index > 0, "a snapshot of nothing replaces the log");
+    assert!(place.index > 0, "snapshot index must be positive");
     out.push(INSTALL);
     put_place(out, place);
 }
@@ -73,7 +73,7 @@ pub(super) fn put_founding(out: &mut Vec<u8>, conf_state: &ConfState) {
 }
 
 pub(super) fn put_next(out: &mut Vec<u8>, sequence: u64) {
-    assert!(sequence > 1, "segment {sequence} follows no other");
+    assert!(sequence > 1, "segment {sequence} has no predecessor");
     out.push(NEXT);
     put_u64(out, sequence);
 }
@@ -83,7 +83,7 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     let Some(first) = entries.first() else { return };
     let last = first.index + entries.len() as u64 - 1;
     let is_whole = entries.last().is_some_and(|entry| entry.index == last);
-    assert!(is_whole, "entries that do not go from {} to {last}", first.index);
+    assert!(is_whole, "entries are not contiguous from {} to {last}", first.index);
     let start = out.len();
     out.push(ENTRIES);
     put_u64(out, entries.len() as u64);
@@ -96,7 +96,7 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
         put_bytes(out, &entry.context);
     }
     let (bytes, bound) = (out.len() - start, entries_bytes_max(entries));
-    debug_assert!(bytes <= bound, "entries take {bytes} bytes, room was made for {bound}");
+    debug_assert!(bytes <= bound, "encoded entries take {bytes} bytes, above the bound of {bound}");
 }
 
 /// Returns an upper bound on the number of bytes that [`put_entries`] writes.
@@ -114,7 +114,7 @@ pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
     ];
     for ids in members {
         // Equal configurations must have identical encodings.
-        assert!(ids.is_sorted(), "{ids:?} is written in the order of a hash map");
+        assert!(ids.is_sorted(), "member list {ids:?} is not sorted");
         put_u64(out, ids.len() as u64);
         ids.iter().for_each(|&id| put_u64(out, id));
     }
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(read_items(&out).unwrap(), items);
         for len in 0..out.len() {
             if let Ok(read) = read_items(&out[..len]) {
-                assert!(read.len() < items.len(), "cut to {len} bytes");
+                assert!(read.len() < items.len(), "truncated to {len} bytes");
             }
         }
     }

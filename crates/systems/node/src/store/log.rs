@@ -86,7 +86,10 @@ impl Log {
     pub(super) fn get(&self, index: u64) -> Option<&Entry> {
         let position = index.checked_sub(self.first_index())?;
         let entry = self.entries.get(usize::try_from(position).ok()?);
-        debug_assert!(entry.is_none_or(|entry| entry.index == index), "{index} is {entry:?}");
+        debug_assert!(
+            entry.is_none_or(|entry| entry.index == index),
+            "index {index} holds {entry:?}"
+        );
         entry
     }
 
@@ -102,8 +105,11 @@ impl Log {
     pub(super) fn range(&self, low: u64, high: u64) -> impl Iterator<Item = &Entry> {
         let first = self.first_index();
         let end = self.last_index() + 1;
-        assert!(first <= low && low <= high && high <= end, "{low}..{high} of {first}..{end}");
-        let position = |index: u64| usize::try_from(index - first).expect("an index in memory");
+        assert!(
+            first <= low && low <= high && high <= end,
+            "range {low}..{high} is outside the log {first}..{end}"
+        );
+        let position = |index: u64| usize::try_from(index - first).expect("position fits in usize");
         self.entries.range(position(low)..position(high))
     }
 
@@ -117,7 +123,7 @@ impl Log {
             "entry {first} leaves a gap after {}",
             self.last_index()
         );
-        let keep = usize::try_from(first - self.first_index()).expect("an index in memory");
+        let keep = usize::try_from(first - self.first_index()).expect("position fits in usize");
         self.bytes -= self.entries.drain(keep..).map(|entry| entry_bytes(&entry)).sum::<u64>();
         self.bytes += entries.iter().map(entry_bytes).sum::<u64>();
         for (offset, entry) in (0u64..).zip(&entries) {
@@ -125,7 +131,7 @@ impl Log {
         }
         self.entries.extend(entries);
         let (last, end) = (self.last().index, self.last_index());
-        assert!(last == end, "the last entry is {last}, its place in the log {end}");
+        assert!(last == end, "the last entry has index {last}, expected {end}");
     }
 
     /// Drops the entries before `first_index`, which may be at most one past the last index.
@@ -136,8 +142,10 @@ impl Log {
         let index = first_index - 1;
         let last = self.last_index();
         let term = self.term(index);
-        let term = term.unwrap_or_else(|| panic!("compaction to {index} beyond the log"));
-        let count = usize::try_from(index - self.base.index).expect("an index in memory");
+        let term = term.unwrap_or_else(|| {
+            panic!("cannot compact through index {index}, which is past the end of the log")
+        });
+        let count = usize::try_from(index - self.base.index).expect("count fits in usize");
         self.bytes -= self.entries.drain(..count).map(|entry| entry_bytes(&entry)).sum::<u64>();
         self.base = Place { index, term };
         let end = self.last_index();

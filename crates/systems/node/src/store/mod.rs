@@ -177,7 +177,10 @@ impl Store {
         if let Some(metadata) = snapshot.as_ref().map(Snapshot::get_metadata) {
             let (index, term) = (metadata.index, Some(metadata.term));
             let own = self.log.term(index);
-            assert!(own == term, "a snapshot of {index} has term {term:?}, the log {own:?}");
+            assert!(
+                own == term,
+                "snapshot at index {index} has term {term:?}, but the log has {own:?}"
+            );
         }
         self.outgoing = snapshot;
     }
@@ -196,9 +199,12 @@ impl Store {
     ///
     /// Panics if the store is not empty or the configuration has no voters.
     pub fn found(&mut self, conf_state: ConfState) {
-        assert!(self.founding.is_none() && self.mark.is_none(), "a node is founded once");
-        assert!(self.log.last() == Place::default(), "a node is founded with an empty log");
-        assert!(!conf_state.voters.is_empty(), "a cluster is founded without a voter");
+        assert!(
+            self.founding.is_none() && self.mark.is_none(),
+            "the store is already bootstrapped"
+        );
+        assert!(self.log.last() == Place::default(), "cannot bootstrap a store that has entries");
+        assert!(!conf_state.voters.is_empty(), "the initial configuration has no voters");
         let conf_state = sorted(conf_state);
         let mut record = frame::begin(64);
         item::put_founding(&mut record, &conf_state);
@@ -223,7 +229,10 @@ impl Store {
             let mut record = frame::begin(item::entries_bytes_max(&entries) + 32);
             if let Some(first) = entries.first() {
                 let index = first.index;
-                assert!(index > self.snapshot_index(), "entry {index} is in the snapshot");
+                assert!(
+                    index > self.snapshot_index(),
+                    "entry {index} is already covered by the snapshot"
+                );
                 item::put_entries(&mut record, &entries);
             }
             if let Some(state) = hard_state {
@@ -237,7 +246,7 @@ impl Store {
             }
             let (commit, last) = (self.hard_state.commit, self.log.last_index());
             let is_refused = commit > last && !self.config.semantics.hard_state_first;
-            assert!(!is_refused, "commit {commit} is saved, but the log ends at {last}");
+            assert!(!is_refused, "saved commit index {commit} is past the last index {last}");
         }
         if sync {
             self.wal.sync(&self.effects);
@@ -248,10 +257,19 @@ impl Store {
     /// a term (*Raft figure 2*).
     fn assert_follows(&self, new: &HardState) {
         let old = &self.hard_state;
-        assert!(new.term >= old.term, "term {} is saved after {}", new.term, old.term);
+        assert!(new.term >= old.term, "saving term {} after term {}", new.term, old.term);
         let keeps_vote = new.term > old.term || old.vote == 0 || new.vote == old.vote;
-        assert!(keeps_vote, "the vote of term {} goes from {} to {}", new.term, old.vote, new.vote);
-        assert!(new.commit >= old.commit, "commit {} is saved after {}", new.commit, old.commit);
+        assert!(
+            keeps_vote,
+            "the vote in term {} changed from n{} to n{}",
+            new.term, old.vote, new.vote
+        );
+        assert!(
+            new.commit >= old.commit,
+            "saving commit index {} after commit index {}",
+            new.commit,
+            old.commit
+        );
     }
 
     /// Asserts that `snapshot index <= commit index <= last index`, that the log connects to the
@@ -259,19 +277,35 @@ impl Store {
     fn assert_whole(&self) {
         let [snapshot, commit] = [self.snapshot_index(), self.hard_state.commit];
         let [base, last] = [self.log.base().index, self.log.last_index()];
-        assert!(base <= snapshot, "the log begins after {base}, the snapshot ends at {snapshot}");
-        assert!(commit <= last, "commit {commit} is beyond the last index {last}");
+        assert!(
+            base <= snapshot,
+            "the log starts after index {base}, but the snapshot ends at {snapshot}"
+        );
+        assert!(commit <= last, "commit index {commit} is past the last index {last}");
         let forgets = self.config.semantics.commit == CommitMemory::WithEntries;
-        assert!(forgets || snapshot <= commit, "snapshot {snapshot} is beyond commit {commit}");
+        assert!(
+            forgets || snapshot <= commit,
+            "snapshot index {snapshot} is past commit index {commit}"
+        );
         let is_sorted = self.files.is_sorted_by(|a, b| a.index <= b.index);
-        assert!(is_sorted, "the oldest snapshot is not the first of {:?}", self.files);
+        assert!(is_sorted, "snapshot files are out of order: {:?}", self.files);
         let count = self.files.len();
-        assert!(count <= SNAPSHOTS_KEPT, "{count} snapshots are kept, of {SNAPSHOTS_KEPT}");
+        assert!(
+            count <= SNAPSHOTS_KEPT,
+            "{count} snapshot files exceed the limit of {SNAPSHOTS_KEPT}"
+        );
         let newest = self.files.last().copied();
-        assert!(newest == self.mark, "{newest:?} is the newest file, but {:?} is noted", self.mark);
+        assert!(
+            newest == self.mark,
+            "the newest snapshot file is {newest:?}, but the WAL records {:?}",
+            self.mark
+        );
         let terms = self.mark.map(|mark| (mark.term, self.log.term(mark.index)));
         let is_ours = terms.is_none_or(|(term, own)| own == Some(term));
-        assert!(is_ours, "the snapshot and the log have the terms {terms:?} at {snapshot}");
+        assert!(
+            is_ours,
+            "the snapshot and the log disagree on the term ({terms:?}) at index {snapshot}"
+        );
     }
 
     /// Durably replaces the log with a leader's snapshot, followed by `entries`, and saves the hard
@@ -304,7 +338,11 @@ impl Store {
     ) -> usize {
         let metadata = snapshot.get_metadata();
         let place = Place { index: metadata.index, term: metadata.term };
-        assert!(place.index > self.snapshot_index(), "snapshot {} is old", place.index);
+        assert!(
+            place.index > self.snapshot_index(),
+            "snapshot {} is not newer than the current one",
+            place.index
+        );
         let conf_state = sorted(metadata.get_conf_state().clone());
         if self.config.semantics.hard_state_first && hard_state.is_some() {
             self.save(Vec::new(), hard_state, true);
@@ -355,10 +393,14 @@ impl Store {
     }
 
     fn mark_snapshot(&mut self, place: Place, write: impl FnOnce(&Effects)) -> usize {
-        assert!(place.index > self.snapshot_index(), "snapshot {} is old", place.index);
+        assert!(
+            place.index > self.snapshot_index(),
+            "snapshot {} is not newer than the current one",
+            place.index
+        );
         assert!(
             self.log.term(place.index) == Some(place.term),
-            "snapshot {} of term {} is not of this log",
+            "snapshot at index {} and term {} does not match the log",
             place.index,
             place.term
         );
@@ -390,7 +432,7 @@ impl Store {
     pub fn compact(&mut self, first_index: u64) {
         assert!(
             first_index <= self.snapshot_index() + 1,
-            "compaction to {first_index} beyond snapshot {}",
+            "cannot compact up to index {first_index}: the snapshot ends at {}",
             self.snapshot_index()
         );
         self.log.compact(first_index);
@@ -423,7 +465,7 @@ impl Store {
     /// Makes a durable, recorded snapshot the current one, and removes obsolete snapshot files.
     fn note_snapshot(&mut self, place: Place) {
         let old = self.snapshot_index();
-        assert!(place.index > old, "snapshot {} is recorded after {old}", place.index);
+        assert!(place.index > old, "recording snapshot {} after snapshot {old}", place.index);
         self.mark = Some(place);
         self.files.retain(|&file| file != place);
         self.files.push(place);
@@ -469,7 +511,10 @@ impl Storage for Store {
         };
         let entries: Vec<Entry> = self.log.range(low, high).take_while(fits).cloned().collect();
         let first = entries.first().map(|entry| entry.index);
-        assert!(first == Some(low), "{low}..{high} was asked for, {first:?} is the first");
+        assert!(
+            first == Some(low),
+            "requested entries {low}..{high}, but the first returned is {first:?}"
+        );
         Ok(entries)
     }
 
@@ -494,7 +539,7 @@ impl Storage for Store {
         if let Some(snapshot) = &self.outgoing {
             let index = snapshot.get_metadata().index;
             let last = self.last_index();
-            assert!(index <= last, "a snapshot up to {index} is sent, but the log ends at {last}");
+            assert!(index <= last, "sending snapshot {index}, but the log ends at {last}");
             if index >= request_index && index >= self.log.base().index {
                 return Ok(snapshot.clone());
             }
@@ -509,7 +554,7 @@ impl Storage for Store {
 ///
 /// This avoids `format!`, whose padding costs 3 % of a run with small segments.
 fn numbered(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
-    assert!(!numbers.is_empty(), "a file of {directory} has no number");
+    assert!(!numbers.is_empty(), "a file name in {directory} needs at least one number");
     let mut name = String::with_capacity(directory.len() + 17 * numbers.len() + ending.len());
     name.push_str(directory);
     for (place, number) in numbers.iter().enumerate() {

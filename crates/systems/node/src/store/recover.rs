@@ -78,7 +78,7 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
     if commit > last {
         let sequence = replay.segments.back().map_or(1, |segment| segment.sequence);
         let end = at(sequence, replay.position as usize);
-        return Err(corrupt(&end, format!("commit {commit} is beyond the last index {last}")));
+        return Err(corrupt(&end, format!("commit index {commit} is past the last index {last}")));
     }
     // This is the last step that can fail, and it pushes no effects if it does.
     let (chosen, files) = choose_snapshot(effects, &replay)?;
@@ -94,7 +94,7 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
         }
         let data = replay.unsynced;
         let unsynced = data.len() as u64;
-        assert!(unsynced <= position, "{unsynced} bytes before {position} are written again");
+        assert!(unsynced <= position, "cannot rewrite {unsynced} bytes before offset {position}");
         let offset = position - data.len() as u64;
         effects.push(Effect::Write { path: path.clone(), offset, data });
         effects.push(Effect::Sync { path });
@@ -173,7 +173,7 @@ fn choose_snapshot(
         ));
     }
     let (newest, used) = (places.last().copied(), chosen.as_ref().map(SnapshotFile::place));
-    assert!(newest == used, "{newest:?} is the newest snapshot that is kept, {used:?} is used");
+    assert!(newest == used, "the newest retained snapshot is {newest:?}, but {used:?} was chosen");
     places.drain(..places.len().saturating_sub(SNAPSHOTS_KEPT));
     let kept: Vec<_> = places.iter().map(|&place| snapshot::path(place)).collect();
     for path in names.iter().filter(|name| !kept.contains(name)) {
@@ -326,7 +326,7 @@ impl Replay {
         }
         let last_read = self.segments.back().map(|segment| segment.sequence);
         let is_next = last_read.is_none_or(|last| last + 1 == sequence);
-        assert!(is_next, "segment {sequence} is read after {last_read:?}");
+        assert!(is_next, "replaying segment {sequence} after segment {last_read:?}");
         self.segments.push_back(Segment { sequence, last });
         Ok(())
     }
@@ -384,11 +384,11 @@ fn sequences(effects: &Effects) -> Result<Vec<u64>, Halt> {
 /// Fails unless the invalid frame at offset `bad` can be explained by a torn, unsynced write.
 fn refuse_unless_torn(bytes: &[u8], sequence: u64, bad: usize) -> Result<(), Halt> {
     if let Some(later) = frame::durable_beyond(bytes, sequence, bad) {
-        let reason = format!("damage to what was durable, as the record at {later} tells");
+        let reason = format!("corrupt: the record at byte {later} shows that this data was synced");
         return Err(corrupt(&at(sequence, bad), reason));
     }
     if !frame::explained_by_tear(bytes, sequence, bad) {
-        return Err(corrupt(&at(sequence, bad), "damage that no lost write explains"));
+        return Err(corrupt(&at(sequence, bad), "corrupt: the damage is not a torn write"));
     }
     Ok(())
 }

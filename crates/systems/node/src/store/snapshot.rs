@@ -75,9 +75,9 @@ pub(super) fn place_of(path: &str) -> Option<Place> {
 pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
     let name = path(snapshot.place());
     let place = snapshot.place();
-    assert!(place.index > 0, "a snapshot of nothing");
-    debug_assert!(place_of(&name) == Some(place), "{name} is not the name of {place:?}");
-    debug_assert!(decode(encode(snapshot), place).is_some(), "{name} cannot be read");
+    assert!(place.index > 0, "snapshot index must be positive");
+    debug_assert!(place_of(&name) == Some(place), "{name} does not parse back to {place:?}");
+    debug_assert!(decode(encode(snapshot), place).is_some(), "{name} does not round-trip");
     let temporary: FilePath = numbered(DIRECTORY, &[snapshot.term, snapshot.index], ".tmp");
     effects.push(Effect::Append { path: temporary.clone(), data: encode(snapshot) });
     effects.push(Effect::Sync { path: temporary.clone() });
@@ -102,7 +102,8 @@ fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
     out.extend_from_slice(&place.term.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
     put_conf_state(&mut out, &sorted(conf_state.clone()));
-    let conf_bytes = u32::try_from(out.len() - HEAD_BYTES).expect("a configuration is small");
+    let conf_bytes =
+        u32::try_from(out.len() - HEAD_BYTES).expect("the configuration is smaller than 4 GiB");
     out[24..28].copy_from_slice(&conf_bytes.to_le_bytes());
     out
 }
@@ -111,8 +112,10 @@ fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
 /// term.
 pub(super) fn decode(bytes: Vec<u8>, place: Place) -> Option<SnapshotFile> {
     let head = bytes.get(..HEAD_BYTES)?;
-    let number = |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("8 bytes"));
-    let word = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("4 bytes"));
+    let number =
+        |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("slice is 8 bytes long"));
+    let word =
+        |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
     if head[..4] != MAGIC || word(4) != crc32fast::hash(&bytes[8..]) {
         return None;
     }
@@ -168,7 +171,7 @@ impl Draft {
 
     /// Returns the effects that write and sync the checksum, which makes the file valid.
     pub(crate) fn seal(&self) -> Vec<FileEffect> {
-        assert!(self.head.is_empty(), "a snapshot without a state is sealed");
+        assert!(self.head.is_empty(), "sealing a snapshot before its first chunk");
         let path = self.path.clone();
         let data = self.crc.clone().finalize().to_le_bytes().to_vec();
         let write = Effect::Write { path: path.clone(), offset: CRC_RANGE.start as u64, data };
@@ -182,7 +185,7 @@ impl Draft {
 
     /// Renames the sealed file to its final name and syncs the directory.
     pub(super) fn publish(&self, effects: &Effects) {
-        assert!(self.head.is_empty(), "a snapshot without a state gets its name");
+        assert!(self.head.is_empty(), "publishing a snapshot before its first chunk");
         let (from, to) = (self.path.clone(), path(self.place));
         effects.push(Effect::Rename { from, to });
         effects.push(Effect::SyncDir { dir: DIRECTORY.into() });
@@ -241,7 +244,11 @@ mod tests {
             match effect {
                 Effect::Append { data, .. } => file.extend(data),
                 Effect::Write { offset, data, .. } => {
-                    assert_eq!(decode(file.clone(), place), None, "it is not sealed");
+                    assert_eq!(
+                        decode(file.clone(), place),
+                        None,
+                        "an unsealed file must be invalid"
+                    );
                     file[offset as usize..][..data.len()].copy_from_slice(&data);
                 }
                 _ => {}

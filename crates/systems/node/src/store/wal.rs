@@ -98,7 +98,11 @@ impl Wal {
     pub(super) fn new(segments: VecDeque<Segment>, position: u64, chain: u32) -> Self {
         let path = path(segments.back().map_or(0, |segment| segment.sequence));
         let is_bare = segments.is_empty();
-        assert!(is_bare == (position == 0), "{} segments end at {position}", segments.len());
+        assert!(
+            is_bare == (position == 0),
+            "{} segments are inconsistent with position {position}",
+            segments.len()
+        );
         Wal { segments, path, position, synced: position, chain }
     }
 
@@ -109,7 +113,7 @@ impl Wal {
 
     /// Seals and appends a frame that was created with [`frame::begin`].
     pub(super) fn append(&mut self, effects: &Effects, mut data: Vec<u8>) {
-        let sequence = self.segments.back().expect("a segment to write to").sequence;
+        let sequence = self.segments.back().expect("there is an active segment").sequence;
         let (offset, watermark) = (self.position, self.synced);
         let at = Position { sequence, offset, watermark, chain: self.chain };
         self.chain = frame::seal(&mut data, at);
@@ -134,9 +138,9 @@ impl Wal {
             chain: self.chain,
         });
         let (synced, end) = (self.synced, self.position);
-        assert!(synced == end, "a segment of {end} bytes ends, of which {synced} are durable");
+        assert!(synced == end, "closing a segment of {end} bytes with only {synced} synced");
         let (mark, last) = (content.mark.unwrap_or_default().index, content.last.index);
-        assert!(mark <= last, "the snapshot ends at {mark}, but the log at {last}");
+        assert!(mark <= last, "snapshot index {mark} is past the last index {last}");
         let sequence = self.segments.back().map_or(1, |segment| segment.sequence + 1);
         self.segments.push_back(Segment { sequence, last: content.last });
         self.path = path(sequence);
@@ -159,7 +163,7 @@ impl Wal {
             closed.write_next(effects);
         }
         let (synced, end) = (self.synced, self.position);
-        assert!(synced == end, "a segment begins with {synced} durable bytes of {end}");
+        assert!(synced == end, "only {synced} of the new segment's {end} bytes are synced");
         self.assert_chained();
     }
 
@@ -169,19 +173,26 @@ impl Wal {
         let (first, last) = (sequences().next(), sequences().next_back());
         let is_whole = sequences().zip(first.unwrap_or(0)..).all(|(found, next)| found == next);
         assert!(is_whole, "a segment is missing between {first:?} and {last:?}");
-        assert!(last == sequence_of(&self.path), "{last:?} is the last, {} is written", self.path);
+        assert!(
+            last == sequence_of(&self.path),
+            "the last segment is {last:?}, but the active one is {}",
+            self.path
+        );
     }
 
     /// Deletes the oldest segments whose entries all precede `first_index` and are covered by the
     /// durable snapshot at `mark`.
     pub(super) fn release(&mut self, effects: &Effects, mark: Place, first_index: u64) {
         let index = mark.index;
-        assert!(first_index <= index + 1, "{first_index} is kept, the snapshot ends at {index}");
+        assert!(
+            first_index <= index + 1,
+            "cannot delete entries up to {first_index}: the snapshot ends at {index}"
+        );
         while let Some(next) = self.segments.get(1) {
             if next.last.index > mark.index || next.last.index >= first_index {
                 break;
             }
-            let released = self.segments.pop_front().expect("two segments");
+            let released = self.segments.pop_front().expect("there are at least two segments");
             effects.push(Effect::Remove { path: path(released.sequence) });
             effects.push(Effect::SyncDir { dir: DIRECTORY.into() });
         }

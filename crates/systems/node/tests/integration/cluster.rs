@@ -22,7 +22,7 @@ fn scripts() {
     let mut scripts: Vec<_> =
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     scripts.sort();
-    assert!(!scripts.is_empty(), "there are scripts");
+    assert!(!scripts.is_empty(), "no scripts found");
     for script in scripts {
         let mut runner = Runner { world: World::new(config()) };
         goldenscript::run(&mut runner, &script)
@@ -86,7 +86,7 @@ impl goldenscript::Runner for Runner {
             }
             "save" => {
                 let id = next_id(&mut args)?;
-                assert!(self.world.save(id), "n{id} has submitted nothing");
+                assert!(self.world.save(id), "n{id} has no pending submission");
                 let all = args.next_pos().is_some_and(|what| what == "all");
                 while all && self.world.save(id) {}
             }
@@ -162,7 +162,8 @@ impl Runner {
         let mut groups = Vec::new();
         while let Some(group) = args.next_pos() {
             let ids = group.chars().map(|digit| digit.to_digit(10).map(u64::from));
-            groups.push(ids.collect::<Option<Vec<_>>>().ok_or("a group is digits")?);
+            groups
+                .push(ids.collect::<Option<Vec<_>>>().ok_or("a group must be a string of digits")?);
         }
         for group in &groups {
             for other in groups.iter().filter(|other| *other != group) {
@@ -199,7 +200,7 @@ impl Runner {
                 writeln!(self.world.story, "n{id} down")?;
                 continue;
             };
-            let node = self.world.node(id).expect("it is up");
+            let node = self.world.node(id).expect("the node is running");
             let terms: Vec<String> = (view.first_index..=view.last_index)
                 .filter_map(|index| node.entry(index))
                 .map(|mark| mark.term.to_string())
@@ -233,7 +234,7 @@ fn op_request(name: &str, args: &mut ArgumentConsumer<'_>) -> Result<Request, Bo
     };
     let text = |text: &str| Value::from(text.to_owned());
     let expect = args.take_key("expect").map(text);
-    let mut next = || args.next_pos().map(text).ok_or("an argument is missing");
+    let mut next = || args.next_pos().map(text).ok_or("missing argument");
     let kind = OpKind::named(name).ok_or_else(|| format!("unknown command {name}"))?;
     let key = next()?;
     let value = if kind.takes_value() { next()? } else { Value::new() };
@@ -245,7 +246,7 @@ fn node_id(text: &str) -> Result<NodeId, Box<dyn Error>> {
 }
 
 fn next_id(args: &mut ArgumentConsumer<'_>) -> Result<NodeId, Box<dyn Error>> {
-    node_id(args.next_pos().ok_or("which node?")?)
+    node_id(args.next_pos().ok_or("missing node argument")?)
 }
 
 fn next_or(args: &mut ArgumentConsumer<'_>, default: u64) -> Result<u64, Box<dyn Error>> {

@@ -12,7 +12,10 @@ fn nested_groups_are_refused_at_once() {
     // With this small stack, any recursion per group would overflow.
     let parse =
         || Message::parse_from_bytes(&vec![GROUP; 32 << 20]).map_err(|error| error.to_string());
-    let thread = std::thread::Builder::new().stack_size(256 << 10).spawn(parse).expect("a thread");
-    let refusal = thread.join().expect("the stack is enough").expect_err("groups are no fields");
+    let thread = std::thread::Builder::new()
+        .stack_size(256 << 10)
+        .spawn(parse)
+        .expect("thread can be spawned");
+    let refusal = thread.join().expect("parsing does not panic").expect_err("groups are rejected");
     assert!(refusal.contains("wire type"), "{refusal}");
 }

@@ -17,7 +17,7 @@ const NODES: u64 = 5;
 fn nodes_agree_through_a_storm() {
     let seeds = crate::scaled(12);
     let installed: u64 = (0..seeds).filter(|seed| seed % 2 == 1).map(storm).sum();
-    assert!(installed > seeds / 4, "{installed} snapshots arrived in pieces");
+    assert!(installed > seeds / 4, "only {installed} chunked snapshots were installed");
     (0..seeds).filter(|seed| seed % 2 == 0).for_each(|seed| {
         storm(seed);
     });
@@ -179,5 +179,5 @@ fn converged(world: &World, seed: u64) {
     for (id, view) in views().filter(|(id, _)| latest.voters.contains(*id)) {
         assert!(view.applied == latest.applied, "seed {seed}: n{id} is behind at {view:?}");
     }
-    assert!(views().any(|(_, view)| view.leader != 0), "seed {seed}: nobody leads");
+    assert!(views().any(|(_, view)| view.leader != 0), "seed {seed}: there is no leader");
 }

@@ -25,12 +25,12 @@ fn settled(segment_bytes: u64) -> Run {
         save(0, &[0], 10, 1),
     ];
     for call in &calls {
-        assert!(run.call(call), "{call:?} makes no sense here");
+        assert!(run.call(call), "{call:?} is not valid in this state");
         run.settle();
     }
     // Snapshot removals are not synced, so make them durable here.
     let mut disk = run.disk.0.borrow_mut();
-    let fates = disk.fate_sets().pop().expect("the set in which all survives");
+    let fates = disk.fate_sets().pop().expect("the last combination keeps every change");
     disk.crash(&fates);
     drop(disk);
     run
@@ -64,7 +64,7 @@ fn no_flipped_bit_of_the_log_goes_unnoticed() {
     for segment_bytes in [1, 150, 1 << 20] {
         let run = settled(segment_bytes);
         let disk = run.disk.0.borrow().clone();
-        assert!(starts(&run, &disk), "nothing is damaged yet");
+        assert!(starts(&run, &disk), "the undamaged store must open");
         let (mut refused, mut started) = (0, 0);
         for (path, len) in files(&disk, "wal/") {
             for bit in 0..len * 8 {
@@ -100,13 +100,13 @@ fn a_lost_end_of_a_segment_is_noticed_unless_it_is_the_end_of_the_log() {
     let run = settled(1);
     let disk = run.disk.0.borrow().clone();
     let mut segments = files(&disk, "wal/");
-    let last = segments.pop().expect("a segment");
+    let last = segments.pop().expect("there is a segment");
     assert!(segments.len() > 1);
     for (path, len) in segments {
         for kept in 0..len {
             let mut damaged = disk.clone();
             damaged.damage(&path, |bytes| bytes.truncate(kept));
-            assert!(!starts(&run, &damaged), "{path} cut to {kept}");
+            assert!(!starts(&run, &damaged), "{path} truncated to {kept} bytes");
         }
     }
     // Losing the newest segment's header is detected, because the previous segment links to it.
@@ -139,7 +139,7 @@ fn a_record_of_another_history_does_not_fit_into_the_chain() {
     };
     let ((run, lengths), (other, other_lengths)) = (history(1), history(2));
     assert_eq!(lengths, other_lengths);
-    let stale = other.disk.0.borrow().files().next().expect("a segment").1.to_vec();
+    let stale = other.disk.0.borrow().files().next().expect("there is a segment").1.to_vec();
     let mut disk = run.disk.0.borrow().clone();
     let (path, _) = files(&disk, "wal/").remove(0);
     let record = lengths[0]..lengths[1];

@@ -34,7 +34,7 @@ fn crash_everywhere(run: &mut Run, depth: u32) -> u64 {
         }
         // Killing the process loses nothing that has reached the page cache.
         let (mut recovered, _) = run.recover(disk);
-        assert_eq!(recovered.states.len(), run.written, "a kill loses nothing");
+        assert_eq!(recovered.states.len(), run.written, "killing the process must not lose data");
         if depth > 0 {
             crashes += crash_everywhere(&mut recovered, depth - 1);
         }
@@ -48,7 +48,7 @@ fn crash_after(segment_bytes: u64, calls: &[Call]) -> u64 {
     let mut run = Run::new(small_segments(segment_bytes));
     let mut crashes = 0;
     for call in calls {
-        assert!(run.call(call), "{call:?} makes no sense here");
+        assert!(run.call(call), "{call:?} is not valid in this state");
         crashes += crash_everywhere(&mut run, 1);
     }
     run.settle();

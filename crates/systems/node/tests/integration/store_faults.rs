@@ -67,7 +67,11 @@ impl Life {
         };
         let found = (store.last_index(), store.hard_state().term);
         let (index, term) = self.durable;
-        assert!(found.0 >= index && found.1 >= term, "{:?} was durable: {found:?}", self.durable);
+        assert!(
+            found.0 >= index && found.1 >= term,
+            "{:?} was durable, but recovered {found:?}",
+            self.durable
+        );
         if let Err(end) = self.perform(&effects) {
             return end;
         }
@@ -100,7 +104,7 @@ impl Life {
         self.perform(effects)?;
         self.durable = (index, term);
         if number % 7 == 3 && commit > store.snapshot_index() {
-            let term = store.term(commit).expect("the log holds what is committed");
+            let term = store.term(commit).expect("the committed entry is in the log");
             store.take_snapshot(&snapshot_file(commit, term));
             store.compact(commit);
             self.perform(effects)?;

@@ -53,16 +53,16 @@ impl goldenscript::Runner for Runner {
             "power-loss" => self.power_loss(&mut args)?,
             "kill" => self.life = None,
             "rot" => {
-                let path = args.next_pos().ok_or("a path")?;
-                let byte: usize = args.next_pos().ok_or("a byte")?.parse()?;
+                let path = args.next_pos().ok_or("missing path")?;
+                let byte: usize = args.next_pos().ok_or("missing byte offset")?.parse()?;
                 self.disk.0.borrow_mut().damage(path, |bytes| bytes[byte] ^= 1);
             }
             "cut" => {
-                let path = args.next_pos().ok_or("a path")?;
-                let len: usize = args.next_pos().ok_or("a length")?.parse()?;
+                let path = args.next_pos().ok_or("missing path")?;
+                let len: usize = args.next_pos().ok_or("missing length")?.parse()?;
                 self.disk.0.borrow_mut().damage(path, |bytes| bytes.truncate(len));
             }
-            "lose" => self.disk.0.borrow_mut().lose(args.next_pos().ok_or("a path")?),
+            "lose" => self.disk.0.borrow_mut().lose(args.next_pos().ok_or("missing path")?),
             "files" => {
                 for (path, bytes) in self.disk.0.borrow().files() {
                     writeln!(out, "{path} {} bytes", bytes.len())?;
@@ -91,7 +91,7 @@ impl Runner {
                 "commit-of-snapshot" => options.semantics.commit = CommitMemory::Snapshot,
                 "mark-first" => options.semantics.mark_before_snapshot = true,
                 "state-first" => options.semantics.hard_state_first = true,
-                other => return Err(format!("an unknown flag {other}").into()),
+                other => return Err(format!("unknown flag {other}").into()),
             }
         }
         let effects = self.disk.effects();
@@ -129,16 +129,16 @@ impl Runner {
                 store.save(parse_entries(args)?, hard.as_ref(), sync);
             }
             "take" => {
-                let (index, term) = parse_place(args.next_pos().ok_or("a place")?)?;
+                let (index, term) = parse_place(args.next_pos().ok_or("missing INDEX@TERM")?)?;
                 store.take_snapshot(&snapshot_file(index, term));
             }
             "install" => {
-                let (index, term) = parse_place(args.next_pos().ok_or("a place")?)?;
+                let (index, term) = parse_place(args.next_pos().ok_or("missing INDEX@TERM")?)?;
                 let entries = parse_entries(args)?;
                 store.install_snapshot(&snapshot_message(index, term), entries, hard.as_ref());
             }
-            "compact" => store.compact(args.next_pos().ok_or("an index")?.parse()?),
-            other => return Err(format!("an unknown command {other}").into()),
+            "compact" => store.compact(args.next_pos().ok_or("missing index")?.parse()?),
+            other => return Err(format!("unknown command {other}").into()),
         }
         Ok(())
     }
@@ -151,10 +151,11 @@ impl Runner {
                 "keep" => Fate::Survives,
                 "even" => Fate::Even,
                 "odd" => Fate::Odd,
-                _ => return Err(format!("an unknown fate {fate}").into()),
+                _ => return Err(format!("unknown outcome {fate}").into()),
             };
             let number: usize = number.parse()?;
-            *fates.get_mut(number).ok_or(format!("no change {number}"))? = fate;
+            *fates.get_mut(number).ok_or(format!("no unsynced change with number {number}"))? =
+                fate;
         }
         disk.crash(&fates);
         self.life = None;
@@ -170,14 +171,14 @@ impl Runner {
             hard.term,
             hard.vote,
             hard.commit,
-            store.term(base).expect("the base's term")
+            store.term(base).expect("the base has a term")
         );
         for index in store.first_index()..=store.last_index() {
-            let entry = store.entry(index).expect("an entry");
+            let entry = store.entry(index).expect("the log has no gaps");
             let data = String::from_utf8_lossy(&entry.data);
             let data =
                 if data.len() > 8 { format!("{}*{}", &data[..1], data.len()) } else { data.into() };
-            write!(out, " {index}@{}={data}", entry.term).expect("a string");
+            write!(out, " {index}@{}={data}", entry.term).expect("writing to a String cannot fail");
         }
         out + "\n"
     }
@@ -211,7 +212,7 @@ fn render(effect: &Effect<Box<Message>>) -> String {
 }
 
 fn parse_place(text: &str) -> Result<(u64, u64), Box<dyn Error>> {
-    let (index, term) = text.split_once('@').ok_or("a place is INDEX@TERM")?;
+    let (index, term) = text.split_once('@').ok_or("expected INDEX@TERM")?;
     Ok((index.parse()?, term.parse()?))
 }
 
@@ -230,7 +231,9 @@ fn parse_entries(args: &mut ArgumentConsumer<'_>) -> Result<Vec<Entry>, Box<dyn 
 
 fn parse_hard_state(text: &str) -> Result<HardState, Box<dyn Error>> {
     let numbers: Vec<u64> = text.split('/').map(str::parse).collect::<Result<_, _>>()?;
-    let [term, vote, commit] = numbers[..] else { return Err("hs is TERM/VOTE/COMMIT".into()) };
+    let [term, vote, commit] = numbers[..] else {
+        return Err("expected hs=TERM/VOTE/COMMIT".into());
+    };
     Ok(hard_state(term, vote, commit))
 }
 
@@ -239,26 +242,26 @@ macro_rules! scripts {
         #[test]
         fn $name() {
             let path = concat!("tests/scripts/store/", stringify!($name), ".txt");
-            goldenscript::run(&mut Runner::default(), path).expect("a script");
+            goldenscript::run(&mut Runner::default(), path).expect("script runs");
         }
     )*};
 }
 
 scripts! {
-    a_long_record_is_refused
-    commit_is_kept_or_not
+    oversized_record_is_refused
+    commit_persistence_modes
     restart_from_log
     restart_from_snapshot
-    torn_tail_is_cut
+    torn_tail_is_truncated
     hole_is_refused
     conflicting_tail_is_replaced
-    segments_are_cut
-    segments_are_released
+    full_segments_are_rotated
+    compacted_segments_are_deleted
     unfinished_segment_is_removed
-    newest_segment_is_missed
-    segment_without_records_is_named_again
+    missing_newest_segment_is_detected
+    missing_link_to_empty_segment_is_rewritten
     damaged_snapshot_falls_back
-    unnoted_snapshot_never_happened
+    unrecorded_snapshot_is_removed
     leaders_snapshot_replaces_the_log
     mark_before_snapshot_loses_the_log
     hard_state_before_snapshot_is_refused

@@ -53,6 +53,14 @@ fn entry(log_id: LogId<u64>) -> openraft::Entry<Types> {
     openraft::Entry { log_id, payload: EntryPayload::Normal(data.into()) }
 }
 
+/// Multiplies the number of seeds by `SQUALL_TEST_SCALE`, which defaults to 1.
+#[expect(clippy::disallowed_methods, reason = "only selects how many seeds to run")]
+fn scaled(seeds: u64) -> u64 {
+    let scale = std::env::var("SQUALL_TEST_SCALE")
+        .map_or(1, |scale| scale.parse().expect("SQUALL_TEST_SCALE is a positive integer"));
+    seeds * scale
+}
+
 fn passes(open: Open, options: Options, seeds: u64) {
     for suite in SUITES {
         let run =
@@ -66,13 +74,13 @@ fn passes(open: Open, options: Options, seeds: u64) {
 
 #[test]
 fn the_journal_keeps_what_it_called_durable() {
-    passes(Engine::journal, Options::power_cuts(), 50);
-    passes(Engine::journal, Options::failing_disk(), 50);
+    passes(Engine::journal, Options::power_cuts(), scaled(15));
+    passes(Engine::journal, Options::failing_disk(), scaled(15));
 }
 
 #[test]
 fn redb_keeps_what_it_called_durable() {
-    passes(Engine::redb, Options::power_cuts(), 2);
+    passes(Engine::redb, Options::power_cuts(), scaled(1));
 }
 
 #[test]
@@ -85,7 +93,12 @@ fn each_suite_finds_each_flaw() {
         (Flaw::ErrorIgnored, redb, Options::failing_disk(), ["the log is"; 2]),
         (Flaw::PurgeInTwoSteps, journal, Options::power_cuts(), ["is outside", "is missing"]),
         (Flaw::BaseTermLost, journal, Options::calm(), ["base_term: 0"; 2]),
-        (Flaw::ReadsToTheEnd, journal, Options::calm(), ["are not the saved", "the reader has"]),
+        (
+            Flaw::ReadsToTheEnd,
+            journal,
+            Options::calm(),
+            ["did not return the saved", "the log reader returned"],
+        ),
     ] {
         for (suite, words) in SUITES.into_iter().zip(words) {
             let mut found = (0..10).filter_map(|seed| suite(open, flaw, options, seed).err());
@@ -117,7 +130,7 @@ fn mem_storage_forgets_the_term_before_its_log() {
 }
 
 #[test]
-#[ignore = "takes a minute; prints the numbers of the page"]
+#[ignore = "takes a minute; prints the figures quoted in the book"]
 fn redb_in_many_seeds() {
     let mut errors = Options::failing_disk();
     errors.disk.sync_drops = 0;

@@ -191,7 +191,9 @@ impl RaftLogStorage<Types> for Store {
         callback: LogFlushed<Types>,
     ) -> Result<(), Failure> {
         let entries = entries.into_iter().map(|new| {
-            let EntryPayload::Normal(data) = new.payload else { panic!("the tests make commands") };
+            let EntryPayload::Normal(data) = new.payload else {
+                panic!("the tests only append normal entries")
+            };
             entry(pack(new.log_id.leader_id), &data)
         });
         self.write(true, |held| held.log.extend(entries)).map_err(failure)?;

@@ -4,7 +4,7 @@
 //! Unless an RNG is set, node `i` has a fixed election timeout of `election_ticks + i` ticks, so
 //! that scripts are predictable.
 
-#![allow(dead_code, reason = "each test uses its own part of it")]
+#![allow(dead_code, reason = "each test uses only part of this module")]
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -108,7 +108,7 @@ impl World {
 
     /// Starts a node on its existing disk.
     pub(crate) fn boot(&mut self, id: NodeId) {
-        let host = self.hosts.get_mut(&id).expect("the node has a machine");
+        let host = self.hosts.get_mut(&id).expect("the node exists");
         let incarnation = host.incarnation;
         let random: Box<dyn Random> = match &self.rng {
             Some(rng) => Box::new(Drawn(rng.stream(StreamName::Node { id, incarnation }))),
@@ -139,7 +139,7 @@ impl World {
 
     /// Crashes a node. If `power` is set, its disk also loses unsynced data.
     pub(crate) fn crash(&mut self, id: NodeId, power: bool) {
-        let host = self.hosts.get_mut(&id).expect("the node has a machine");
+        let host = self.hosts.get_mut(&id).expect("the node exists");
         host.node = None;
         host.effects.clear();
         host.submitted.clear();
@@ -162,7 +162,7 @@ impl World {
     }
 
     pub(crate) fn input(&mut self, id: NodeId, input: Input<Box<Message>>) {
-        let host = self.hosts.get_mut(&id).expect("the node has a machine");
+        let host = self.hosts.get_mut(&id).expect("the node exists");
         if let Some(node) = &mut host.node {
             node.handle(self.now, input, &host.effects);
             node.flush(self.now, &host.effects);
@@ -179,10 +179,10 @@ impl World {
 
     /// Executes a node's oldest submission. Returns false if there is none.
     pub(crate) fn save(&mut self, id: NodeId) -> bool {
-        let host = self.hosts.get_mut(&id).expect("the node has a machine");
+        let host = self.hosts.get_mut(&id).expect("the node exists");
         let Some((token, effects)) = host.submitted.pop_front() else { return false };
         for effect in effects {
-            host.disk.borrow_mut().perform(&effect).expect("the disk is whole");
+            host.disk.borrow_mut().perform(&effect).expect("the disk has no faults");
         }
         self.input(id, Input::Completed { token, failure: None });
         true
@@ -201,7 +201,7 @@ impl World {
         for delivered in 0..max {
             let Some(link) = self.links.keys().next().copied() else { return };
             self.deliver_one(link);
-            assert!(delivered < 10_000, "the nodes talk without end");
+            assert!(delivered < 10_000, "the nodes never stop sending messages");
         }
     }
 
@@ -232,7 +232,7 @@ impl World {
     /// Duplicates the oldest message on a link, queuing the copy last.
     pub(crate) fn repeat_one(&mut self, link: (NodeId, NodeId)) {
         if let Some(queue) = self.links.get_mut(&link) {
-            let message = queue.front().expect("a busy link").message.clone();
+            let message = queue.front().expect("the link has a message").message.clone();
             queue.push_back(Packet { message, report: None });
         }
     }
@@ -254,7 +254,7 @@ impl World {
 
     fn perform(&mut self, id: NodeId) {
         loop {
-            let host = self.hosts.get_mut(&id).expect("the node has a machine");
+            let host = self.hosts.get_mut(&id).expect("the node exists");
             let Some(effect) = host.effects.pop() else { break };
             describe(&mut self.story, id, &effect, self.shows_all);
             if effect.is_disk() {
@@ -265,11 +265,11 @@ impl World {
                     before.by_ref().filter(|(token, _)| token & squall_node::BACKGROUND == 0);
                 let before: Vec<_> = before.flat_map(|(_, all)| all.drain(..)).collect();
                 let waits = self.disks_wait && self.rng.is_none() && !before.is_empty();
-                assert!(!waits, "a script lets the node wait for its disk");
+                assert!(!waits, "the script makes the node block on a paused disk");
                 for submitted in before {
-                    host.disk.borrow_mut().perform(&submitted).expect("the disk is whole");
+                    host.disk.borrow_mut().perform(&submitted).expect("the disk has no faults");
                 }
-                host.disk.borrow_mut().perform(&effect).expect("the disk is whole");
+                host.disk.borrow_mut().perform(&effect).expect("the disk has no faults");
                 continue;
             }
             match effect {
@@ -278,15 +278,15 @@ impl World {
                     queue.push_back(Packet { message, report });
                 }
                 Effect::Submit { token, effects } => {
-                    let host = self.hosts.get_mut(&id).expect("the node has a machine");
+                    let host = self.hosts.get_mut(&id).expect("the node exists");
                     host.submitted.push_back((token, effects));
                 }
                 Effect::Reply { request, reply } => {
                     let before = self.replies.insert(request, reply);
-                    assert!(before.is_none(), "request {request} is answered twice");
+                    assert!(before.is_none(), "request {request} got two replies");
                 }
                 Effect::Halt(_) => {
-                    let host = self.hosts.get_mut(&id).expect("the node has a machine");
+                    let host = self.hosts.get_mut(&id).expect("the node exists");
                     host.node = None;
                     host.effects.clear();
                 }

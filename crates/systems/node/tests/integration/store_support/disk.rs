@@ -176,7 +176,7 @@ impl Disk {
                 Change::Create { path, .. } | Change::Remove { path } => directory(path) == &*dir,
                 Change::Rename { to, .. } => directory(to) == &*dir,
             }),
-            other => panic!("a store does not {}", other.name()),
+            other => panic!("unexpected effect from the store: {}", other.name()),
         }
     }
 
@@ -196,7 +196,7 @@ impl Disk {
     }
 
     fn existing(&self, path: &str) -> usize {
-        *self.current.names.get(path).unwrap_or_else(|| panic!("{path} is not there"))
+        *self.current.names.get(path).unwrap_or_else(|| panic!("{path} does not exist"))
     }
 
     fn create(&mut self, path: FilePath) -> usize {
@@ -219,7 +219,7 @@ impl Disk {
 
     /// Corrupts the durable contents of a file.
     pub fn damage(&mut self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
-        assert!(self.dirty.is_empty(), "damage is done to what is durable");
+        assert!(self.dirty.is_empty(), "the disk must be fully synced");
         let inode = self.existing(path);
         change(&mut self.durable.inodes[inode]);
         self.current = self.durable.clone();
@@ -227,7 +227,7 @@ impl Disk {
 
     /// Deletes a file durably.
     pub fn lose(&mut self, path: &str) {
-        assert!(self.dirty.is_empty(), "damage is done to what is durable");
+        assert!(self.dirty.is_empty(), "the disk must be fully synced");
         self.durable.names.remove(path);
         self.current = self.durable.clone();
     }

@@ -82,14 +82,14 @@ impl Run {
     pub fn new(options: Config) -> Self {
         let disk = SharedDisk::default();
         let effects = disk.effects();
-        let (store, recovered) = Store::open(&options, &effects).expect("an empty disk");
+        let (store, recovered) = Store::open(&options, &effects).expect("an empty store opens");
         assert!(recovered.is_new);
         disk.perform_all(&effects);
         Run { options, disk, store, effects, states: vec![State::default()], written: 1 }
     }
 
     fn state(&self) -> &State {
-        self.states.last().expect("a state")
+        self.states.last().expect("there is always a state")
     }
 
     /// Applies a call to the store and the model, leaving its effects queued. Returns false if the
@@ -193,7 +193,7 @@ impl Run {
 
     pub fn settle(&mut self) {
         while self.step() {}
-        assert_eq!(self.written, self.states.len(), "every call is one record");
+        assert_eq!(self.written, self.states.len(), "every call writes exactly one record");
     }
 
     /// Recovers a new store from `disk`, and asserts that it matches one of the recoverable states.
@@ -201,7 +201,7 @@ impl Run {
         let disk = SharedDisk::new(disk);
         let effects = disk.effects();
         let (store, recovered) = Store::open(&self.options, &effects)
-            .unwrap_or_else(|halt| panic!("a crash is no reason to refuse: {}", halt.detail));
+            .unwrap_or_else(|halt| panic!("recovery failed after a crash: {}", halt.detail));
         let possible = &self.states[..self.written];
         let found = possible
             .iter()
@@ -209,7 +209,10 @@ impl Run {
             .unwrap_or_else(|| {
                 let hard = store.hard_state();
                 let [first, last] = [store.first_index(), store.last_index()];
-                panic!("{hard:?} with entries {first}..={last} is none of {possible:#?}")
+                panic!(
+                    "recovered {hard:?} with entries {first}..={last}, expected one of \
+                     {possible:#?}"
+                )
             });
         let states = possible[..=found].to_vec();
         let options = self.options;
@@ -228,7 +231,7 @@ fn agrees(store: &Store, recovered: &Recovered, state: &State) -> bool {
         None => state.founding.clone().unwrap_or_default(),
     };
     let log = (store.first_index()..=store.last_index()).all(|index| {
-        let entry = store.entry(index).expect("a log without gaps");
+        let entry = store.entry(index).expect("the log has no gaps");
         let same = |(term, data): &(u64, Vec<u8>)| *term == entry.term && **data == *entry.data;
         entry.index == index && state.entries.get(&index).is_some_and(same)
     });
@@ -240,6 +243,6 @@ fn agrees(store: &Store, recovered: &Recovered, state: &State) -> bool {
         && base <= hard.commit
         && recovered.snapshot == snapshot
         && recovered.is_new == (*state == State::default())
-        && store.initial_state().expect("in memory").conf_state == conf
+        && store.initial_state().expect("reading from memory cannot fail").conf_state == conf
         && base <= store.snapshot_index()
 }
