@@ -78,7 +78,7 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
     if commit > last {
         let sequence = replay.segments.back().map_or(1, |segment| segment.sequence);
         let end = at(sequence, replay.position as usize);
-        return Err(corrupt(&end, format!("commit index {commit} is past the last index {last}")));
+        return Err(corrupt(&end, format!("commit {commit} is beyond the last index {last}")));
     }
     // This is the last step that can fail, and it pushes no effects if it does.
     let (chosen, files) = choose_snapshot(effects, &replay)?;
@@ -384,11 +384,11 @@ fn sequences(effects: &Effects) -> Result<Vec<u64>, Halt> {
 /// Fails unless the invalid frame at offset `bad` can be explained by a torn, unsynced write.
 fn refuse_unless_torn(bytes: &[u8], sequence: u64, bad: usize) -> Result<(), Halt> {
     if let Some(later) = frame::durable_beyond(bytes, sequence, bad) {
-        let reason = format!("corrupt: the record at byte {later} shows that this data was synced");
+        let reason = format!("damage to what was durable, as the record at {later} tells");
         return Err(corrupt(&at(sequence, bad), reason));
     }
     if !frame::explained_by_tear(bytes, sequence, bad) {
-        return Err(corrupt(&at(sequence, bad), "corrupt: the damage is not a torn write"));
+        return Err(corrupt(&at(sequence, bad), "damage that no lost write explains"));
     }
     Ok(())
 }

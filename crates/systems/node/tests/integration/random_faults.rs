@@ -15,7 +15,7 @@ const NODES: u64 = 5;
 
 #[test]
 fn nodes_agree_through_a_storm() {
-    let seeds = crate::scaled(12);
+    let seeds = crate::scaled(40);
     let installed: u64 = (0..seeds).filter(|seed| seed % 2 == 1).map(storm).sum();
     assert!(installed > seeds / 4, "only {installed} chunked snapshots were installed");
     (0..seeds).filter(|seed| seed % 2 == 0).for_each(|seed| {
