@@ -1,20 +1,20 @@
-//! The key-value store: what the operations do.
+//! The default state machine: an ordered key-value store.
 //!
-//! The digest of the whole store is a sum over its pairs, so that a change costs only the pair
-//! that it touches.
+//! The store's digest is the sum of the hashes of its pairs. It can therefore be updated
+//! incrementally, and doesn't depend on the order of operations.
 
 use squall_system::{Calls, Digest, Key, Op, Output, Value};
 
 use crate::pages::{Pages, Pairs};
 use crate::state_machine::{Records, StateMachine};
 
-/// The store.
+/// An in-memory key-value store that supports every [`Op`].
 #[derive(Default)]
 pub struct Kv {
     pairs: Pages,
     /// The wrapping sum of [`pair_digest`] over `pairs`.
     digest: u64,
-    /// Bytes of all keys and values.
+    /// The total size of all keys and values, in bytes.
     bytes: u64,
 }
 
@@ -31,7 +31,7 @@ impl StateMachine for Kv {
         let held = self.pairs.get(op.key());
         let (after, output) = op.apply(held);
         let is_kept = after.as_ref() == held;
-        assert!(is_kept || !op.is_read(), "a read changes what {:?} holds", op.key());
+        assert!(is_kept || !op.is_read(), "a read modified key {:?}", op.key());
         match after {
             _ if is_kept => {}
             Some(value) => self.set(op.key(), value),
@@ -59,7 +59,7 @@ impl StateMachine for Kv {
 }
 
 impl Kv {
-    /// The pairs from a key on, as they are now.
+    /// Iterates over a point-in-time copy of the pairs whose keys are at or after `from`.
     pub(crate) fn pairs(&self, from: &[u8]) -> Pairs {
         self.pairs.from(from)
     }
@@ -82,7 +82,11 @@ impl Kv {
             self.bytes -= (key.len() + old.len()) as u64;
         }
         let is_right = self.pairs.len() > 0 || (self.digest, self.bytes) == (0, 0);
-        assert!(is_right, "the empty store has {} bytes, digest {:x}", self.bytes, self.digest);
+        assert!(
+            is_right,
+            "the store is empty but has size {} and digest {:x}",
+            self.bytes, self.digest
+        );
     }
 }
 

@@ -1,4 +1,4 @@
-//! The node with a custom state machine, as a system that the simulator and the server can run.
+//! The reference node with a custom state machine.
 
 use std::marker::PhantomData;
 
@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::raft_node::RaftNode;
 use crate::store::Effects;
 
-/// A [`RaftNode`] that replicates `M`. The default of `M` is the state before the first entry.
+/// A [`RaftNode`] that replicates the state machine `M`, starting from `M::default()`.
 pub struct Replicated<M>(RaftNode, PhantomData<M>);
 
 impl<M> From<Replicated<M>> for RaftNode {
@@ -40,7 +40,7 @@ impl<M: StateMachine + Default> System for Replicated<M> {
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
-        let node = crate::boot::boot(config, Some(|| Box::new(M::default())), boot, effects)?;
+        let node = crate::raft_node::boot(config, Some(|| Box::new(M::default())), boot, effects)?;
         Ok(Replicated(node, PhantomData))
     }
 

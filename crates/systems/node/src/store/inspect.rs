@@ -1,7 +1,7 @@
-//! The files of a store for people: every record of a segment in words, damage and all.
+//! Human-readable dumps of WAL segments and snapshot files.
 //!
-//! Nothing is repaired and nothing is refused here: records after a damaged place are read as far
-//! as possible. [`super::Store::open`] decides whether a node would start on these files.
+//! Unlike recovery, this never repairs or rejects anything: it describes damaged regions and
+//! resumes at the next valid record. Only [`super::Store::open`] decides whether a node can start.
 
 use std::fmt::Write;
 
@@ -15,49 +15,50 @@ use crate::format;
 use squall_kit::command::{Action, Command};
 use squall_kit::frame;
 
-/// Letters of a key or value that are shown.
+/// The number of bytes of a key or value to display.
 const SHOWN: usize = 40;
 
-/// The directories that hold segments and snapshots.
+/// The directories that contain WAL segments and snapshots.
 pub const DIRECTORIES: [&str; 2] = [wal::DIRECTORY, snapshot::DIRECTORY];
 
-/// A part of a segment: a record, or damage.
+/// A region of a WAL segment: either one record or a damaged range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentPart {
-    /// Its first byte.
+    /// The byte offset of the region.
     pub offset: u64,
-    /// Its length, in bytes.
+    /// The length of the region in bytes.
     pub bytes: u64,
-    /// What it holds.
+    /// A description of the region's contents.
     pub what: PartContent,
 }
 
-/// What a part of a segment holds.
+/// The contents of a region of a WAL segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartContent {
-    /// A whole record.
+    /// A valid record.
     Record {
-        /// Its items in words.
+        /// A description of each item in the record.
         items: Vec<String>,
-        /// Whether it follows the record before it.
+        /// Whether the record's chain CRC matches the previous record. True if that is unknown.
         follows: bool,
     },
-    /// Bytes that are no record, and what may explain them.
+    /// Bytes that don't form a valid record.
     Damage {
-        /// In words.
+        /// The likely cause of the damage.
         reason: String,
     },
 }
 
-/// Reads segments in their order.
+/// Describes WAL segments. Pass them in order, so that it can verify the CRC chain.
 #[derive(Debug, Default)]
 pub struct Inspector {
-    /// The crc of the last frame; `None` if it is not known.
+    /// The CRC of the previous frame, if known.
     chain: Option<u32>,
 }
 
 impl Inspector {
-    /// What the segment of this name holds; `None` if that is no name of a segment.
+    /// Splits a segment into records and damaged regions. Returns `None` if `path` is not the name
+    /// of a segment.
     pub fn segment(&mut self, path: &str, bytes: &[u8]) -> Option<Vec<SegmentPart>> {
         let sequence = wal::sequence_of(path)?;
         let mut found = Vec::new();
@@ -75,7 +76,7 @@ impl Inspector {
                     PartContent::Damage { reason: explain(bytes, sequence, start) }
                 }
             };
-            assert!(offset > start, "no way on from byte {start} of {path}");
+            assert!(offset > start, "no progress at byte {start} of {path}");
             found.push(SegmentPart { offset: start as u64, bytes: (offset - start) as u64, what });
         }
         Some(found)
@@ -85,7 +86,7 @@ impl Inspector {
         let follows = self.chain.is_none_or(|chain| chain == frame.chain);
         match item::read_items(payload) {
             Ok(items) => {
-                // The record that names the next segment is not part of the chain.
+                // The link to the next segment is not part of the CRC chain.
                 if !matches!(items[..], [Item::Next(_)]) {
                     self.chain = Some(frame.crc);
                 }
@@ -93,23 +94,24 @@ impl Inspector {
             }
             Err(reason) => {
                 self.chain = Some(frame.crc);
-                PartContent::Damage { reason: format!("a whole record without meaning: {reason}") }
+                PartContent::Damage { reason: format!("valid checksum, but undecodable: {reason}") }
             }
         }
     }
 }
 
-/// The snapshot in a file of this name.
+/// Decodes a snapshot file.
 ///
 /// # Errors
 ///
-/// Why it holds none.
+/// Returns the reason if `path` is not the name of a snapshot or the contents are invalid.
 pub fn read_snapshot(path: &str, bytes: Vec<u8>) -> Result<SnapshotFile, &'static str> {
-    let place = snapshot::place_of(path).ok_or("not the name of a snapshot")?;
-    snapshot::decode(bytes, place).ok_or("damaged: the checksum or the place does not fit")
+    let place = snapshot::place_of(path).ok_or("not a snapshot file name")?;
+    snapshot::decode(bytes, place)
+        .ok_or("damaged: bad checksum, or the contents don't match the file name")
 }
 
-/// The configuration in words.
+/// Formats a cluster configuration for display.
 #[must_use]
 pub fn conf_words(conf_state: &ConfState) -> String {
     let mut text = format!("voters {:?}", conf_state.voters);
@@ -119,12 +121,12 @@ pub fn conf_words(conf_state: &ConfState) -> String {
         ("learners next", &conf_state.learners_next),
     ];
     for (name, ids) in others.into_iter().filter(|(_, ids)| !ids.is_empty()) {
-        write!(text, ", {name} {ids:?}").expect("text grows in memory");
+        write!(text, ", {name} {ids:?}").expect("writing to a String cannot fail");
     }
     text
 }
 
-/// Where the next whole frame begins after a bad place, or the end.
+/// Returns the offset of the first valid frame after `bad`, or the length of the segment.
 fn next_frame(bytes: &[u8], sequence: u64, bad: usize) -> usize {
     let places = (bad + frame::ALIGNMENT..bytes.len()).step_by(frame::ALIGNMENT);
     let mut whole = places.filter(|&place| frame::read(bytes, sequence, place).is_some());
@@ -133,11 +135,11 @@ fn next_frame(bytes: &[u8], sequence: u64, bad: usize) -> usize {
 
 fn explain(bytes: &[u8], sequence: u64, bad: usize) -> String {
     if let Some(later) = frame::durable_beyond(bytes, sequence, bad) {
-        format!("damage to what was durable, as the record at {later} tells")
+        format!("corrupt: the record at byte {later} shows that this data was synced")
     } else if frame::explained_by_tear(bytes, sequence, bad) {
-        "like the tail of a write that was not synced".to_owned()
+        "looks like a torn, unsynced write".to_owned()
     } else {
-        "damage that no lost write explains".to_owned()
+        "corrupt: the damage is not a torn write".to_owned()
     }
 }
 
@@ -152,7 +154,7 @@ fn words(item: &Item) -> Vec<String> {
         Item::Entries(entries) => return entries.iter().map(entry_words).collect(),
         Item::Mark(at) => format!("snapshot {} taken", place(*at)),
         Item::Install(at) => format!("snapshot {} installed in place of the log", place(*at)),
-        Item::Founding(conf_state) => format!("founded by {}", conf_words(conf_state)),
+        Item::Founding(conf_state) => format!("bootstrapped with {}", conf_words(conf_state)),
         Item::Next(sequence) => format!("segment {sequence} follows"),
     }]
 }
@@ -169,7 +171,7 @@ fn entry_words(entry: &Entry) -> String {
             None => format!("{} bytes that are not a command", entry.data.len()),
         },
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
-            format!("change of the configuration, {} bytes", entry.data.len())
+            format!("membership change, {} bytes", entry.data.len())
         }
     };
     format!("entry {} of term {}: {what}", entry.index, entry.term)
@@ -182,16 +184,17 @@ fn command_words(command: &Command) -> String {
     };
     if let Some(place) = command.session {
         let (session, seq) = (place.session, place.seq);
-        write!(text, ", number {seq} of session {session}").expect("text grows in memory");
+        write!(text, ", request {seq} of session {session}")
+            .expect("writing to a String cannot fail");
     }
     text
 }
 
-/// Bytes in quotes, cut if they are many.
+/// Formats bytes as an escaped, quoted string, truncated if long.
 fn shown(bytes: &[u8]) -> String {
     let part = &bytes[..bytes.len().min(SHOWN)];
     let rest = bytes.len() - part.len();
-    let more = if rest > 0 { format!(" and {rest} bytes") } else { String::new() };
+    let more = if rest > 0 { format!(" and {rest} more bytes") } else { String::new() };
     format!("\"{}\"{more}", part.escape_ascii())
 }
 
@@ -202,7 +205,7 @@ mod tests {
     use squall_kit::command::ProposalId;
     use squall_system::Op;
 
-    /// A segment with a header, an entry, and a term.
+    /// Builds a segment with a header, an entry and a hard state. Also returns the record offsets.
     fn segment() -> (Vec<u8>, Vec<usize>) {
         let action = Action::Op(Op::Put { key: "k".into(), value: vec![0; 50].into() });
         let id = ProposalId { origin: 1, nonce: 0, counter: 1 };
@@ -240,7 +243,7 @@ mod tests {
             |text: &str| PartContent::Record { items: vec![text.to_owned()], follows: true };
         assert_eq!(found[0].what, record("header of segment 1, after 0 of term 0"));
         let zeros = "\\x00".repeat(SHOWN);
-        let entry = format!("entry 1 of term 2: put \"k\" \"{zeros}\" and 10 bytes");
+        let entry = format!("entry 1 of term 2: put \"k\" \"{zeros}\" and 10 more bytes");
         assert_eq!(found[1].what, record(&entry));
         assert_eq!(found[2].what, record("term 2, vote 1, commit 1"));
         assert!(found.iter().map(|found| found.offset as usize).eq(offsets));
@@ -251,13 +254,14 @@ mod tests {
         let (mut bytes, offsets) = segment();
         bytes[offsets[1] + frame::HEAD_BYTES + 3] ^= 1;
         let found = read(&bytes);
-        let reason = format!("damage to what was durable, as the record at {} tells", offsets[2]);
+        let reason =
+            format!("corrupt: the record at byte {} shows that this data was synced", offsets[2]);
         assert_eq!(found[1].what, PartContent::Damage { reason });
         assert_eq!((found[1].bytes as usize, found.len()), (offsets[2] - offsets[1], 3));
 
         let (bytes, offsets) = segment();
         let found = read(&bytes[..offsets[2] + 9]);
-        let reason = "like the tail of a write that was not synced".to_owned();
+        let reason = "looks like a torn, unsynced write".to_owned();
         assert_eq!(found[2].what, PartContent::Damage { reason });
         assert_eq!(Inspector::default().segment("wal/x", &bytes), None);
     }

@@ -1,8 +1,8 @@
-//! The content of a record of the write-ahead log, and its encoding.
+//! The encoding of WAL record payloads.
 //!
-//! A payload is a sequence of items, each a tag and its fields. Numbers are LEB128 varints,
-//! because most of them are small; byte strings begin with their length. Reading is total:
-//! any bytes give items or a reason.
+//! A payload is a sequence of items, each a tag byte followed by its fields. Integers are LEB128
+//! varints, and byte strings are length-prefixed. Decoding never panics: any input yields either
+//! items or an error.
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
@@ -10,7 +10,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use super::log::Place;
 use squall_kit::codec::{Reader, put_bytes, put_u64};
 
-/// The version of the format, in every segment's header.
+/// The format version, stored in every segment header.
 pub(super) const VERSION: u64 = 2;
 
 const HEADER: u8 = 1;
@@ -21,27 +21,27 @@ const INSTALL: u8 = 5;
 const FOUNDING: u8 = 6;
 const NEXT: u8 = 7;
 
-/// One item of a record.
+/// One item in a WAL record.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Item {
-    /// The first item of a segment.
+    /// The first item of a segment: its sequence number and the last log position before it.
     Header { sequence: u64, last: Place },
-    /// Term, vote and commit from here on.
+    /// The new term, vote and commit index.
     HardState(HardState),
-    /// Entries that replace those at their indices and above.
+    /// Entries that replace any existing ones from the first index onward.
     Entries(Vec<Entry>),
-    /// A snapshot of the node's own state is durable; the log goes on.
+    /// Records that a local snapshot is durable. The log is unaffected.
     Mark(Place),
-    /// A snapshot of a leader replaced the log: nothing before it counts.
+    /// Records that a leader's snapshot replaced the whole log.
     Install(Place),
-    /// The configuration that the cluster was founded with.
+    /// The cluster's initial configuration.
     Founding(ConfState),
-    /// The last item of a segment: the one of this sequence is durable, header and name.
+    /// The last item of a segment. Records that the next segment's header and name are durable.
     Next(u64),
 }
 
 pub(super) fn put_header(out: &mut Vec<u8>, sequence: u64, last: Place) {
-    assert!(sequence > 0, "segments are counted from 1");
+    assert!(sequence > 0, "segment numbers start at 1");
     out.push(HEADER);
     put_u64(out, VERSION);
     put_u64(out, sequence);
@@ -56,13 +56,13 @@ pub(super) fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
 }
 
 pub(super) fn put_mark(out: &mut Vec<u8>, place: Place) {
-    assert!(place.index > 0, "a snapshot of nothing is recorded");
+    assert!(place.index > 0, "snapshot index must be positive");
     out.push(MARK);
     put_place(out, place);
 }
 
 pub(super) fn put_install(out: &mut Vec<u8>, place: Place) {
-    assert!(place.index > 0, "a snapshot of nothing replaces the log");
+    assert!(place.index > 0, "snapshot index must be positive");
     out.push(INSTALL);
     put_place(out, place);
 }
@@ -73,17 +73,17 @@ pub(super) fn put_founding(out: &mut Vec<u8>, conf_state: &ConfState) {
 }
 
 pub(super) fn put_next(out: &mut Vec<u8>, sequence: u64) {
-    assert!(sequence > 1, "segment {sequence} follows no other");
+    assert!(sequence > 1, "segment {sequence} has no predecessor");
     out.push(NEXT);
     put_u64(out, sequence);
 }
 
-/// Writes contiguous entries; none write nothing.
+/// Encodes contiguous entries. Writes nothing if the slice is empty.
 pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     let Some(first) = entries.first() else { return };
     let last = first.index + entries.len() as u64 - 1;
     let is_whole = entries.last().is_some_and(|entry| entry.index == last);
-    assert!(is_whole, "entries that do not go from {} to {last}", first.index);
+    assert!(is_whole, "entries are not contiguous from {} to {last}", first.index);
     let start = out.len();
     out.push(ENTRIES);
     put_u64(out, entries.len() as u64);
@@ -96,10 +96,10 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
         put_bytes(out, &entry.context);
     }
     let (bytes, bound) = (out.len() - start, entries_bytes_max(entries));
-    debug_assert!(bytes <= bound, "entries take {bytes} bytes, room was made for {bound}");
+    debug_assert!(bytes <= bound, "encoded entries take {bytes} bytes, above the bound of {bound}");
 }
 
-/// An upper bound of what [`put_entries`] writes.
+/// Returns an upper bound on the number of bytes that [`put_entries`] writes.
 pub(super) fn entries_bytes_max(entries: &[Entry]) -> usize {
     let content: usize = entries.iter().map(|e| 31 + e.data.len() + e.context.len()).sum();
     21 + content
@@ -113,15 +113,15 @@ pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
         &conf_state.learners_next,
     ];
     for ids in members {
-        // Equal configurations must give equal bytes.
-        assert!(ids.is_sorted(), "{ids:?} is written in the order of a hash map");
+        // Equal configurations must have identical encodings.
+        assert!(ids.is_sorted(), "member list {ids:?} is not sorted");
         put_u64(out, ids.len() as u64);
         ids.iter().for_each(|&id| put_u64(out, id));
     }
     out.push(u8::from(conf_state.auto_leave));
 }
 
-/// The same configuration with its members in order: the library takes them out of hash maps.
+/// Sorts a configuration's member lists, which the library produces in hash map order.
 pub(crate) fn sorted(mut conf_state: ConfState) -> ConfState {
     conf_state.voters.sort_unstable();
     conf_state.learners.sort_unstable();
@@ -135,11 +135,7 @@ fn put_place(out: &mut Vec<u8>, place: Place) {
     put_u64(out, place.term);
 }
 
-/// Reads the items of a payload.
-///
-/// # Errors
-///
-/// What is wrong with the bytes.
+/// Decodes all items in a payload, or describes why it is malformed.
 pub(super) fn read_items(payload: &[u8]) -> Result<Vec<Item>, &'static str> {
     let mut reader = Reader::new(Bytes::copy_from_slice(payload));
     let mut items = Vec::new();
@@ -197,7 +193,7 @@ fn entries(reader: &mut Reader) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
-/// Reads what [`put_conf_state`] wrote.
+/// Decodes a configuration written by [`put_conf_state`].
 pub(super) fn conf_state(reader: &mut Reader) -> Option<ConfState> {
     let mut ids = || -> Option<Vec<u64>> {
         let count = reader.u64()?;
@@ -260,7 +256,7 @@ mod tests {
         assert_eq!(read_items(&out).unwrap(), items);
         for len in 0..out.len() {
             if let Ok(read) = read_items(&out[..len]) {
-                assert!(read.len() < items.len(), "cut to {len} bytes");
+                assert!(read.len() < items.len(), "truncated to {len} bytes");
             }
         }
     }

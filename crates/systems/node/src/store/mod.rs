@@ -1,99 +1,104 @@
-//! A node's durable memory: log, HardState and snapshots, on files that the host performs.
+//! A node's durable state: the write-ahead log (WAL), hard state and snapshots.
 //!
-//! The Raft library reads [`Store`] ([`raft::Storage`], all in memory), and the node saves to it.
-//! It writes effects, never files. A crash may come between any two effects, and [`Store::open`]
-//! must recover from each such state.
+//! [`Store`] keeps the log in memory, where the Raft library reads it through [`raft::Storage`].
+//! Changes are pushed as file effects. A crash can occur between or during any of them, and
+//! [`Store::open`] recovers from every resulting state.
 //!
-//! * Synced data is never dropped: a log that lost some is refused (*Raft §5.1: stable storage
-//!   before answering*). Unsynced data may be lost, from the end on.
-//! * A record is one `Ready`: entries and HardState survive together or not at all.
-//! * A snapshot counts once the log has a record of it.
-//! * `snapshot index <= commit <= last index` holds after recovery, without clamping.
+//! ```text
+//! wal/0000000000000007.wal                      segments of checksummed records
+//! snap/0000000000000002-00000000000001f4.snap   snapshots, named by term and index
+//! ```
 //!
-//! Reading order: [`item`] the content of a record, [`frame`] its place in a segment, [`wal`] how
-//! segments are written, [`snapshot`] the snapshot files, [`draft`] those that are long, [`log`] the log in memory, [`save`] what
-//! is written when, [`segments`] and [`recover`] how all is read again, [`storage`] what the
-//! library sees, [`inspect`] what people see.
+//! # Guarantees
 //!
-//! **Not done here:** deciding when to save, to take a snapshot or to compact.
+//! * Synced data is never dropped silently. If recovery detects that some is missing, the node
+//!   refuses to start. A suffix of unsynced data may be lost.
+//! * The entries and hard state of one `Ready` are a single record, so they survive together or not
+//!   at all.
+//! * A snapshot only takes effect once the WAL has a record of it.
+//! * After recovery, `snapshot index <= commit index <= last index` holds without clamping.
+//!
+//! The caller decides when to save, take snapshots and compact. [`inspect`] prints the files for
+//! debugging.
 
-mod draft;
 pub mod inspect;
 mod item;
 mod log;
-mod names;
 mod recover;
-mod save;
-mod segments;
 mod snapshot;
-mod storage;
 mod wal;
 
 use std::cell::Cell;
 
+use protobuf::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState, Message, Snapshot};
-
-pub use snapshot::SnapshotFile;
+use raft::{GetEntriesContext, RaftState, Storage, StorageError};
+use squall_kit::frame;
+use squall_system::FilePath;
 
 use crate::config::Config;
-pub(crate) use draft::Draft;
-pub(crate) use item::sorted;
+use crate::semantics::CommitMemory;
 use log::Log;
-pub(crate) use log::{Place, entry_bytes};
-use wal::Wal;
+use wal::{HeaderContent, Wal};
 
-/// The effects of a node that speaks Raft. A message of the library is some three hundred bytes
-/// long and changes hands often, so it travels in a box.
+pub(crate) use item::sorted;
+pub(crate) use log::{Place, entry_bytes};
+pub(crate) use snapshot::Draft;
+pub use snapshot::SnapshotFile;
+
+/// The effect queue of a reference node. Messages are boxed because they are about 300 bytes and
+/// are moved often.
 pub type Effects = squall_system::Effects<Box<Message>>;
 
-/// How many snapshot files are kept: the newest, and one to fall back on.
+/// The number of snapshot files to keep: the newest and one fallback.
 const SNAPSHOTS_KEPT: usize = 2;
 
-/// What the files of a node held when it started.
+/// The outcome of recovering a [`Store`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recovered {
-    /// The snapshot that the state machine starts from; `None`: it starts empty.
+    /// The snapshot from which to restore the state machine, if there is one.
     pub snapshot: Option<SnapshotFile>,
-    /// How many bytes of unsynced writes were cut off the log.
+    /// The size in bytes of the torn tail that was removed from the WAL.
     pub cut_bytes: u64,
-    /// Whether the files hold nothing that the node had promised.
+    /// Whether the store has no entries, hard state, configuration or snapshot.
     pub is_new: bool,
-    /// Whether the files hold no log at all: the node has never sent anything, or everything is
-    /// lost.
+    /// Whether there was no WAL at all, either because this is the first start or because the data
+    /// was lost.
     pub is_blank: bool,
 }
 
-/// A node's log, HardState and snapshots.
+/// A node's log, hard state and snapshots.
 pub struct Store {
     config: Config,
     effects: Effects,
     wal: Wal,
     log: Log,
     hard_state: HardState,
-    /// Of the last applied change; what the library starts from.
+    /// The configuration after the last applied change. The library reads it at startup.
     conf_state: ConfState,
     founding: Option<ConfState>,
-    /// The newest snapshot that is durable and has a record in the log.
+    /// The newest snapshot that is durable and recorded in the WAL.
     mark: Option<Place>,
-    /// The snapshot files, oldest first.
+    /// The retained snapshot files, oldest first.
     files: Vec<Place>,
     outgoing: Option<Snapshot>,
     snapshot_requested: Cell<bool>,
 }
 
-/// Opening, and what is known without reading.
 impl Store {
-    /// Reads the files and repairs what a crash may leave: an unsynced tail is cut, an unfinished
-    /// segment, temporary files and snapshots that were never noted are removed. What was read is
-    /// made durable before anything can rely on it.
+    /// Recovers the store from disk.
     ///
-    /// The configuration that the library starts from is the snapshot's, or the founding one:
-    /// committed changes after it are delivered again.
+    /// Repairs the damage that a crash can cause: truncates a torn tail, and removes an unfinished
+    /// segment, temporary files and snapshots that the WAL doesn't mention. Pushes effects that
+    /// make all recovered data durable.
+    ///
+    /// The initial configuration is that of the snapshot, or else the bootstrap one. Later
+    /// membership changes are applied again as committed entries.
     ///
     /// # Errors
     ///
-    /// [`squall_system::HaltReason::Corrupt`] if something that was durable is missing or damaged, with
-    /// file and offset; [`squall_system::HaltReason::DiskFailed`] if the disk cannot read.
+    /// Returns [`squall_system::HaltReason::Corrupt`], with the file and offset, if synced data is
+    /// missing or damaged, and [`squall_system::HaltReason::DiskFailed`] if a read fails.
     pub fn open(
         config: &Config,
         effects: &Effects,
@@ -101,81 +106,472 @@ impl Store {
         recover::open(config, effects)
     }
 
-    /// Term, vote and commit as saved last.
+    /// Returns the most recently saved term, vote and commit index.
     #[must_use]
     pub fn hard_state(&self) -> &HardState {
         &self.hard_state
     }
 
-    /// The last index of the newest snapshot; 0 without one.
+    /// Returns the index of the newest snapshot, or 0 if there is none.
     #[must_use]
     pub fn snapshot_index(&self) -> u64 {
         self.mark.map_or(0, |mark| mark.index)
     }
 
-    /// The first index that the log may hold; one above the last if it holds nothing.
+    /// Returns the first index of the log. If the log is empty, this is the last index plus one.
     #[must_use]
     pub fn first_index(&self) -> u64 {
         self.log.first_index()
     }
 
-    /// The last index of the log.
+    /// Returns the last index of the log.
     #[must_use]
     pub fn last_index(&self) -> u64 {
         self.log.last_index()
     }
 
-    /// What the entries of the log take in memory, about.
+    /// Returns the approximate memory used by the log, in bytes.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.log.bytes()
     }
 
-    /// The entry after the first ones, which take `bytes` together or a little more.
+    /// See [`MemLog::index_after_prefix`].
     pub(crate) fn first_after(&self, bytes: u64) -> u64 {
         self.log.first_after(bytes)
     }
 
-    /// The first of the last entries up to `end` that take at most `bytes` together.
+    /// See [`MemLog::suffix_start`].
     pub(crate) fn first_within(&self, end: u64, bytes: u64) -> u64 {
         self.log.first_within(end, bytes)
     }
 
-    /// The term at `index`, known from the one before the first to the last.
+    /// Returns the term at `index`, if it is in `first_index() - 1..=last_index()`.
     #[must_use]
     pub fn term(&self, index: u64) -> Option<u64> {
         self.log.term(index)
     }
 
-    /// The entry at `index`, if the log holds it.
+    /// Returns the entry at `index`, if it is in the log.
     #[must_use]
     pub fn entry(&self, index: u64) -> Option<&Entry> {
         self.log.get(index)
     }
 
-    /// The configuration that the library starts from.
+    /// Returns the configuration that the library reads at startup.
     pub(crate) fn conf_state(&self) -> &ConfState {
         &self.conf_state
     }
 
-    /// Sets the configuration after the last applied change.
+    /// Records the configuration after applying a membership change.
     pub fn set_applied_conf(&mut self, conf_state: ConfState) {
         self.conf_state = sorted(conf_state);
     }
 
-    /// Sets the snapshot that slow followers may get.
+    /// Sets the snapshot that the library may send to lagging followers.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the snapshot's index and term don't match the log.
     pub fn set_outgoing(&mut self, snapshot: Option<Snapshot>) {
         if let Some(metadata) = snapshot.as_ref().map(Snapshot::get_metadata) {
             let (index, term) = (metadata.index, Some(metadata.term));
             let own = self.log.term(index);
-            assert!(own == term, "a snapshot of {index} has term {term:?}, the log {own:?}");
+            assert!(
+                own == term,
+                "snapshot at index {index} has term {term:?}, but the log has {own:?}"
+            );
         }
         self.outgoing = snapshot;
     }
 
-    /// Whether the library asked for a snapshot since the last call and there was none.
+    /// Returns whether the library has asked for a snapshot that wasn't available, and clears the
+    /// flag.
     #[must_use]
     pub fn take_snapshot_request(&mut self) -> bool {
         self.snapshot_requested.take()
+    }
+
+    /// Durably saves the cluster's initial configuration. Called on the first start of an initial
+    /// member.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the store is not empty or the configuration has no voters.
+    pub fn found(&mut self, conf_state: ConfState) {
+        assert!(
+            self.founding.is_none() && self.mark.is_none(),
+            "the store is already bootstrapped"
+        );
+        assert!(self.log.last() == Place::default(), "cannot bootstrap a store that has entries");
+        assert!(!conf_state.voters.is_empty(), "the initial configuration has no voters");
+        let conf_state = sorted(conf_state);
+        let mut record = frame::begin(64);
+        item::put_founding(&mut record, &conf_state);
+        self.append(record, true);
+        self.founding = Some(conf_state.clone());
+        self.conf_state = conf_state;
+    }
+
+    /// Saves entries and a hard state as one atomic record. If `sync` is true, also makes
+    /// everything saved so far durable.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the entries are not contiguous, leave a gap after the log or overlap the snapshot,
+    /// or if the hard state moves backwards.
+    pub fn save(&mut self, entries: Vec<Entry>, hard_state: Option<&HardState>, sync: bool) {
+        let is_kept = |state: &&HardState| {
+            self.config.semantics.commit.keeps(&self.hard_state, state, !entries.is_empty())
+        };
+        let hard_state = hard_state.filter(is_kept);
+        if !entries.is_empty() || hard_state.is_some() {
+            let mut record = frame::begin(item::entries_bytes_max(&entries) + 32);
+            if let Some(first) = entries.first() {
+                let index = first.index;
+                assert!(
+                    index > self.snapshot_index(),
+                    "entry {index} is already covered by the snapshot"
+                );
+                item::put_entries(&mut record, &entries);
+            }
+            if let Some(state) = hard_state {
+                item::put_hard_state(&mut record, state);
+            }
+            self.append(record, false);
+            self.log.append(entries);
+            if let Some(state) = hard_state {
+                self.assert_follows(state);
+                self.hard_state = state.clone();
+            }
+            let (commit, last) = (self.hard_state.commit, self.log.last_index());
+            let is_refused = commit > last && !self.config.semantics.hard_state_first;
+            assert!(!is_refused, "saved commit index {commit} is past the last index {last}");
+        }
+        if sync {
+            self.wal.sync(&self.effects);
+        }
+    }
+
+    /// Asserts that the term and commit index don't decrease and that a vote doesn't change within
+    /// a term (*Raft figure 2*).
+    fn assert_follows(&self, new: &HardState) {
+        let old = &self.hard_state;
+        assert!(new.term >= old.term, "saving term {} after term {}", new.term, old.term);
+        let keeps_vote = new.term > old.term || old.vote == 0 || new.vote == old.vote;
+        assert!(
+            keeps_vote,
+            "the vote in term {} changed from n{} to n{}",
+            new.term, old.vote, new.vote
+        );
+        assert!(
+            new.commit >= old.commit,
+            "saving commit index {} after commit index {}",
+            new.commit,
+            old.commit
+        );
+    }
+
+    /// Asserts that `snapshot index <= commit index <= last index`, that the log connects to the
+    /// snapshot, and that the list of snapshot files is consistent.
+    fn assert_whole(&self) {
+        let [snapshot, commit] = [self.snapshot_index(), self.hard_state.commit];
+        let [base, last] = [self.log.base().index, self.log.last_index()];
+        assert!(
+            base <= snapshot,
+            "the log starts after index {base}, but the snapshot ends at {snapshot}"
+        );
+        assert!(commit <= last, "commit index {commit} is past the last index {last}");
+        let forgets = self.config.semantics.commit == CommitMemory::WithEntries;
+        assert!(
+            forgets || snapshot <= commit,
+            "snapshot index {snapshot} is past commit index {commit}"
+        );
+        let is_sorted = self.files.is_sorted_by(|a, b| a.index <= b.index);
+        assert!(is_sorted, "snapshot files are out of order: {:?}", self.files);
+        let count = self.files.len();
+        assert!(
+            count <= SNAPSHOTS_KEPT,
+            "{count} snapshot files exceed the limit of {SNAPSHOTS_KEPT}"
+        );
+        let newest = self.files.last().copied();
+        assert!(
+            newest == self.mark,
+            "the newest snapshot file is {newest:?}, but the WAL records {:?}",
+            self.mark
+        );
+        let terms = self.mark.map(|mark| (mark.term, self.log.term(mark.index)));
+        let is_ours = terms.is_none_or(|(term, own)| own == Some(term));
+        assert!(
+            is_ours,
+            "the snapshot and the log disagree on the term ({terms:?}) at index {snapshot}"
+        );
+    }
+
+    /// Durably replaces the log with a leader's snapshot, followed by `entries`, and saves the hard
+    /// state.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `entries` don't follow the snapshot, or if the snapshot is not newer than the
+    /// current one.
+    pub fn install_snapshot(
+        &mut self,
+        snapshot: &Snapshot,
+        entries: Vec<Entry>,
+        hard_state: Option<&HardState>,
+    ) {
+        self.install(snapshot, None, entries, hard_state);
+    }
+
+    /// Implements [`Store::install_snapshot`]. If the snapshot arrived in chunks, `draft` is its
+    /// file.
+    ///
+    /// Returns the queue position from which the effects only delete obsolete files, and so can run
+    /// in the background.
+    pub(crate) fn install(
+        &mut self,
+        snapshot: &Snapshot,
+        draft: Option<Draft>,
+        entries: Vec<Entry>,
+        hard_state: Option<&HardState>,
+    ) -> usize {
+        let metadata = snapshot.get_metadata();
+        let place = Place { index: metadata.index, term: metadata.term };
+        assert!(
+            place.index > self.snapshot_index(),
+            "snapshot {} is not newer than the current one",
+            place.index
+        );
+        let conf_state = sorted(metadata.get_conf_state().clone());
+        if self.config.semantics.hard_state_first && hard_state.is_some() {
+            self.save(Vec::new(), hard_state, true);
+        }
+        let mut record = frame::begin(item::entries_bytes_max(&entries) + 64);
+        item::put_install(&mut record, place);
+        item::put_entries(&mut record, &entries);
+        if let Some(state) = hard_state {
+            item::put_hard_state(&mut record, state);
+        }
+        self.append_mark(record, |effects| match draft {
+            Some(draft) => draft.publish(effects),
+            None => {
+                let (conf_state, data) = (conf_state.clone(), snapshot.data.clone());
+                let Place { index, term } = place;
+                snapshot::write(effects, &SnapshotFile { index, term, conf_state, data });
+            }
+        });
+        self.log = Log::new(place);
+        self.log.append(entries);
+        if let Some(state) = hard_state {
+            self.assert_follows(state);
+            self.hard_state = state.clone();
+        }
+        self.hard_state.commit = self.hard_state.commit.max(place.index);
+        self.conf_state = conf_state;
+        let marked = self.effects.len();
+        self.note_snapshot(place);
+        marked
+    }
+
+    /// Durably writes a local snapshot, records it in the WAL, and removes obsolete snapshots.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the snapshot is not newer than the current one, or if its last entry is not in the
+    /// log.
+    pub fn take_snapshot(&mut self, snapshot: &SnapshotFile) {
+        self.mark_snapshot(snapshot.place(), |effects| snapshot::write(effects, snapshot));
+    }
+
+    /// Works like [`Store::take_snapshot`] for a snapshot that was written in chunks.
+    ///
+    /// Returns the queue position from which the effects only delete obsolete files, and so can run
+    /// in the background.
+    pub(crate) fn take_draft(&mut self, draft: &Draft) -> usize {
+        self.mark_snapshot(draft.place(), |effects| draft.publish(effects))
+    }
+
+    fn mark_snapshot(&mut self, place: Place, write: impl FnOnce(&Effects)) -> usize {
+        assert!(
+            place.index > self.snapshot_index(),
+            "snapshot {} is not newer than the current one",
+            place.index
+        );
+        assert!(
+            self.log.term(place.index) == Some(place.term),
+            "snapshot at index {} and term {} does not match the log",
+            place.index,
+            place.term
+        );
+        let mut record = frame::begin(32);
+        item::put_mark(&mut record, place);
+        self.append_mark(record, write);
+        let marked = self.effects.len();
+        self.note_snapshot(place);
+        marked
+    }
+
+    /// Makes a snapshot file durable with `write`, and then syncs the WAL record that refers to it.
+    fn append_mark(&mut self, record: Vec<u8>, write: impl FnOnce(&Effects)) {
+        if self.config.semantics.mark_before_snapshot {
+            self.append(record, true);
+            write(&self.effects);
+        } else {
+            write(&self.effects);
+            self.append(record, true);
+        }
+    }
+
+    /// Drops the entries before `first_index` from memory, and deletes the WAL segments that are no
+    /// longer needed.
+    ///
+    /// # Panics
+    ///
+    /// Panics if that would drop an entry that the snapshot doesn't cover.
+    pub fn compact(&mut self, first_index: u64) {
+        assert!(
+            first_index <= self.snapshot_index() + 1,
+            "cannot compact up to index {first_index}: the snapshot ends at {}",
+            self.snapshot_index()
+        );
+        self.log.compact(first_index);
+        if let Some(mark) = self.mark {
+            self.wal.release(&self.effects, mark, self.log.first_index());
+        }
+    }
+
+    /// Appends a record to the WAL, starting a new segment first if the current one is full.
+    fn append(&mut self, record: Vec<u8>, sync: bool) {
+        if self.wal.position() >= self.config.segment_bytes {
+            self.cut_segment();
+        }
+        self.wal.append(&self.effects, record);
+        if sync {
+            self.wal.sync(&self.effects);
+        }
+    }
+
+    fn cut_segment(&mut self) {
+        let content = HeaderContent {
+            last: self.log.last(),
+            hard_state: &self.hard_state,
+            mark: self.mark,
+            founding: self.founding.as_ref(),
+        };
+        self.wal.cut(&self.effects, &content);
+    }
+
+    /// Makes a durable, recorded snapshot the current one, and removes obsolete snapshot files.
+    fn note_snapshot(&mut self, place: Place) {
+        let old = self.snapshot_index();
+        assert!(place.index > old, "recording snapshot {} after snapshot {old}", place.index);
+        self.mark = Some(place);
+        self.files.retain(|&file| file != place);
+        self.files.push(place);
+        let surplus = self.files.len().saturating_sub(SNAPSHOTS_KEPT);
+        for file in self.files.drain(..surplus) {
+            self.effects.push(squall_system::Effect::Remove { path: snapshot::path(file) });
+        }
+        self.assert_whole();
+    }
+}
+
+impl Storage for Store {
+    fn initial_state(&self) -> raft::Result<RaftState> {
+        Ok(RaftState::new(self.hard_state.clone(), self.conf_state.clone()))
+    }
+
+    /// Returns the entries in `low..high`, limited to `max_size` bytes but including at least one.
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        _context: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        if low < self.first_index() {
+            return Err(StorageError::Compacted.into());
+        }
+        if high > self.last_index() + 1 {
+            return Err(StorageError::Unavailable.into());
+        }
+        let max_size = max_size.into().unwrap_or(u64::MAX);
+        if low >= high {
+            return Ok(Vec::new());
+        }
+        if max_size == u64::MAX {
+            return Ok(self.log.range(low, high).cloned().collect());
+        }
+        let mut size = 0u64;
+        let fits = |entry: &&Entry| {
+            let first = size == 0;
+            size += u64::from(entry.compute_size());
+            first || size <= max_size
+        };
+        let entries: Vec<Entry> = self.log.range(low, high).take_while(fits).cloned().collect();
+        let first = entries.first().map(|entry| entry.index);
+        assert!(
+            first == Some(low),
+            "requested entries {low}..{high}, but the first returned is {first:?}"
+        );
+        Ok(entries)
+    }
+
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        self.log.term(index).ok_or_else(|| {
+            let compacted = index < self.log.base().index;
+            if compacted { StorageError::Compacted } else { StorageError::Unavailable }.into()
+        })
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        Ok(self.log.first_index())
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        Ok(self.log.last_index())
+    }
+
+    /// Returns the outgoing snapshot if it covers `request_index` and the log still has the entries
+    /// after it. Otherwise, flags that a new snapshot is needed.
+    fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
+        if let Some(snapshot) = &self.outgoing {
+            let index = snapshot.get_metadata().index;
+            let last = self.last_index();
+            assert!(index <= last, "sending snapshot {index}, but the log ends at {last}");
+            if index >= request_index && index >= self.log.base().index {
+                return Ok(snapshot.clone());
+            }
+        }
+        self.snapshot_requested.set(true);
+        Err(StorageError::SnapshotTemporarilyUnavailable.into())
+    }
+}
+
+/// Formats `DIRECTORY/NUMBER-NUMBER.ENDING`, with 16 hex digits per number so that names sort
+/// numerically.
+///
+/// This avoids `format!`, whose padding costs 3 % of a run with small segments.
+fn numbered(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
+    assert!(!numbers.is_empty(), "a file name in {directory} needs at least one number");
+    let mut name = String::with_capacity(directory.len() + 17 * numbers.len() + ending.len());
+    name.push_str(directory);
+    for (place, number) in numbers.iter().enumerate() {
+        name.push(if place == 0 { '/' } else { '-' });
+        let digit = |at: usize| b"0123456789abcdef"[(number >> (60 - 4 * at)) as usize % 16];
+        name.push_str(str::from_utf8(&std::array::from_fn::<_, 16, _>(digit)).expect("digits"));
+    }
+    name.push_str(ending);
+    name.into()
+}
+
+#[cfg(test)]
+mod tests {
+
+    #[test]
+    fn numbers_are_padded() {
+        let name = super::numbered("snap", &[10, 0xfedc_ba98_7654_3210], ".tmp");
+        assert_eq!(&*name, "snap/000000000000000a-fedcba9876543210.tmp");
     }
 }

@@ -1,44 +1,52 @@
-//! Snapshot files: `snap/{term:016x}-{index:016x}.snap`.
+//! Snapshot files, named `snap/{term:016x}-{index:016x}.snap`.
 //!
-//! A file is written under a temporary name, synced, renamed, and its directory synced; only then
-//! may the log rely on it (*etcd `snap/snapshotter.go`*). The content repeats the name and
-//! has a checksum, so a torn, damaged or misnamed file is skipped.
+//! As in etcd, a snapshot must be durable before the WAL refers to it. It is written under a
+//! temporary name, synced and renamed, and then its directory is synced. The contents are
+//! checksummed and repeat the index and term, so a torn, damaged or misnamed file is rejected.
 //!
 //! ```text
-//! 0  magic 4 | 4 crc 4 of all that follows | 8 index 8 | 16 term 8 | 24 conf bytes 4
-//! 28 configuration, then the data up to the end
+//! offset  size  field
+//! 0       4     magic number
+//! 4       4     CRC of everything that follows
+//! 8       8     index
+//! 16      8     term
+//! 24      4     length of the configuration
+//! 28            configuration, followed by the state machine data
 //! ```
 
 use std::ops::Range;
 
 use bytes::Bytes;
+use crc32fast::Hasher;
 use raft::eraftpb::ConfState;
-use squall_system::{Effect, FilePath};
-
-use super::Effects;
-use super::item::{self, put_conf_state, sorted};
-use super::log::Place;
-use super::names::numbered;
 use squall_kit::codec::Reader;
+use squall_system::{Effect, FileEffect, FilePath};
 
-/// The directory of the snapshot files.
+use super::{Effects, item};
+use crate::store::item::{put_conf_state, sorted};
+use crate::store::log::Place;
+use crate::store::numbered;
+
+/// The directory that contains snapshot files.
 pub(super) const DIRECTORY: &str = "snap";
 
 const MAGIC: [u8; 4] = *b"SqSn";
-const HEAD_BYTES: usize = 28;
-/// Where the checksum is; it covers all that follows.
-pub(super) const CRC_RANGE: Range<usize> = 4..8;
 
-/// A snapshot as its file holds it.
+const HEAD_BYTES: usize = 28;
+
+/// The location of the checksum, which covers everything after it.
+const CRC_RANGE: Range<usize> = 4..8;
+
+/// The decoded contents of a snapshot file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SnapshotFile {
-    /// The last index that it holds.
+    /// The last index covered by the snapshot.
     pub index: u64,
-    /// That entry's term.
+    /// The term of the entry at `index`.
     pub term: u64,
-    /// The configuration after that entry.
+    /// The cluster configuration as of `index`.
     pub conf_state: ConfState,
-    /// The state machine, in its own encoding.
+    /// The serialized state machine.
     pub data: Bytes,
 }
 
@@ -48,12 +56,13 @@ impl SnapshotFile {
     }
 }
 
-/// The name of the snapshot at a place.
+/// Returns the path of the snapshot with the given index and term.
 pub(super) fn path(place: Place) -> FilePath {
     numbered(DIRECTORY, &[place.term, place.index], ".snap")
 }
 
-/// The place in a file's name; `None` for a temporary or foreign file.
+/// Parses the index and term from a snapshot's path. Returns `None` for any other file, including
+/// temporary ones.
 pub(super) fn place_of(path: &str) -> Option<Place> {
     let name = path.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".snap")?;
     let (term, index) = name.split_once('-')?;
@@ -62,13 +71,13 @@ pub(super) fn place_of(path: &str) -> Option<Place> {
     (*self::path(place) == *path).then_some(place)
 }
 
-/// Makes a snapshot durable under its name.
+/// Writes a snapshot file atomically and durably.
 pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
     let name = path(snapshot.place());
     let place = snapshot.place();
-    assert!(place.index > 0, "a snapshot of nothing");
-    debug_assert!(place_of(&name) == Some(place), "{name} is not the name of {place:?}");
-    debug_assert!(decode(encode(snapshot), place).is_some(), "{name} cannot be read");
+    assert!(place.index > 0, "snapshot index must be positive");
+    debug_assert!(place_of(&name) == Some(place), "{name} does not parse back to {place:?}");
+    debug_assert!(decode(encode(snapshot), place).is_some(), "{name} does not round-trip");
     let temporary: FilePath = numbered(DIRECTORY, &[snapshot.term, snapshot.index], ".tmp");
     effects.push(Effect::Append { path: temporary.clone(), data: encode(snapshot) });
     effects.push(Effect::Sync { path: temporary.clone() });
@@ -84,8 +93,8 @@ fn encode(snapshot: &SnapshotFile) -> Vec<u8> {
     out
 }
 
-/// What comes before the data. The checksum is still missing.
-pub(super) fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
+/// Encodes everything that precedes the data, leaving the checksum zeroed.
+fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD_BYTES + 64);
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&[0; 4]);
@@ -93,16 +102,20 @@ pub(super) fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
     out.extend_from_slice(&place.term.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
     put_conf_state(&mut out, &sorted(conf_state.clone()));
-    let conf_bytes = u32::try_from(out.len() - HEAD_BYTES).expect("a configuration is small");
+    let conf_bytes =
+        u32::try_from(out.len() - HEAD_BYTES).expect("the configuration is smaller than 4 GiB");
     out[24..28].copy_from_slice(&conf_bytes.to_le_bytes());
     out
 }
 
-/// Reads what [`write`] wrote; `None` if the bytes are not the snapshot of `place`.
+/// Decodes a snapshot file. Returns `None` if it is damaged or doesn't have the expected index and
+/// term.
 pub(super) fn decode(bytes: Vec<u8>, place: Place) -> Option<SnapshotFile> {
     let head = bytes.get(..HEAD_BYTES)?;
-    let number = |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("8 bytes"));
-    let word = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("4 bytes"));
+    let number =
+        |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("slice is 8 bytes long"));
+    let word =
+        |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
     if head[..4] != MAGIC || word(4) != crc32fast::hash(&bytes[8..]) {
         return None;
     }
@@ -114,6 +127,69 @@ pub(super) fn decode(bytes: Vec<u8>, place: Place) -> Option<SnapshotFile> {
     let conf = (data.len() >= data_start).then(|| data.split_to(data_start).slice(HEAD_BYTES..))?;
     let conf_state = item::conf_state(&mut Reader::new(conf))?;
     Some(SnapshotFile { index: place.index, term: place.term, conf_state, data })
+}
+
+/// A snapshot file that is written in chunks under a temporary name.
+///
+/// The file is renamed just before the WAL records it, and recovery removes any that are left over.
+/// All writes to it are background submissions ([`Effect::Submit`]), which keeps them in order.
+pub(crate) struct Draft {
+    place: Place,
+    path: FilePath,
+    crc: Hasher,
+    /// The file header, until it is written together with the first chunk.
+    head: Vec<u8>,
+}
+
+impl Draft {
+    /// Prepares a temporary file for a snapshot, with `kind` as its extension.
+    pub(crate) fn new(place: Place, conf_state: &ConfState, kind: &str) -> Self {
+        let path = format!("{DIRECTORY}/{:016x}-{:016x}.{kind}", place.term, place.index).into();
+        let head = self::head(place, conf_state);
+        let mut crc = Hasher::new();
+        crc.update(&head[CRC_RANGE.end..]);
+        Draft { place, path, crc, head }
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        self.place
+    }
+
+    /// Returns the effects that append and sync the next chunk.
+    pub(crate) fn append(&mut self, data: Vec<u8>) -> Vec<FileEffect> {
+        self.crc.update(&data);
+        let path = self.path.clone();
+        let sync = Effect::Sync { path: path.clone() };
+        if self.head.is_empty() {
+            return vec![Effect::Append { path, data }, sync];
+        }
+        let mut first = std::mem::take(&mut self.head);
+        first.extend(data);
+        // An abandoned earlier attempt may have left a file with this name.
+        vec![Effect::Remove { path: path.clone() }, Effect::Append { path, data: first }, sync]
+    }
+
+    /// Returns the effects that write and sync the checksum, which makes the file valid.
+    pub(crate) fn seal(&self) -> Vec<FileEffect> {
+        assert!(self.head.is_empty(), "sealing a snapshot before its first chunk");
+        let path = self.path.clone();
+        let data = self.crc.clone().finalize().to_le_bytes().to_vec();
+        let write = Effect::Write { path: path.clone(), offset: CRC_RANGE.start as u64, data };
+        vec![write, Effect::Sync { path }]
+    }
+
+    /// Returns the effects that remove the file.
+    pub(crate) fn discard(self) -> Vec<FileEffect> {
+        vec![Effect::Remove { path: self.path }]
+    }
+
+    /// Renames the sealed file to its final name and syncs the directory.
+    pub(super) fn publish(&self, effects: &Effects) {
+        assert!(self.head.is_empty(), "publishing a snapshot before its first chunk");
+        let (from, to) = (self.path.clone(), path(self.place));
+        effects.push(Effect::Rename { from, to });
+        effects.push(Effect::SyncDir { dir: DIRECTORY.into() });
+    }
 }
 
 #[cfg(test)]
@@ -153,5 +229,32 @@ mod tests {
         for foreign in ["snap/4-12c.snap", "snap/x.snap", "snap/a.tmp", "wal/1.wal"] {
             assert_eq!(place_of(foreign), None, "{foreign}");
         }
+    }
+
+    #[test]
+    fn pieces_give_the_same_file_as_the_whole() {
+        let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
+        let place = Place { index: 300, term: 4 };
+        let mut draft = Draft::new(place, &conf_state, "tmp");
+        let mut effects = draft.append(b"sta".to_vec());
+        effects.extend(draft.append(b"te".to_vec()));
+        effects.extend(draft.seal());
+        let mut file = Vec::new();
+        for effect in effects {
+            match effect {
+                Effect::Append { data, .. } => file.extend(data),
+                Effect::Write { offset, data, .. } => {
+                    assert_eq!(
+                        decode(file.clone(), place),
+                        None,
+                        "an unsealed file must be invalid"
+                    );
+                    file[offset as usize..][..data.len()].copy_from_slice(&data);
+                }
+                _ => {}
+            }
+        }
+        let read = decode(file, place).unwrap();
+        assert_eq!((&read.data[..], read.conf_state), (&b"state"[..], conf_state));
     }
 }

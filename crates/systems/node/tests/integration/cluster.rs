@@ -1,7 +1,8 @@
-//! Runs the scripts in `tests/scripts/cluster`: what a few nodes do, in a few lines.
+//! Runs the golden scripts in `tests/scripts/cluster`, which drive a small cluster step by step.
 //!
-//! Requests name the node that is asked, and are numbered from `r1`: `put n1 a 1`. Recorded with
-//! `UPDATE_GOLDENFILES=1 cargo test -p squall-node --test cluster`.
+//! A request command names the node that receives it, as in `put n1 a 1`. Requests are numbered
+//! from `r1`. To update the expected output, run `UPDATE_GOLDENFILES=1 cargo test -p squall-node
+//! cluster::`.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -21,7 +22,7 @@ fn scripts() {
     let mut scripts: Vec<_> =
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     scripts.sort();
-    assert!(!scripts.is_empty(), "there are scripts");
+    assert!(!scripts.is_empty(), "no scripts found");
     for script in scripts {
         let mut runner = Runner { world: World::new(config()) };
         goldenscript::run(&mut runner, &script)
@@ -29,8 +30,8 @@ fn scripts() {
     }
 }
 
-/// What a script starts from: leases off, because with them a node that has just started does
-/// not vote, and scripts are shorter when it does.
+/// Returns the initial configuration for scripts. Leases are off, because they stop a freshly
+/// started node from voting, which would make scripts longer.
 fn config() -> Config {
     Config {
         tick: 10,
@@ -85,7 +86,7 @@ impl goldenscript::Runner for Runner {
             }
             "save" => {
                 let id = next_id(&mut args)?;
-                assert!(self.world.save(id), "n{id} has submitted nothing");
+                assert!(self.world.save(id), "n{id} has no pending submission");
                 let all = args.next_pos().is_some_and(|what| what == "all");
                 while all && self.world.save(id) {}
             }
@@ -156,12 +157,13 @@ impl Runner {
         Ok(())
     }
 
-    /// Cuts the links between groups; each argument is a group, as in `12 3`.
+    /// Partitions the network. Each argument lists the node IDs of one group, as in `12 3`.
     fn partition(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Box<dyn Error>> {
         let mut groups = Vec::new();
         while let Some(group) = args.next_pos() {
             let ids = group.chars().map(|digit| digit.to_digit(10).map(u64::from));
-            groups.push(ids.collect::<Option<Vec<_>>>().ok_or("a group is digits")?);
+            groups
+                .push(ids.collect::<Option<Vec<_>>>().ok_or("a group must be a string of digits")?);
         }
         for group in &groups {
             for other in groups.iter().filter(|other| *other != group) {
@@ -198,7 +200,7 @@ impl Runner {
                 writeln!(self.world.story, "n{id} down")?;
                 continue;
             };
-            let node = self.world.node(id).expect("it is up");
+            let node = self.world.node(id).expect("the node is running");
             let terms: Vec<String> = (view.first_index..=view.last_index)
                 .filter_map(|index| node.entry(index))
                 .map(|mark| mark.term.to_string())
@@ -232,7 +234,7 @@ fn op_request(name: &str, args: &mut ArgumentConsumer<'_>) -> Result<Request, Bo
     };
     let text = |text: &str| Value::from(text.to_owned());
     let expect = args.take_key("expect").map(text);
-    let mut next = || args.next_pos().map(text).ok_or("an argument is missing");
+    let mut next = || args.next_pos().map(text).ok_or("missing argument");
     let kind = OpKind::named(name).ok_or_else(|| format!("unknown command {name}"))?;
     let key = next()?;
     let value = if kind.takes_value() { next()? } else { Value::new() };
@@ -244,7 +246,7 @@ fn node_id(text: &str) -> Result<NodeId, Box<dyn Error>> {
 }
 
 fn next_id(args: &mut ArgumentConsumer<'_>) -> Result<NodeId, Box<dyn Error>> {
-    node_id(args.next_pos().ok_or("which node?")?)
+    node_id(args.next_pos().ok_or("missing node argument")?)
 }
 
 fn next_or(args: &mut ArgumentConsumer<'_>, default: u64) -> Result<u64, Box<dyn Error>> {

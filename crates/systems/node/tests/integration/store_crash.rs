@@ -1,5 +1,5 @@
-//! Whatever moment the power fails at, and whatever it takes of what was not synced: a store comes
-//! back with a state that it had, none older than the last sync.
+//! Crash tests for the store. After a power failure at any point, with any subset of unsynced
+//! changes lost, it must recover to a state that it actually had, no older than the last sync.
 
 use crate::store_support::disk::Fate;
 use crate::store_support::model::{Call, Run};
@@ -14,8 +14,9 @@ fn save(back: u64, terms: &[u64], bytes: usize, commit: u64, sync: bool) -> Call
     Call::Save { back, terms: terms.to_vec(), bytes, commit, sync }
 }
 
-/// Crashes at every boundary between the pending effects, with every subset of what was not
-/// synced, recovers, and crashes the recovery in the same way, `depth` times over.
+/// Crashes between every two pending effects, with every combination of lost changes, and checks
+/// recovery. Recursively crashes the recovery itself, up to `depth` levels. Returns the number of
+/// crashes.
 fn crash_everywhere(run: &mut Run, depth: u32) -> u64 {
     let mut crashes = 0;
     loop {
@@ -31,9 +32,9 @@ fn crash_everywhere(run: &mut Run, depth: u32) -> u64 {
                 while recovered.step() {}
             }
         }
-        // A killed process loses nothing that the operating system holds.
+        // Killing the process loses nothing that has reached the page cache.
         let (mut recovered, _) = run.recover(disk);
-        assert_eq!(recovered.states.len(), run.written, "a kill loses nothing");
+        assert_eq!(recovered.states.len(), run.written, "killing the process must not lose data");
         if depth > 0 {
             crashes += crash_everywhere(&mut recovered, depth - 1);
         }
@@ -47,7 +48,7 @@ fn crash_after(segment_bytes: u64, calls: &[Call]) -> u64 {
     let mut run = Run::new(small_segments(segment_bytes));
     let mut crashes = 0;
     for call in calls {
-        assert!(run.call(call), "{call:?} makes no sense here");
+        assert!(run.call(call), "{call:?} is not valid in this state");
         crashes += crash_everywhere(&mut run, 1);
     }
     run.settle();
@@ -143,7 +144,8 @@ fn calls() -> impl Strategy<Value = Vec<Call>> {
     proptest::collection::vec(call, 1..40)
 }
 
-/// Where the power fails: after so many effects, and what it takes.
+/// Generates crash points: the number of effects before each crash, and bytes that select which
+/// changes survive it.
 fn crashes() -> impl Strategy<Value = Vec<(usize, Vec<u8>)>> {
     let rng = proptest::collection::vec(any::<u8>(), 8);
     proptest::collection::vec((0..60usize, rng), 1..12)
@@ -164,7 +166,7 @@ fn crash(run: &Run, rng: &[u8]) -> Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::scaled(100) as u32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn no_life_forgets_what_an_earlier_one_synced(

@@ -1,5 +1,5 @@
-//! What a store must come back with: one of the states since the last sync, none older, none that
-//! never was.
+//! A model of the store. Recovery must produce one of the states that the store has been in since
+//! its last sync.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,12 @@ use squall_system::Effect;
 use super::disk::{Disk, SharedDisk};
 use super::{conf_state, entry, hard_state, snapshot_file, snapshot_message};
 
-/// One call to a store.
+/// An operation on the store.
 #[derive(Clone, Debug)]
 pub enum Call {
     Found,
-    /// Puts `terms.len()` entries at `last + 1 - back`, with data of `bytes` bytes.
+    /// Saves `terms.len()` entries of `bytes` bytes each, overwriting the last `back` entries.
+    /// `terms` and `commit` are increments.
     Save {
         back: u64,
         terms: Vec<u64>,
@@ -24,28 +25,29 @@ pub enum Call {
         commit: u64,
         sync: bool,
     },
-    /// Installs a snapshot `ahead` of the last index, with `entries` behind it.
+    /// Installs a snapshot that is `ahead` indexes past the end of the log, followed by `entries`
+    /// entries.
     Install {
         ahead: u64,
         entries: u64,
     },
     /// Takes a snapshot at the commit index.
     Take,
-    /// Compacts to `keep` entries before the snapshot.
+    /// Compacts the log, retaining `keep` entries that the snapshot covers.
     Compact {
         keep: u64,
     },
 }
 
-/// The content of a log that was read again.
+/// The logical contents of a store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     pub hard_state: HardState,
-    /// Term and data of each entry behind the last reset of the log.
+    /// The term and data of each entry since the log was last replaced by a snapshot.
     pub entries: BTreeMap<u64, (u64, Vec<u8>)>,
-    /// The place that the log was reset to.
+    /// The index and term of the snapshot that last replaced the log.
     pub reset: (u64, u64),
-    /// The noted snapshot.
+    /// The index and term of the current snapshot.
     pub mark: Option<(u64, u64)>,
     pub founding: Option<ConfState>,
 }
@@ -64,15 +66,15 @@ impl State {
     }
 }
 
-/// A store on a disk, with the states that a crash may bring back.
+/// A store and its disk, together with the states that it may recover to.
 pub struct Run {
     pub options: Config,
     pub disk: SharedDisk,
     pub store: Store,
     pub effects: squall_node::store::Effects,
-    /// From the last one known to be durable on.
+    /// The last state known to be durable, followed by all later ones.
     pub states: Vec<State>,
-    /// How many of them were performed but for a sync, the durable one included.
+    /// How many of `states` have been written to disk, synced or not.
     pub written: usize,
 }
 
@@ -80,17 +82,18 @@ impl Run {
     pub fn new(options: Config) -> Self {
         let disk = SharedDisk::default();
         let effects = disk.effects();
-        let (store, recovered) = Store::open(&options, &effects).expect("an empty disk");
+        let (store, recovered) = Store::open(&options, &effects).expect("an empty store opens");
         assert!(recovered.is_new);
         disk.perform_all(&effects);
         Run { options, disk, store, effects, states: vec![State::default()], written: 1 }
     }
 
     fn state(&self) -> &State {
-        self.states.last().expect("a state")
+        self.states.last().expect("there is always a state")
     }
 
-    /// Makes a call, leaving its effects pending. Answers whether the call made sense.
+    /// Applies a call to the store and the model, leaving its effects queued. Returns false if the
+    /// call is not valid in this state.
     pub fn call(&mut self, call: &Call) -> bool {
         let mut state = self.state().clone();
         match call {
@@ -161,7 +164,8 @@ impl Run {
         state.mark = Some(state.reset);
     }
 
-    /// Performs the next effect, keeping count of what it made durable.
+    /// Executes the next effect and updates the set of recoverable states. Returns false if there
+    /// is none.
     pub fn step(&mut self) -> bool {
         let Some(effect) = self.effects.pop() else { return false };
         self.count(&effect);
@@ -171,8 +175,8 @@ impl Run {
 
     fn count(&mut self, effect: &Effect<Box<Message>>) {
         match effect {
-            // The first record of a segment is its header, which says nothing new, and neither
-            // does the last one of a segment that another one follows.
+            // Only appends to the newest existing segment create a new state. That excludes segment
+            // headers and links.
             Effect::Append { path, .. } if path.starts_with("wal/") => {
                 let disk = self.disk.0.borrow();
                 let segments = disk.files().filter(|(path, _)| path.starts_with("wal/"));
@@ -189,15 +193,15 @@ impl Run {
 
     pub fn settle(&mut self) {
         while self.step() {}
-        assert_eq!(self.written, self.states.len(), "every call is one record");
+        assert_eq!(self.written, self.states.len(), "every call writes exactly one record");
     }
 
-    /// Recovers from a copy of the disk, which must work, and finds the state that came back.
+    /// Recovers a new store from `disk`, and asserts that it matches one of the recoverable states.
     pub fn recover(&self, disk: Disk) -> (Run, Recovered) {
         let disk = SharedDisk::new(disk);
         let effects = disk.effects();
         let (store, recovered) = Store::open(&self.options, &effects)
-            .unwrap_or_else(|halt| panic!("a crash is no reason to refuse: {}", halt.detail));
+            .unwrap_or_else(|halt| panic!("recovery failed after a crash: {}", halt.detail));
         let possible = &self.states[..self.written];
         let found = possible
             .iter()
@@ -205,7 +209,10 @@ impl Run {
             .unwrap_or_else(|| {
                 let hard = store.hard_state();
                 let [first, last] = [store.first_index(), store.last_index()];
-                panic!("{hard:?} with entries {first}..={last} is none of {possible:#?}")
+                panic!(
+                    "recovered {hard:?} with entries {first}..={last}, expected one of \
+                     {possible:#?}"
+                )
             });
         let states = possible[..=found].to_vec();
         let options = self.options;
@@ -213,7 +220,8 @@ impl Run {
     }
 }
 
-/// Whether a recovered store holds this state. The log may reach further back than it did.
+/// Returns whether a recovered store matches `state`. Its log may include entries that had been
+/// compacted in memory.
 fn agrees(store: &Store, recovered: &Recovered, state: &State) -> bool {
     let mut hard = state.hard_state.clone();
     hard.commit = hard.commit.max(state.snapshot_index());
@@ -223,7 +231,7 @@ fn agrees(store: &Store, recovered: &Recovered, state: &State) -> bool {
         None => state.founding.clone().unwrap_or_default(),
     };
     let log = (store.first_index()..=store.last_index()).all(|index| {
-        let entry = store.entry(index).expect("a log without gaps");
+        let entry = store.entry(index).expect("the log has no gaps");
         let same = |(term, data): &(u64, Vec<u8>)| *term == entry.term && **data == *entry.data;
         entry.index == index && state.entries.get(&index).is_some_and(same)
     });
@@ -235,6 +243,6 @@ fn agrees(store: &Store, recovered: &Recovered, state: &State) -> bool {
         && base <= hard.commit
         && recovered.snapshot == snapshot
         && recovered.is_new == (*state == State::default())
-        && store.initial_state().expect("in memory").conf_state == conf
+        && store.initial_state().expect("reading from memory cannot fail").conf_state == conf
         && base <= store.snapshot_index()
 }
