@@ -1,6 +1,6 @@
-//! `raftkv --version` names the revision of the source.
+//! Embeds the source revision for `raftkv --version`.
 
-// A build script is outside the simulation: it reads files and asks git.
+// Build scripts run outside the simulation, so they may read files and run git.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 #[path = "build/revision.rs"]

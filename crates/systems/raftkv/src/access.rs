@@ -1,8 +1,8 @@
-//! Who may use the client interface: clients with the token, with a certificate, or with both.
+//! Client authentication by bearer token, TLS client certificate, or both.
 //!
-//! Unlike a peer, a client sends the token itself. So beyond this machine a token counts only with TLS.
-//!
-//! **Not done here:** users and roles. A client that is let in may do everything.
+//! Unlike peers, clients send the token itself, so a token only counts as protection on a
+//! non-loopback address when TLS is enabled. There are no users or roles: an authenticated client
+//! may do everything.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,40 +13,41 @@ use tokio_rustls::rustls::ServerConfig;
 
 use crate::{certificates, secret};
 
-/// The flags about it.
+/// Command-line flags for client authentication.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct AccessArgs {
-    /// File with the token that clients send as `Authorization: Bearer TOKEN`; /health and /metrics need none
+    /// File containing the token that clients must send as `Authorization: Bearer TOKEN` (not
+    /// required for /health and /metrics)
     #[arg(long, value_name = "FILE")]
     client_token_file: Option<PathBuf>,
-    /// Certificate that this node shows to clients, in PEM; its client address is https:// then
+    /// PEM certificate to present to clients; enables HTTPS
     #[arg(long, value_name = "FILE", requires = "client_tls_key")]
     client_tls_cert: Option<PathBuf>,
-    /// Key of that certificate
+    /// Private key for --client-tls-cert
     #[arg(long, value_name = "FILE", requires = "client_tls_cert")]
     client_tls_key: Option<PathBuf>,
-    /// Certificate of an authority; every client must show a certificate that it has signed
+    /// CA certificate; clients must present a certificate signed by this CA
     #[arg(long, value_name = "FILE", requires = "client_tls_cert")]
     client_tls_ca: Option<PathBuf>,
-    /// Allow clients beyond this machine without TLS, or with neither token nor certificate
+    /// Allow listening on a non-loopback address without TLS or without client authentication
     #[arg(long)]
     insecure_clients: bool,
 }
 
-/// What clients must show.
+/// The credentials that clients must present.
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
-    /// Hashes are compared, so the time of a comparison reveals nothing about the token.
+    /// SHA-256 of the token. Comparing hashes keeps timing from leaking the token.
     token: Option<Digest>,
     pub(crate) tls: Option<Arc<ServerConfig>>,
 }
 
 impl Access {
-    /// Reads the files, for an interface that listens at `host`.
+    /// Loads the credentials for a client listener bound to `host`.
     ///
     /// # Errors
     ///
-    /// If a file is not usable, or if the interface would be open to other machines.
+    /// Fails if a file is invalid, or if other machines could connect without authentication.
     pub(crate) fn read(args: &AccessArgs, host: std::net::IpAddr) -> Result<Access, String> {
         let mut access = Access { token: None, tls: None };
         if let Some(path) = &args.client_token_file {
@@ -68,12 +69,12 @@ impl Access {
         ))
     }
 
-    /// The scheme of the client address.
+    /// Returns the URL scheme of the client API.
     pub(crate) fn scheme(&self) -> &'static str {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    /// Whether a request has the token, or none is needed (*RFC 6750 §2.1*).
+    /// Returns whether the request carries the token, or no token is required (*RFC 6750 §2.1*).
     pub(crate) fn admits(&self, headers: &HeaderMap) -> bool {
         let Some(expected) = &self.token else { return true };
         let shown =

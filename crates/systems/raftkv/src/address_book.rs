@@ -1,16 +1,16 @@
-//! The addresses of the cluster's members.
+//! The peer addresses, client addresses and disk ids of the cluster's members.
 //!
-//! The addresses of added members are part of the replicated state: a key of the store that no
-//! client can name ([`key`]) holds the peer address, written before the change of the configuration
-//! is proposed. So every member knows it when it applies the change, and has it in its log or
-//! snapshot after a restart. Other addresses come from `--cluster`, and last from the handshake of
-//! a peer, which lets a member answer a leader whose entry it has not applied yet.
+//! Peer addresses are part of the replicated state. Before a membership change is proposed, the new
+//! member's address is written to a reserved key ([`key`]). Every member therefore knows the
+//! address by the time it applies the change, and recovers it after a restart. Addresses also come
+//! from `--cluster` and, as a last resort, from a peer's handshake, which lets a node respond to a
+//! leader whose address it has not applied yet.
 //!
-//! The key of a removed member says that it is leaving, so that peers can report the removal when
-//! the member connects.
+//! Before a member is removed, its record is marked as leaving, so that its peers can tell it about
+//! the removal if it reconnects later.
 //!
-//! Beside its address stands the name of its disk ([`disk_key`]), which each member writes once. An id
-//! that comes back with another disk has lost what it promised, and is refused.
+//! Each member also records its random disk id once ([`disk_key`]). A node that returns with a
+//! different disk id has lost its vote and log, and is rejected.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +19,23 @@ use squall_system::{NodeId, NodeSet};
 
 use crate::url::Url;
 
-/// The key that holds the address of a member. Keys of clients do not begin with a zero byte.
+/// Returns the key that stores a member's address. Clients cannot use keys that start with a zero
+/// byte.
 pub(crate) fn key(id: NodeId) -> Bytes {
     format!("\0raftkv/peer/{id}").into()
 }
 
-/// The key that holds the name of a member's disk.
+/// Returns the key that stores a member's disk id.
 pub(crate) fn disk_key(id: NodeId) -> Bytes {
     format!("\0raftkv/disk/{id}").into()
 }
 
-/// What the store holds about a member.
+/// The value stored under a member's [`key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberRecord {
-    /// Its peer address.
+    /// The member's peer address.
     pub(crate) url: Url,
-    /// Whether its removal was requested.
+    /// True once the member's removal has been requested.
     pub(crate) leaving: bool,
 }
 
@@ -44,7 +45,7 @@ impl MemberRecord {
         format!("{}{suffix}", self.url).into()
     }
 
-    /// Reads what [`Record::encode`] wrote; `None` if it is something else.
+    /// Parses the output of [`MemberRecord::encode`], or returns `None` if `bytes` is malformed.
     pub(crate) fn decode(bytes: &[u8]) -> Option<MemberRecord> {
         let text = std::str::from_utf8(bytes).ok()?;
         let (url, leaving) = match text.strip_suffix(" leaving") {
@@ -55,39 +56,38 @@ impl MemberRecord {
     }
 }
 
-/// Where an address comes from; the greatest source wins.
+/// The source of an address, in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
-    /// The handshake of the peer.
+    /// The peer's handshake.
     Hello,
-    /// `--cluster`.
+    /// The `--cluster` flag.
     Cluster,
-    /// The store.
+    /// The replicated store.
     Store,
-    /// `--peer`: the address as seen from this machine.
+    /// The `--peer` flag.
     Override,
 }
 
-/// The address of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KnownAddress {
     source: Source,
     url: Url,
 }
 
-/// The addresses that one node knows.
+/// One node's knowledge of the other nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AddressBook {
     known: BTreeMap<NodeId, KnownAddress>,
     removed: NodeSet,
-    /// The names of disks that are known.
+    /// Disk ids recorded in the store.
     disks: BTreeMap<NodeId, u64>,
-    /// Client addresses, from the handshakes of peers.
+    /// Client addresses, learned from peer handshakes.
     clients: BTreeMap<NodeId, String>,
 }
 
 impl AddressBook {
-    /// The addresses of the command line.
+    /// Creates an address book from the `--cluster` and `--peer` flags.
     pub(crate) fn new(cluster: &[Url], overrides: &[(NodeId, Url)]) -> Self {
         let mut book = AddressBook::default();
         for (id, url) in (1..).zip(cluster) {
@@ -99,7 +99,8 @@ impl AddressBook {
         book
     }
 
-    /// Takes a record of the store. True if that changes anything.
+    /// Applies a member record from the store. Returns true if the node's address or removal status
+    /// changed.
     pub(crate) fn take_record(
         &mut self,
         id: NodeId,
@@ -116,29 +117,29 @@ impl AddressBook {
         self.learn(id, &record.url, Source::Store) || changed
     }
 
-    /// Takes the addresses in the hello of a peer. True if its peer address changes.
+    /// Records the addresses from a peer's handshake. Returns true if its peer address changed.
     pub(crate) fn take_hello(&mut self, id: NodeId, url: &Url, client: &str) -> bool {
         self.take_client(id, client.to_owned());
         self.learn(id, url, Source::Hello)
     }
 
-    /// Takes the client address of a peer. Always false: its peer address stays.
+    /// Records a peer's client address. Always returns false, because no connection depends on it.
     pub(crate) fn take_client(&mut self, id: NodeId, client: String) -> bool {
         self.clients.insert(id, client);
         false
     }
 
-    /// Takes the name of a member's disk. True if it was not known.
+    /// Records a member's disk id. Returns true if the id was not already known.
     pub(crate) fn take_disk(&mut self, id: NodeId, disk: u64) -> bool {
         self.disks.insert(id, disk) != Some(disk)
     }
 
-    /// The name of a member's disk, if the member has written it down.
+    /// Returns a member's disk id, if the member has recorded one.
     pub(crate) fn disk(&self, id: NodeId) -> Option<u64> {
         self.disks.get(&id).copied()
     }
 
-    /// Whether a node has another disk than the one with which it made its promises.
+    /// Returns whether `disk` differs from the disk id that the node recorded earlier.
     pub(crate) fn has_lost_disk(&self, id: NodeId, disk: u64) -> bool {
         self.disk(id).is_some_and(|known| known != disk)
     }
@@ -154,22 +155,22 @@ impl AddressBook {
         better && moved
     }
 
-    /// The peer address of a node, if it is known.
+    /// Returns a node's peer address.
     pub(crate) fn url(&self, id: NodeId) -> Option<&Url> {
         self.known.get(&id).map(|known| &known.url)
     }
 
-    /// The client address of a node, if it is known.
+    /// Returns a node's client address.
     pub(crate) fn client(&self, id: NodeId) -> Option<&str> {
         self.clients.get(&id).map(String::as_str)
     }
 
-    /// Whether the cluster has removed a node.
+    /// Returns whether a node has been removed from the cluster.
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
         self.removed.contains(id)
     }
 
-    /// All nodes with a known peer address.
+    /// Returns all nodes whose peer address is known.
     pub(crate) fn ids(&self) -> NodeSet {
         self.known.keys().copied().collect()
     }

@@ -1,6 +1,7 @@
-//! Both ends of TLS from files in PEM, for peers and clients alike. Only the named authority is trusted.
+//! Loading of credentials: TLS certificates, private keys and tokens.
 //!
-//! Each error names the file and what is wrong with it.
+//! Only the given CA is trusted, never the system's root certificates. Secrets are rejected if
+//! every user on the machine can access their file. All errors name the offending file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,10 +11,11 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-/// The files of a certificate and of its key.
+/// The paths of a certificate and its private key.
 type Identity<'a> = (&'a Path, &'a Path);
 
-/// The accepting end. With an authority, the other end must show a certificate that it has signed.
+/// Builds a TLS server configuration. If `authority` is given, clients must present a certificate
+/// signed by it.
 pub(crate) fn server(
     own: Identity<'_>,
     authority: Option<&Path>,
@@ -29,7 +31,7 @@ pub(crate) fn server(
     config.map(Arc::new).map_err(|error| format!("{}: {error}", own.0.display()))
 }
 
-/// The dialing end.
+/// Builds a TLS client configuration that trusts `authority` and optionally presents a certificate.
 pub(crate) fn client(
     authority: &Path,
     own: Option<Identity<'_>>,

@@ -1,14 +1,14 @@
-//! `raftkv demo`: three nodes on this machine, as the Procfile of raftexample starts them.
+//! `raftkv demo`: runs three local nodes on the same ports as raftexample's Procfile.
 //!
-//! Each node is a process of its own, to be killed and started again by hand. A node ends when
-//! its standard input does: so none outlives the demo, however that ends.
+//! Each node is a separate process, so that users can kill and restart it by hand. The nodes stop
+//! when their standard input closes, so they never outlive the demo.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 
 use crate::args::{Compat, DemoArgs};
 
-/// Peer addresses, as raftexample has them; the client ports are one above.
+/// The peer URLs that raftexample uses. Each client port is the peer port plus one.
 const CLUSTER: &str = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
 
 const WORDS: &str = "\
@@ -18,7 +18,7 @@ three nodes; try:
   curl http://127.0.0.1:32380/v1/status
 Ctrl-C ends them.";
 
-/// Starts the nodes and waits for them.
+/// Starts the nodes and waits for them to exit.
 pub(crate) fn demo(args: &DemoArgs) -> ExitCode {
     match start(args) {
         Ok(nodes) => {
@@ -35,12 +35,12 @@ pub(crate) fn demo(args: &DemoArgs) -> ExitCode {
     }
 }
 
-/// Waits for the end of all. False if one reported a failure; being killed, or removed from the
-/// cluster, is none.
+/// Waits for all nodes to exit, and returns false if any of them failed. Being killed or removed
+/// from the cluster is not a failure.
 fn wait(nodes: Vec<Child>) -> bool {
     let mut fine = true;
     for mut node in nodes {
-        // Waiting would close our end of its input, and so end it.
+        // `wait` closes the child's standard input, which would stop the node.
         let input = node.stdin.take();
         let ended = node.wait();
         drop(input);

@@ -1,4 +1,5 @@
-//! `raftkv inspect-wal DIR`: prints a node's files, including any damage. Nothing is changed.
+//! `raftkv inspect-wal`: prints the contents of a data directory, including any corruption, without
+//! modifying it.
 
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
@@ -15,12 +16,12 @@ use crate::args::InspectArgs;
 use crate::disk::{Disk, Meta};
 use crate::metrics::Metrics;
 
-/// A node would not start on these files.
+/// Exit code: a node would refuse to start on this directory.
 const REFUSED: u8 = 1;
-/// There is nothing to be read.
+/// Exit code: the directory has no readable log.
 const BAD_INPUT: u8 = 2;
 
-/// Prints what a data directory holds, and whether a node would start on it.
+/// Prints the contents of a data directory, and whether a node could start on it.
 pub(crate) fn inspect(args: &InspectArgs) -> ExitCode {
     match write(&args.dir, &mut io::stdout().lock()) {
         Ok(true) => ExitCode::SUCCESS,
@@ -32,7 +33,7 @@ pub(crate) fn inspect(args: &InspectArgs) -> ExitCode {
     }
 }
 
-/// True if a node would start.
+/// Writes the report. Returns true if a node could start.
 fn write(dir: &Path, out: &mut impl Write) -> Result<bool, String> {
     let log = crate::log::logger(0, true, crate::args::LogFormat::Text);
     let disk = Rc::new(Disk::new(dir, Arc::new(Metrics::default()), log));
@@ -42,7 +43,7 @@ fn write(dir: &Path, out: &mut impl Write) -> Result<bool, String> {
         return Err(format!("{}: expected the segments of a log", place.display()));
     }
     match write_all(dir, &disk, [segments, snapshots], out) {
-        // The reader has closed the pipe.
+        // The output was piped into a program that exited early, such as `head`.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(true),
         printed => printed.map_err(|error| format!("{}: {error}", dir.display())),
     }
@@ -93,7 +94,7 @@ fn write_all(
     verdict(disk, out)
 }
 
-/// The result of a recovery, whose effects are not performed.
+/// Runs recovery without executing its effects, and prints the result.
 fn verdict(disk: &Rc<Disk>, out: &mut impl Write) -> io::Result<bool> {
     let effects = Effects::new(disk.clone());
     match Store::open(&Config::default(), &effects) {

@@ -1,19 +1,30 @@
-//! `raftkv`: the node that the simulator tests, on real files, sockets and clocks.
+//! A replicated key-value server that runs Squall's reference node on real files, sockets and
+//! clocks.
 //!
-//! Raft, the log and the store are in the crate `node`. One thread owns the node and performs
-//! its effects; another serves clients and peers.
+//! The Raft logic, the write-ahead log and the store all live in [`squall_node`], and are the same
+//! code that the simulator tests. This crate supplies the environment that the simulator otherwise
+//! provides. The HTTP API is a superset of the one in etcd's `raftexample`.
 //!
-//! * [`args`], [`settings`], [`url`]: the command line, checked.
-//! * [`serve`]: a node as a process. [`log`]: its log lines. [`demo`]: three nodes.
-//! * [`service`]: the state machine that it replicates.
-//! * [`driver`]: the main loop. [`disk`]: file effects. [`random`]: random numbers.
-//! * [`peers`]: messages between nodes. [`address_book`]: their addresses.
-//! * [`http`]: the client interface. [`client`]: the client. [`metrics`]: counters.
-//! * [`access`]: who may be a client. [`certificates`], [`secret`]: the files for TLS and tokens.
-//! * [`shared`]: the state that the threads share.
-//! * [`inspect`]: a write-ahead log for people.
+//! Call [`main`] to run the key-value store, or [`main_with`] to replicate your own state machine.
+//!
+//! # Architecture
+//!
+//! ```text
+//! clients --> http ---+                            +--> peers --> other nodes
+//!                     +--> mailbox --> driver -----+--> disk
+//! other nodes -> peers+                 (node)     +--> replies to http
+//! ```
+//!
+//! A server process has three threads:
+//!
+//! * The *driver* thread owns the node. It takes a batch of events from a bounded mailbox, passes
+//!   them to the node, and executes the resulting effects in order.
+//! * The main thread runs a tokio runtime that serves HTTP clients and peer connections.
+//! * A background thread writes snapshots and deletes obsolete files.
+//!
+//! The same binary is also the command-line client (`raftkv get`, `put`, `backup` and so on).
 
-// The server is outside the simulation: files, sockets, threads and clocks are its business.
+// The server runs outside the simulation, so it may use real files, sockets, threads and clocks.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod access;
@@ -44,17 +55,19 @@ use squall_node::StateMachine;
 
 use service::Service;
 
-/// The version of `raftkv` and the revision of its source; see `cli/build/revision.rs`.
+/// The package version and source revision, set by the build script.
 const VERSION: &str = env!("RAFTKV_VERSION");
 
-/// The whole of `raftkv`: reads the arguments of the process, and returns its exit code.
+/// Runs the `raftkv` command line with the arguments of this process, and returns the exit code.
 #[must_use]
 pub fn main() -> ExitCode {
     run(Service::STORE)
 }
 
-/// The same with a state machine of your own; see `examples/counters`. `name` is the default of
-/// `--cluster-name`, so directories and peers of another service are refused.
+/// Runs the `raftkv` command line with the state machine `M` in place of the key-value store.
+///
+/// `name` is the default for `--cluster-name`, so that the data directories and peers of other
+/// services are rejected. See the `counters` example for a complete service.
 #[must_use]
 pub fn main_with<M: StateMachine + Default>(name: &'static str) -> ExitCode {
     run(Service::custom::<M>(name))

@@ -1,4 +1,4 @@
-//! Log lines on stderr, as text or JSON. `slog`, because the `raft` crate speaks it, too.
+//! Logging to standard error, as text or JSON. This uses `slog` because the `raft` crate does.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use squall_system::NodeId;
 
 use crate::args::LogFormat;
 
-/// A logger that names the node in every line.
+/// Creates a logger that includes the node id in every line.
 pub(crate) fn logger(id: NodeId, quiet: bool, format: LogFormat) -> Logger {
     let least = if quiet { Level::Warning } else { Level::Info };
     if format == LogFormat::Json {
@@ -21,10 +21,10 @@ pub(crate) fn logger(id: NodeId, quiet: bool, format: LogFormat) -> Logger {
     Logger::root(drain.filter_level(least).fuse(), o!("node" => id))
 }
 
-/// Lines about strangers, in each second.
+/// The maximum number of rate-limited lines per second.
 const LINES_MAX: u64 = 10;
 
-/// Bounds the log lines that anybody can cause.
+/// Limits the rate of log lines that unauthenticated connections can trigger.
 #[derive(Debug, Default)]
 pub(crate) struct Sparse(Mutex<Second>);
 
@@ -35,7 +35,8 @@ struct Second {
 }
 
 impl Sparse {
-    /// Whether a line may be written now, and how many were left out in the second before.
+    /// Returns `None` if the line must be suppressed. Otherwise returns the number of suppressed
+    /// lines that have not been reported yet.
     pub(crate) fn due(&self, now: Instant) -> Option<u64> {
         let mut second = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut left_out = 0;

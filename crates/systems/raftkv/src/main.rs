@@ -1,4 +1,4 @@
-//! `raftkv`: the replicated key-value store of this project on real files and sockets.
+//! The `raftkv` binary.
 
 use std::process::ExitCode;
 

@@ -1,11 +1,11 @@
-//! What `GET /metrics` counts: atomics that the loop, the peers and the HTTP side raise.
+//! The counters and histograms behind `GET /metrics`.
 //!
-//! Counters start at 0 with the process. A counter is declared once, with its name and meaning.
+//! All of them are atomics that any thread can update, and start at zero when the process starts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Default)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -19,11 +19,12 @@ impl Counter {
     }
 }
 
-/// Upper bounds of the buckets of [`Latency`], in microseconds; one more holds the rest.
+/// The inclusive upper bounds of the [`Latency`] buckets, in microseconds. A final bucket holds all
+/// larger values.
 pub(crate) const BUCKETS_MICROS: [u64; 12] =
     [50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 1_000_000];
 
-/// How long something took.
+/// A latency histogram.
 #[derive(Default)]
 pub(crate) struct Latency {
     pub(crate) buckets: [Counter; BUCKETS_MICROS.len() + 1],
@@ -43,27 +44,27 @@ impl Latency {
     }
 }
 
-/// Why a frame of a peer, or one for a peer, was dropped.
+/// The reason that an incoming or outgoing peer frame was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DropReason {
     /// The checksum does not match.
     Checksum,
-    /// Longer than a frame may be.
+    /// The frame exceeds the size limit.
     Oversized,
-    /// No frame, or a frame that does not belong here.
+    /// The frame cannot be decoded, or is not valid in this direction.
     Malformed,
-    /// A message in another node's name.
+    /// The message's sender or recipient does not match the connection.
     Forged,
-    /// The node's mailbox was full.
+    /// The driver's mailbox was full.
     MailboxFull,
-    /// The queue to a peer was full.
+    /// The peer's send queue was full.
     QueueFull,
-    /// The peer was not connected, or its address is not known.
+    /// The peer was not connected, or its address is unknown.
     Unreachable,
 }
 
 impl DropReason {
-    /// The names of all reasons, in their order.
+    /// The metric label of each variant, in declaration order.
     pub(crate) const NAMES: [&str; 7] = [
         "checksum",
         "oversized",
@@ -81,21 +82,21 @@ impl DropReason {
 
 macro_rules! metrics {
     ($(#[doc = $help:literal] $field:ident: $name:literal,)+) => {
-        /// Everything that is counted.
+        /// All metrics of the process.
         #[derive(Default)]
         pub(crate) struct Metrics {
             $(#[doc = $help] pub(crate) $field: Counter,)+
             pub(crate) file_syncs: Latency,
             pub(crate) snapshot_syncs: Latency,
             pub(crate) directory_syncs: Latency,
-            /// Dropped frames by [`DropReason`].
+            /// Dropped frames, indexed by [`DropReason`].
             pub(crate) dropped: [Counter; DropReason::NAMES.len()],
-            /// HTTP responses by the first digit of their status.
+            /// HTTP responses, indexed by the first digit of the status code.
             pub(crate) responses: [Counter; 6],
         }
 
         impl Metrics {
-            /// Name, meaning and value of each plain counter.
+            /// Returns the name, help text and value of each unlabeled counter.
             pub(crate) fn counters(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
                 [$(($name, $help.trim_ascii(), self.$field.get()),)+].into_iter()
             }
@@ -104,21 +105,21 @@ macro_rules! metrics {
 }
 
 metrics! {
-    /// Times the node became leader.
+    /// Elections won by this node.
     elected: "raftkv_elected_total",
-    /// Requests handed to the log, here or through the leader.
+    /// Proposals submitted, locally or through the leader.
     proposals: "raftkv_proposals_total",
-    /// Reads answered.
+    /// Reads served.
     reads: "raftkv_reads_total",
     /// Entries applied.
     applied: "raftkv_entries_applied_total",
-    /// Rounds of the loop.
+    /// Batches processed by the main loop.
     rounds: "raftkv_rounds_total",
-    /// Inputs handed to the node; divided by the rounds, the size of a batch.
+    /// Inputs passed to the node. Divide by the rounds to get the mean batch size.
     inputs: "raftkv_inputs_total",
-    /// Snapshots of the node's own state.
+    /// Snapshots taken of the local state.
     snapshots_taken: "raftkv_snapshots_taken_total",
-    /// Snapshots sent.
+    /// Snapshots sent to followers.
     snapshots_sent: "raftkv_snapshots_sent_total",
     /// Snapshots installed from a leader.
     snapshots_installed: "raftkv_snapshots_installed_total",
@@ -132,13 +133,13 @@ metrics! {
     bytes_sent: "raftkv_peer_bytes_sent_total",
     /// Bytes received from peers.
     bytes_received: "raftkv_peer_bytes_received_total",
-    /// Connections of peers that were refused.
+    /// Incoming peer connections that were rejected.
     peers_refused: "raftkv_peer_connections_refused_total",
-    /// Connections to peers that were made.
+    /// Outgoing peer connections that were established.
     peers_connected: "raftkv_peer_connections_total",
-    /// Connections of clients refused because there were too many.
+    /// Client connections rejected because of the connection limit.
     clients_refused: "raftkv_http_connections_refused_total",
-    /// Clients that were refused for their token, certificate, Host or Origin.
+    /// Clients rejected because of their token, certificate, Host or Origin.
     clients_denied: "raftkv_http_denied_total",
 }
 

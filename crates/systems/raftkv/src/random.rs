@@ -1,9 +1,9 @@
-//! Random numbers of the operating system, for the node's elections.
+//! Randomness for election timeouts and disk ids.
 
 use ring::rand::{SecureRandom, SystemRandom};
 use squall_system::Random;
 
-/// The operating system's generator.
+/// The operating system's random number generator.
 pub(crate) struct OsRandom(SystemRandom);
 
 impl OsRandom {

@@ -1,9 +1,10 @@
-//! Secrets in files. A file that every user of the machine can read holds no secret, and is refused.
+//! Reads secrets from files.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Reads the token in the file that `option` names: at least 16 bytes, without the blanks around them.
+/// Reads a token of at least 16 bytes from `path`, ignoring surrounding whitespace. `option` is the
+/// flag to name in errors.
 pub(crate) fn token(option: &str, path: &Path) -> Result<Vec<u8>, String> {
     private(option, path)?;
     let wrong = |reason: String| format!("{option} {}: {reason}", path.display());
@@ -16,7 +17,7 @@ pub(crate) fn token(option: &str, path: &Path) -> Result<Vec<u8>, String> {
     }
 }
 
-/// The same for a token that travels in an HTTP header.
+/// Reads a token like [`token`], and checks that it can be sent in an HTTP header.
 pub(crate) fn bearer_token(option: &str, path: &Path) -> Result<String, String> {
     let text = String::from_utf8(token(option, path)?).ok();
     text.filter(|text| text.chars().all(|c| c.is_ascii_graphic())).ok_or_else(|| {
@@ -24,7 +25,7 @@ pub(crate) fn bearer_token(option: &str, path: &Path) -> Result<String, String> 
     })
 }
 
-/// Refuses a file with a secret that every user of this machine can read.
+/// Rejects a secret file that all users of the machine can access.
 pub(crate) fn private(option: &str, path: &Path) -> Result<(), String> {
     let (path, metadata) = (path.display(), std::fs::metadata(path));
     let mode = metadata.map_err(|error| format!("{option} {path}: {error}"))?.permissions().mode();

@@ -1,4 +1,4 @@
-//! One node as a process: everything is opened, started, and ended in order.
+//! Startup and shutdown of a server process.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -22,17 +22,18 @@ use crate::service::Service;
 use crate::settings::Settings;
 use crate::shared::{Event, MAILBOX_EVENTS, Shared};
 
-/// The node has ended itself because its disk, its files or its library failed it.
+/// Exit code: the node halted because of a disk failure, corruption, inconsistency or Raft library
+/// error.
 const ENDED: u8 = 1;
-/// An argument, a file or an address is not usable.
+/// Exit code: an argument, file or address is invalid.
 const BAD_INPUT: u8 = 2;
-/// A defect of this program.
+/// Exit code: the driver panicked.
 const DEFECT: u8 = 101;
 
-/// For a leader that stops to hand over.
+/// How long a stopping leader waits for its leadership transfer.
 const RESIGN_TIME: Duration = Duration::from_secs(2);
 
-/// Serves until the node ends, or is asked to.
+/// Runs a server until the node halts or the process is asked to stop.
 pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
     match prepared(args, service) {
         Ok(code) => code,
@@ -68,12 +69,12 @@ fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
             Arc::new(Shared::new(settings, disk, Arc::new(Metrics::default()), log, sender));
         run(shared, tls, directory, mailbox, (peers, clients), args.stop_with_stdin).await
     });
-    // Tasks in the background are no longer needed.
+    // Don't wait for the remaining tasks.
     runtime.shutdown_background();
     result
 }
 
-/// Refuses a directory that is new although it must not be, or the other way round.
+/// Checks the bootstrap flags against whether the data directory is new.
 fn check_age(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
     match (is_new, args.bootstrap) {
         (false, true) => Err("is a member's directory already; --bootstrap is given once"),
@@ -88,7 +89,8 @@ fn check_age(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
     }
 }
 
-/// Talks to peers, as soon as the node knows whom it must refuse.
+/// Starts the peer transport once the driver has loaded the address book, and thus knows which
+/// nodes to reject.
 async fn meet_peers(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
     shared.members_known.notified().await;
     tokio::spawn(accept::listen(Arc::clone(&shared), tls.clone(), listener));
@@ -124,7 +126,7 @@ async fn run(
         end = &mut ended => {
             let code = exit_code(&shared, end);
             if shared.comparison().is_in_doubt {
-                // The process stays, so that /health can say why the node has ended.
+                // Keep the process running, so that `/health` can report why the node halted.
                 asked.await;
             }
             code
@@ -133,7 +135,7 @@ async fn run(
             slog::info!(shared.log, "stopping: {reason}");
             let (answer, resigned) = oneshot::channel();
             shared.post(Event::Resign { answer });
-            // It stops whether or not the leadership has moved.
+            // Stop even if the transfer does not complete.
             let _ = timeout(RESIGN_TIME, resigned).await;
             while !shared.post(Event::Stop) && !ended.is_terminated() {
                 sleep(Duration::from_millis(10)).await;
@@ -146,7 +148,7 @@ async fn run(
     code
 }
 
-/// Starts the thread of the node. The receiver gets its end.
+/// Spawns the driver thread. The returned channel receives its result.
 fn start_node(
     shared: &Arc<Shared>,
     directory: DataDir,
@@ -161,7 +163,8 @@ fn start_node(
     Ok(receiver)
 }
 
-/// Waits for a reason to stop.
+/// Waits for SIGTERM, SIGINT or, if requested, the end of standard input. Returns a description of
+/// the cause.
 async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
     let listen = |kind| signal(kind).expect("signals can be listened to");
     let (mut terminate, mut interrupt) =
@@ -169,7 +172,7 @@ async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
     let input_end = Arc::new(Notify::new());
     if stop_with_stdin {
         let input_end = Arc::clone(&input_end);
-        // It blocks, and ends with the process.
+        // This thread blocks on standard input, and is never joined.
         std::thread::spawn(move || {
             let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
             input_end.notify_one();
@@ -182,12 +185,12 @@ async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
     }
 }
 
-/// What the thread of the node has left.
+/// The result of the driver thread. The outer error means that the thread panicked.
 type End = Result<Result<Halt, String>, oneshot::error::RecvError>;
 
-/// Logs the end of the node, and says what it means for the process.
+/// Logs why the node halted and returns the process's exit code.
 fn exit_code(shared: &Shared, end: End) -> Result<ExitCode, String> {
-    // The thread's panic has been printed.
+    // The panic hook has already printed the message.
     let Ok(end) = end else { return Ok(ExitCode::from(DEFECT)) };
     let Halt { reason, detail } = end?;
     Ok(match reason {

@@ -1,20 +1,20 @@
-//! What a process replicates: the key-value store, or a custom state machine.
+//! The state machine that a server replicates: the key-value store or a custom one.
 
 use squall_node::store::Effects;
 use squall_node::{Config, RaftNode, Replicated, StateMachine};
 use squall_system::{Boot, Calls, Halt, OpKind, System};
 
-/// A state machine, as far as the server must know it.
+/// A type-erased description of a state machine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Service {
-    /// The name of a custom state machine; `None` for the store.
+    /// The name of a custom state machine, or `None` for the key-value store.
     pub(crate) custom: Option<&'static str>,
     pub(crate) calls: Calls,
     pub(crate) boot: fn(&Config, Boot, &Effects) -> Result<RaftNode, Halt>,
 }
 
 impl Service {
-    /// The key-value store.
+    /// The built-in key-value store.
     pub(crate) const STORE: Service =
         Service { custom: None, calls: Calls::None, boot: RaftNode::boot };
 
@@ -28,7 +28,7 @@ impl Service {
         }
     }
 
-    /// Whether clients may ask for operations of a kind.
+    /// Returns whether the state machine supports operations of this kind.
     pub(crate) fn offers(&self, kind: OpKind) -> bool {
         match self.calls {
             Calls::None => kind != OpKind::Call,
@@ -37,11 +37,12 @@ impl Service {
         }
     }
 
-    /// Keeps a call out of the log that the model does not have. Without a declared model, all bytes pass.
+    /// Rejects a call that the state machine's model does not define, to keep it out of the log.
+    /// Accepts everything if no model is declared.
     ///
     /// # Errors
     ///
-    /// The calls that there are.
+    /// Returns a message that lists the valid calls.
     pub(crate) fn check_call(&self, call: &[u8]) -> Result<(), String> {
         let Calls::Only(name) = self.calls else { return Ok(()) };
         let Some(model) = squall_system::model::named(name) else { return Ok(()) };

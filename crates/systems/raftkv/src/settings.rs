@@ -1,4 +1,4 @@
-//! What the arguments mean, checked as a whole before anything is opened.
+//! Validates the server's arguments and derives its settings from them.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,51 +14,51 @@ use crate::secret;
 use crate::service::Service;
 use crate::url::Url;
 
-/// Ticks between heartbeats.
+/// The number of ticks per heartbeat interval.
 pub(crate) const HEARTBEAT_TICKS: u64 = 5;
 
-/// A node's settings.
+/// The validated settings of a server.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) id: NodeId,
     pub(crate) service: Service,
-    /// Peer addresses of the nodes 1, 2, ...
+    /// The peer URLs from `--cluster`, starting with node 1.
     pub(crate) cluster: Vec<Url>,
     pub(crate) cluster_name: String,
     pub(crate) start: Start,
     pub(crate) data_dir: PathBuf,
-    /// Where clients are served.
+    /// The address on which the client API listens.
     pub(crate) client_address: SocketAddr,
-    /// Where clients find this node, for hints.
+    /// The client URL to advertise in leader hints.
     pub(crate) client_url: String,
-    /// Names under which clients may ask, beside addresses and `localhost`.
+    /// Host names that clients may use, in addition to IP addresses and `localhost`.
     pub(crate) client_names: Vec<String>,
     pub(crate) access: Access,
-    /// Where peers are found if the cluster's address will not do.
+    /// Peer URL overrides from `--peer`.
     pub(crate) peers: Vec<(NodeId, Url)>,
-    /// Where to listen for peers.
+    /// The host and port on which to listen for peers.
     pub(crate) listen_peers: (String, u16),
-    /// What peers must have; empty for nothing.
+    /// The shared peer token, or empty if there is none.
     pub(crate) token: Vec<u8>,
     pub(crate) tls: Option<TlsFiles>,
-    /// Whether peers beyond this machine need neither token nor TLS.
+    /// Whether non-loopback peers are allowed without a token or TLS.
     pub(crate) insecure_peers: bool,
     pub(crate) compat: Option<Compat>,
     pub(crate) config: Config,
-    /// Bytes of all keys and values beyond which clients cannot write.
+    /// The total size of keys and values at which writes are rejected.
     pub(crate) state_bytes_max: u64,
-    /// Bytes per second; at least one piece.
+    /// In bytes per second, and at least one chunk per second.
     pub(crate) snapshot_receive_rate: u64,
     pub(crate) request_time: Duration,
     pub(crate) connections_max: usize,
 }
 
 impl Settings {
-    /// Checks the arguments.
+    /// Validates the arguments and loads the token and client TLS files.
     ///
     /// # Errors
     ///
-    /// The argument, what is wrong with it, and what was expected.
+    /// Returns a message that names the invalid argument.
     pub(crate) fn new(args: &ServeArgs, service: Service) -> Result<Settings, String> {
         let cluster = args.cluster.clone();
         check_cluster(&cluster)?;
@@ -119,16 +119,17 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The own peer address.
+    /// Returns this node's peer URL.
     pub(crate) fn own_url(&self) -> &Url {
         &self.cluster[self.id as usize - 1]
     }
 
-    /// Whether a peer may be dialed.
+    /// Checks that this node may connect to a peer at `url`.
     ///
     /// # Errors
     ///
-    /// Why not.
+    /// Fails if the scheme does not match the TLS settings, or if a non-loopback connection would
+    /// be unauthenticated.
     pub(crate) fn may_dial(&self, url: &Url) -> Result<(), String> {
         if url.tls && self.tls.is_none() {
             return Err(format!("{url} needs --tls-cert, --tls-key and --tls-ca"));
@@ -174,14 +175,14 @@ fn check_cluster(urls: &[Url]) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads a value of `--peer`.
+/// Parses a `--peer` argument.
 pub(crate) fn peer(text: &str) -> Result<(NodeId, Url), String> {
     let (id, url) = text.split_once('=').ok_or("expected ID=URL")?;
     let id = id.parse().ok().filter(|id| (1..=NodeSet::MAX).contains(id));
     Ok((id.ok_or("expected an ID from 1 to 63")?, Url::parse(url)?))
 }
 
-/// Checks a value of `--cluster-name`.
+/// Validates a `--cluster-name` argument.
 pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
     let fits = (1..=64).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic());
     if fits {
@@ -229,7 +230,8 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
     })
 }
 
-/// A leader gives up on a follower that is silent for long.
+/// Requires a rate of at least one chunk per second, because the leader abandons a transfer that
+/// stalls.
 fn receive_rate(args: &ServeArgs) -> Result<u64, String> {
     let (rate, piece) = (args.snapshot_receive_rate, args.snapshot_piece_bytes);
     if rate < piece {

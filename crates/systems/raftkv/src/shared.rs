@@ -1,6 +1,6 @@
-//! The state that the main loop, the peers and the HTTP side share.
+//! State shared between the driver thread and the HTTP and peer tasks.
 //!
-//! What waits anywhere is bounded by its number and by its bytes.
+//! Every queue is bounded both in length and in bytes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,106 +19,110 @@ use crate::metrics::{DropReason, Metrics};
 use crate::peers::Frame;
 use crate::settings::Settings;
 
-/// A message between nodes.
+/// A Raft message.
 pub(crate) type Message = <squall_node::RaftNode as System>::Message;
 
-/// The pairs from a key on, as they were after an entry.
+/// A snapshot of the key-value pairs from some key onward, taken after applying the entry at
+/// `index`.
 pub(crate) struct PairsCopy {
     pub(crate) index: u64,
     pub(crate) pairs: Box<dyn Iterator<Item = (Key, Value)> + Send + Sync>,
 }
 
-/// What waits for the loop.
+/// An event in the driver's mailbox.
 pub(crate) enum Event {
-    /// A message of a peer, and the room that it takes while it waits.
+    /// A message from a peer, with the permit that accounts for its memory while it is queued.
     Message { from: NodeId, message: Message, room: OwnedSemaphorePermit },
-    /// Whether a message arrived that was sent with a token.
+    /// The delivery status of a message for which the node requested a report.
     Delivery { to: NodeId, token: u64, delivered: bool },
-    /// A connection to a peer came or went.
+    /// The connection to a peer went up or down.
     Link { peer: NodeId, up: bool },
-    /// A request of a client of this process.
+    /// A request from an HTTP client.
     Request { request: Request, answer: oneshot::Sender<Reply> },
-    /// A client wants all pairs from a key on.
+    /// A request for all key-value pairs from `from` onward.
     Pairs { from: Key, answer: oneshot::Sender<PairsCopy> },
-    /// A change of the cluster that a peer forwards, because this node leads.
+    /// An administrative request that a peer forwarded to this node as the leader.
     ForwardedAdmin { from: NodeId, id: u64, admin: Admin },
-    /// The leader's answer to a change that was forwarded to it.
+    /// The leader's reply to a request that this node forwarded.
     AdminReply { id: u64, reply: Reply },
-    /// A peer does not take this node for a member any more.
+    /// A peer no longer accepts this node as a member.
     Expelled { by: NodeId, why: Expulsion },
-    /// The digest that the state of a peer had after an entry.
+    /// A peer's state digest after applying the entry at `index`.
     Digest { from: NodeId, index: u64, digest: u64 },
-    /// Something about snapshots is durable, or not.
+    /// A background submission completed or failed.
     Saved { token: u64, failure: Option<DiskFailure> },
-    /// A leader should hand over. The answer is dropped if there is nothing to wait for.
+    /// A request to transfer leadership before stopping. `reply_to` is dropped if no transfer is
+    /// started.
     Resign { answer: oneshot::Sender<Reply> },
-    /// The process is asked to end.
+    /// A request to stop.
     Stop,
 }
 
-/// Why a node may not take part again.
+/// The reason that a former member is no longer accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expulsion {
-    /// The cluster has removed it.
+    /// The node was removed from the cluster.
     Removed,
-    /// It comes with another disk.
+    /// The node's disk id changed, so it has lost its data.
     LostDisk,
 }
 
-/// How the states of others compare with the own one.
+/// The result of comparing this node's state digest with those of its peers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Comparison {
-    /// Members with another state.
+    /// The members whose state differs from this node's.
     pub(crate) differing: NodeSet,
-    /// Whether no majority of the voters has the own one.
+    /// True if the voters that do not differ from this node are less than a majority.
     pub(crate) is_in_doubt: bool,
 }
 
-/// How many events may wait for the loop; peers' messages beyond are dropped, and requests
-/// refused.
+/// The capacity of the mailbox. When it is full, peer messages are dropped and client requests are
+/// rejected.
 pub(crate) const MAILBOX_EVENTS: usize = 16_384;
 
-/// Bytes of messages that may wait for the loop, or for one peer. One more may begin below that.
+/// The byte limit for messages in the mailbox, and in each peer's send queue. The last message
+/// admitted may overshoot it.
 pub(crate) const QUEUE_BYTES: usize = 32 << 20;
-/// Bytes of requests that may be under way.
+/// The limit on the total size of in-flight request bodies.
 const REQUEST_BYTES: usize = 128 << 20;
 
-/// A frame for a peer, and the room that it takes while it waits.
+/// An outgoing frame, with the permit that accounts for its memory while it is queued.
 pub(crate) type QueuedFrame = (Frame, OwnedSemaphorePermit);
 
-/// The queue to one peer.
+/// The send queue for one peer.
 pub(crate) struct Outbox {
     pub(crate) queue: mpsc::Sender<QueuedFrame>,
-    /// Bytes that may still wait in the queue.
+    /// The queue's remaining capacity, in bytes.
     pub(crate) room: Arc<Semaphore>,
-    /// Whether the connection is up. What is sent while it is not is dropped: it would be stale.
+    /// Whether the peer is connected. Frames for a disconnected peer are dropped, because they
+    /// would be stale by the time it reconnects.
     pub(crate) up: Arc<AtomicBool>,
 }
 
-/// Shared by everything in one process.
+/// The state shared by all threads and tasks of a server.
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
-    /// The name of the own disk.
+    /// This node's disk id.
     pub(crate) disk: u64,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log: slog::Logger,
-    /// Log lines about refused strangers.
+    /// Limits log lines about rejected connections.
     strangers: Sparse,
     mailbox: SyncSender<Event>,
-    /// Bytes of messages that the mailbox still takes.
+    /// The mailbox's remaining capacity for messages, in bytes.
     mailbox_room: Arc<Semaphore>,
-    /// Bytes of requests that may still come in.
+    /// The remaining capacity for request bodies, in bytes.
     pub(crate) request_room: Semaphore,
     view: Mutex<View>,
     comparison: Mutex<Comparison>,
-    /// Bytes of all keys and values.
+    /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
-    /// What the log takes in memory.
+    /// The memory used by the log, in bytes.
     pub(crate) log_bytes: AtomicU64,
     book: Mutex<AddressBook>,
-    /// Notified once, when the address book has what the recovered state holds.
+    /// Notified once, when the address book has been loaded from the recovered state.
     pub(crate) members_known: Notify,
-    /// Counts the changes of the address book.
+    /// Incremented when the address book changes in a way that affects connections.
     book_version: watch::Sender<u64>,
     outboxes: Mutex<BTreeMap<NodeId, Outbox>>,
 }
@@ -152,7 +156,8 @@ impl Shared {
         }
     }
 
-    /// Hands an event to the loop; false if it takes no more now.
+    /// Queues an event for the driver. Returns false if the mailbox is full or the driver has
+    /// stopped.
     pub(crate) fn post(&self, event: Event) -> bool {
         match self.mailbox.try_send(event) {
             Ok(()) => true,
@@ -160,12 +165,13 @@ impl Shared {
         }
     }
 
-    /// Hands over an event that must not be lost, and waits for that. False if the loop has ended.
+    /// Queues an event that must not be lost, blocking while the mailbox is full. Returns false if
+    /// the driver has stopped.
     pub(crate) fn post_surely(&self, event: Event) -> bool {
         self.mailbox.send(event).is_ok()
     }
 
-    /// Hands a peer's message to the loop; false if it is dropped.
+    /// Queues a peer's message for the driver. Returns false if the message was dropped.
     pub(crate) fn post_message(&self, from: NodeId, message: Message) -> bool {
         let room = take_room(&self.mailbox_room, &message);
         let taken = room.is_some_and(|room| self.post(Event::Message { from, message, room }));
@@ -175,7 +181,7 @@ impl Shared {
         taken
     }
 
-    /// Logs who was refused and why, unless strangers have filled the log already.
+    /// Logs a rejected client or peer, subject to the rate limit.
     pub(crate) fn log_stranger(&self, who: std::fmt::Arguments<'_>) {
         match self.strangers.due(Instant::now()) {
             Some(0) => slog::warn!(self.log, "refused {who}"),
@@ -184,7 +190,7 @@ impl Shared {
         }
     }
 
-    /// The last view of the node.
+    /// Returns the node's state as last published by the driver.
     pub(crate) fn view(&self) -> View {
         *lock(&self.view)
     }
@@ -193,7 +199,7 @@ impl Shared {
         *lock(&self.view) = view;
     }
 
-    /// The last comparison of states.
+    /// Returns the result of the latest digest comparison.
     pub(crate) fn comparison(&self) -> Comparison {
         *lock(&self.comparison)
     }
@@ -202,12 +208,12 @@ impl Shared {
         *lock(&self.comparison) = comparison;
     }
 
-    /// Reads the address book.
+    /// Calls `f` with the locked address book.
     pub(crate) fn book<R>(&self, look: impl FnOnce(&AddressBook) -> R) -> R {
         look(&lock(&self.book))
     }
 
-    /// Changes the address book; `change` returns whether the connections must follow.
+    /// Updates the address book, and wakes its watchers if `change` returns true.
     pub(crate) fn update_book(&self, change: impl FnOnce(&mut AddressBook) -> bool) {
         let changed = change(&mut lock(&self.book));
         if changed {
@@ -215,7 +221,7 @@ impl Shared {
         }
     }
 
-    /// Why a node with this disk may not be a peer, although it once was.
+    /// Returns the reason, if any, why node `id` with the given disk id is no longer accepted.
     pub(crate) fn expulsion(&self, id: NodeId, disk: u64) -> Option<Expulsion> {
         self.book(|book| {
             let removed = book.is_removed(id).then_some(Expulsion::Removed);
@@ -223,22 +229,22 @@ impl Shared {
         })
     }
 
-    /// Notifies of changes of the address book.
+    /// Subscribes to changes of the address book.
     pub(crate) fn watch_book(&self) -> watch::Receiver<u64> {
         self.book_version.subscribe()
     }
 
-    /// The queues to the peers.
+    /// Locks the send queues.
     pub(crate) fn outboxes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Outbox>> {
         lock(&self.outboxes)
     }
 
-    /// Whether a peer is connected.
+    /// Returns whether the outgoing connection to `peer` is up.
     pub(crate) fn is_up(&self, peer: NodeId) -> bool {
         self.outboxes().get(&peer).is_some_and(|outbox| outbox.up.load(Ordering::Relaxed))
     }
 
-    /// Puts a frame into the queue of a peer; false if it is dropped.
+    /// Queues a frame for a peer. Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: NodeId, frame: Frame) -> bool {
         let dropped = {
             let outboxes = self.outboxes();
@@ -262,7 +268,8 @@ impl Shared {
     }
 }
 
-/// Room for a message. A long one, such as a snapshot, takes what is there.
+/// Reserves queue capacity for a message. A message larger than the remaining capacity takes all of
+/// it, so that any message fits into an empty queue.
 fn take_room(room: &Arc<Semaphore>, message: &Message) -> Option<OwnedSemaphorePermit> {
     let bytes = squall_node::RaftNode::summary(message).bytes;
     let available = u32::try_from(room.available_permits()).unwrap_or(u32::MAX);
@@ -270,7 +277,7 @@ fn take_room(room: &Arc<Semaphore>, message: &Message) -> Option<OwnedSemaphoreP
     if taken == 0 { None } else { Arc::clone(room).try_acquire_many_owned(taken).ok() }
 }
 
-/// Values are replaced in one step, so they are whole even if a thread panicked with the lock.
+/// Locks a mutex, ignoring poisoning. The protected values remain valid even if a thread panics.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

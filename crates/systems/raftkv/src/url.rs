@@ -1,4 +1,4 @@
-//! The address of a peer or of a client interface, as people write it: `http://127.0.0.1:12379`.
+//! Peer and client URLs, such as `http://127.0.0.1:12379`.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,40 +6,41 @@ use std::net::IpAddr;
 use hyper::Uri;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode};
 
-/// Scheme, host and port; nothing else.
+/// A URL that consists only of a scheme, a host and a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Url {
-    /// Whether it is `https`.
+    /// True for `https`.
     pub(crate) tls: bool,
-    /// A name or an address, without brackets.
+    /// A host name or IP address, without the brackets around an IPv6 address.
     pub(crate) host: String,
-    /// The port, never 0.
+    /// The port, which is never 0.
     pub(crate) port: u16,
 }
 
 impl Url {
-    /// Reads what [`Url`]'s `Display` writes; a trailing `/` is allowed.
+    /// Parses `http://HOST:PORT` or `https://HOST:PORT`, with an optional trailing slash.
     ///
     /// # Errors
     ///
-    /// What was expected, in a sentence.
+    /// Fails if a component is missing, or if the URL has any other component.
     pub(crate) fn parse(text: &str) -> Result<Url, String> {
         let wrong = || format!("\"{text}\": expected http://HOST:PORT");
         let uri: Uri = text.parse().map_err(|_| wrong())?;
         let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(0));
         let host = host.trim_matches(['[', ']']).to_owned();
         let url = Url { tls: uri.scheme_str() == Some("https"), host, port };
-        // What is written differently has a part that is ignored: a user, a path, another scheme.
+        // If the URL doesn't round-trip, it has an unsupported scheme or extra parts, such as a
+        // user or path.
         let is_whole = url.to_string() == text.strip_suffix('/').unwrap_or(text);
         if url.port > 0 && !url.host.is_empty() && is_whole { Ok(url) } else { Err(wrong()) }
     }
 
-    /// Whether it is a loopback address by its text, so that only this machine reaches it.
+    /// Returns whether the host is `localhost` or a loopback IP address. Names are not resolved.
     pub(crate) fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
-    /// For `connect` and `bind`.
+    /// Returns the host and port in the form that `connect` and `bind` accept.
     pub(crate) fn socket(&self) -> (&str, u16) {
         (&self.host, self.port)
     }
@@ -56,7 +57,7 @@ impl fmt::Display for Url {
     }
 }
 
-/// Bytes in a path, in a query or in a line of text.
+/// Percent-encodes all bytes except the unreserved characters of RFC 3986.
 pub(crate) fn escaped(bytes: &[u8]) -> PercentEncode<'_> {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

@@ -1,7 +1,8 @@
-//! A state machine of one's own: named counters, which hand out each number once.
+//! An example of a custom state machine: named counters that never hand out the same number twice.
 //!
-//! This file is the whole service. The example `counters` serves it as a real cluster, and the example
-//! `keeper` runs it in the simulator (`--sut counters`), which judges it by the model `counter`.
+//! This file is the whole service. The `counters` example serves it as a real cluster, and the
+//! `keeper` example runs it in the simulator (`--sut counters`), which checks it against the
+//! `counter` model.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -10,13 +11,13 @@ use std::sync::Arc;
 use squall_node::{Records, StateMachine};
 use squall_system::{Calls, Digest, Key, Op, Output, Value};
 
-/// All counters.
+/// A set of named counters.
 #[derive(Default)]
 pub(crate) struct Counters {
-    /// A snapshot shares the map, and the first change meanwhile copies it. A large state would share
-    /// smaller parts, as the key-value store does.
+    /// Shared with any snapshot in progress, and copied on the next write. A large state machine
+    /// should copy smaller parts, as the key-value store does.
     counts: Arc<BTreeMap<Key, i64>>,
-    /// A sum over the counters, so that a change hashes only one of them.
+    /// The wrapping sum of one hash per counter, so that an update rehashes only that counter.
     digest: u64,
     bytes: u64,
 }
@@ -48,7 +49,7 @@ impl StateMachine for Counters {
                 return Output::Done;
             }
             Some(("next", _)) => self.add(op.key(), 1),
-            // A read.
+            // Any other operation is a read.
             _ => {}
         }
         Output::Value(self.get(op.key()))

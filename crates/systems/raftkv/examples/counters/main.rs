@@ -1,4 +1,4 @@
-//! A counter service with the flags and commands of `raftkv`.
+//! A counter service with the same flags and subcommands as `raftkv`.
 //!
 //! ```text
 //! cargo run --example counters -- demo

@@ -1,7 +1,7 @@
-//! The client's connections, with its token and TLS.
+//! Builds the client's HTTP agent, with bearer token and TLS support.
 //!
-//! `ureq` has TLS as a feature. Cargo would turn that on for the whole workspace, and every first build of
-//! `squall` would compile it. So `rustls` is put around the connections here.
+//! Enabling `ureq`'s own TLS feature would turn it on for the whole workspace and slow down every
+//! build of `squall`, so this module wraps connections in `rustls` itself.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -21,11 +21,12 @@ use ureq::{Agent, Error, SendBody};
 use super::args::Servers;
 use crate::{certificates, secret};
 
-/// An agent that shows what the arguments name. With TLS it refuses `http://`, also in a hint at the leader.
+/// Creates an agent that uses the credentials in `args`. With TLS, the agent rejects `http://`
+/// URLs, including those in leader hints.
 ///
 /// # Errors
 ///
-/// The file that is not usable, and why.
+/// Fails if a token, certificate or key file is invalid.
 pub(super) fn agent(args: &Servers) -> Result<Agent, String> {
     let config = Agent::config_builder().http_status_as_error(false).max_redirects(0);
     let mut config = config.proxy(None).user_agent("raftkv");

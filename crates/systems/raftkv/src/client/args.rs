@@ -1,157 +1,157 @@
-//! The command line of the client.
+//! Command-line arguments of the client subcommands.
 
 use std::io::{self, Read};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-/// Bytes of a value on standard input, at most; the server refuses longer ones too.
+/// The most bytes read from standard input. This is one more than the server's limit, so that an
+/// oversized value is rejected rather than truncated.
 const VALUE_BYTES_MAX: u64 = (1 << 20) + 1;
 
-/// The commands of the client.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientCommand {
     /// Print the value of a key
     Get(GetArgs),
-    /// Set a key, exactly once
+    /// Set a key (applied exactly once, even if retried)
     Put(WriteArgs),
-    /// Append to the value of a key, exactly once
+    /// Append to a key's value (applied exactly once, even if retried)
     Append(WriteArgs),
-    /// Remove a key
+    /// Delete a key
     Delete(DeleteArgs),
-    /// Set a key if it has the expected value
+    /// Set a key if it has the expected value (compare-and-swap)
     Cas(CasArgs),
-    /// Print all keys with a beginning, and their values, as they are at one moment
+    /// Print a consistent snapshot of all keys with a given prefix, and their values
     List(ListArgs),
-    /// Write all keys and values to a file, as they are at one moment
+    /// Save a consistent snapshot of all keys and values to a file
     Backup(BackupArgs),
-    /// Set the keys of a backup, in any cluster; others stay as they are
+    /// Write the keys from a backup into any cluster, leaving other keys unchanged
     Restore(BackupArgs),
     /// List, add or remove members
     Conf(ConfArgs),
-    /// Transfer the leadership
+    /// Transfer leadership to another node
     Transfer(TransferArgs),
-    /// Show all nodes: role, term, leader, commit, applied, address
+    /// Show each node's role, term, leader, commit index, applied index and address
     Status(StatusArgs),
 }
 
-/// The servers to ask, and for how long.
+/// Connection options shared by all client subcommands.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Servers {
-    /// Client addresses of one or more nodes; they name the leader
+    /// Client URLs of one or more nodes; the leader is discovered automatically
     #[arg(long, value_delimiter = ',', env = "RAFTKV_SERVERS", value_name = "URL,...")]
     #[arg(default_value = "http://127.0.0.1:12380,http://127.0.0.1:22380,http://127.0.0.1:32380")]
     pub(crate) servers: Vec<String>,
-    /// How long to try
+    /// Give up after this much time
     #[arg(long, default_value_t = 10_000, value_name = "MS")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=3_600_000))]
     pub(crate) within_millis: u64,
-    /// File with the token of clients
+    /// File containing the client token
     #[arg(long, env = "RAFTKV_CLIENT_TOKEN_FILE", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Certificate of the authority that has signed those of the servers; they are https:// then
+    /// Certificate of the CA that signed the server certificates; server URLs must then use
+    /// https://
     #[arg(long, env = "RAFTKV_CLIENT_TLS_CA", value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// Certificate that this client shows, in PEM
+    /// PEM certificate to present to the servers
     #[arg(long, env = "RAFTKV_CLIENT_TLS_CERT", value_name = "FILE")]
     #[arg(requires_all = ["tls_key", "tls_ca"])]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// Key of that certificate
+    /// Private key for --tls-cert
     #[arg(long, env = "RAFTKV_CLIENT_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
 }
 
-/// How a read is served.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Consistency {
-    /// By a leader that has confirmed itself: linearizable
+    /// Linearizable; the leader first confirms its leadership with a quorum
     ReadIndex,
-    /// By a leader within its lease: linearizable while clocks drift little
+    /// Linearizable if clock drift is bounded; the leader relies on its lease
     Lease,
-    /// Through an entry of the log: linearizable
+    /// Linearizable; the read goes through the log
     Log,
-    /// From what the node has applied: possibly stale
+    /// Possibly stale; the node responds from its local state
     Local,
 }
 
-/// `raftkv get`.
+/// Options for `raftkv get`.
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
-    /// The key
+    /// Key to read
     pub(crate) key: String,
-    /// How the read is served
+    /// Consistency level of the read
     #[arg(long, default_value = "read-index", value_name = "MODE")]
     pub(crate) consistency: Consistency,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }
 
-/// `raftkv put`, `raftkv append`.
+/// Options for `raftkv put` and `raftkv append`.
 #[derive(Debug, Args)]
 pub(crate) struct WriteArgs {
-    /// The key
+    /// Key to write
     pub(crate) key: String,
-    /// The value; `-` reads it from standard input
+    /// Value to write, or `-` to read it from standard input
     pub(crate) value: String,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }
 
-/// `raftkv delete`.
+/// Options for `raftkv delete`.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
-    /// The key
+    /// Key to delete
     pub(crate) key: String,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }
 
-/// `raftkv cas`.
+/// Options for `raftkv cas`.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("expected").required(true))]
 pub(crate) struct CasArgs {
-    /// The key
+    /// Key to write
     pub(crate) key: String,
-    /// The new value; `-` reads it from standard input
+    /// New value, or `-` to read it from standard input
     pub(crate) value: String,
-    /// The value that the key must have
+    /// Write only if the key has this value
     #[arg(long, value_name = "VALUE", group = "expected")]
     pub(crate) expect: Option<String>,
-    /// The key must be absent
+    /// Write only if the key does not exist
     #[arg(long, group = "expected")]
     pub(crate) expect_absent: bool,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }
 
-/// `raftkv list`.
+/// Options for `raftkv list`.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// What the keys begin with
+    /// Key prefix
     #[arg(default_value = "")]
     pub(crate) prefix: String,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }
 
-/// `raftkv backup`, `raftkv restore`.
+/// Options for `raftkv backup` and `raftkv restore`.
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
-    /// The file
+    /// Path of the backup file
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }
 
-/// `raftkv conf`.
+/// Options for `raftkv conf`.
 #[derive(Debug, Args)]
 pub(crate) struct ConfArgs {
-    /// What to do
     #[command(subcommand)]
     pub(crate) command: ConfCommand,
 }
 
-/// The commands about members.
+/// Membership subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfCommand {
     /// List the members
@@ -159,26 +159,27 @@ pub(crate) enum ConfCommand {
         #[command(flatten)]
         servers: Servers,
     },
-    /// Add a member, or give a learner a vote; then start it with --join
+    /// Add a member or promote a learner; start a new member with --join afterwards
     Add {
-        /// Its id, from 1 to 63: a new one, or that of a removed node that still has its files
+        /// Node ID from 1 to 63: either unused, or that of a removed node that still has its data
+        /// directory
         id: u64,
-        /// Its peer address
+        /// Peer URL of the node
         url: String,
-        /// Without a vote
+        /// Add the node as a non-voting learner
         #[arg(long)]
         learner: bool,
-        /// Also if fewer voters than a majority are connected afterwards
+        /// Proceed even if less than a majority of the voters would be connected afterwards
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         servers: Servers,
     },
-    /// Remove a member; its process ends by itself
+    /// Remove a member, whose process then exits
     Del {
-        /// Its id
+        /// ID of the member to remove
         id: u64,
-        /// Also if fewer voters than a majority are connected afterwards
+        /// Proceed even if less than a majority of the voters would be connected afterwards
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -186,16 +187,16 @@ pub(crate) enum ConfCommand {
     },
 }
 
-/// `raftkv transfer`.
+/// Options for `raftkv transfer`.
 #[derive(Debug, Args)]
 pub(crate) struct TransferArgs {
-    /// The id of the next leader
+    /// ID of the new leader
     pub(crate) id: u64,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }
 
-/// `raftkv status`.
+/// Options for `raftkv status`.
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     /// Print one JSON object per node
@@ -205,11 +206,11 @@ pub(crate) struct StatusArgs {
     pub(crate) servers: Servers,
 }
 
-/// The bytes of a value argument; those of standard input for `-`.
+/// Returns the bytes of a value argument, reading standard input if the argument is `-`.
 ///
 /// # Errors
 ///
-/// If standard input cannot be read.
+/// Fails if standard input cannot be read.
 pub(super) fn value(text: &str) -> io::Result<Vec<u8>> {
     if text != "-" {
         return Ok(text.as_bytes().to_vec());

@@ -1,7 +1,7 @@
-//! All keys, or those with a beginning: printed, kept in a file, and written again.
+//! Lists, backs up and restores all keys, or all keys with a given prefix.
 //!
-//! A backup is what `GET /v1/kv` answers: one line for each key, and a last one that tells that nothing is
-//! missing. It holds no members and no sessions, so it can be restored into any cluster.
+//! A backup is the response to `GET /v1/kv`: one line per key, followed by a trailer that marks the
+//! end. It contains no membership or session data, so it can be restored into any cluster.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
@@ -16,10 +16,10 @@ use super::store::open_session;
 use super::{BAD_ARGUMENT, FAILED, Failure};
 use crate::url::escaped;
 
-/// Bytes of a value that are written at once: the limit of the server.
+/// The server's limit on request bodies. Longer values are restored in several requests.
 const PART_BYTES: usize = 1 << 20;
 
-/// Prints the keys with a beginning, and their values.
+/// Prints all keys with the given prefix, and their values.
 pub(super) fn list(args: &ListArgs) -> Result<(), Failure> {
     let mut lines = open(&mut Client::new(&args.servers)?, &args.prefix)?;
     match io::copy(&mut lines, &mut io::stdout().lock()) {
@@ -28,7 +28,7 @@ pub(super) fn list(args: &ListArgs) -> Result<(), Failure> {
     }
 }
 
-/// Writes all keys to a file. It gets its name when it is complete.
+/// Writes all keys to a temporary file, and renames it once it is complete.
 pub(super) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     let temporary = PathBuf::from(format!("{}.part", args.file.display()));
     let result = write(args, &temporary);
@@ -60,12 +60,12 @@ fn write(args: &BackupArgs, temporary: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes the keys of a backup. Others stay as they are.
+/// Writes the keys from a backup, leaving other keys unchanged.
 pub(super) fn restore(args: &BackupArgs) -> Result<(), Failure> {
     let bad =
         |reason: String| Failure::new(BAD_ARGUMENT, format!("{}: {reason}", args.file.display()));
     let open = || File::open(&args.file).map(BufReader::new).map_err(|e| bad(e.to_string()));
-    // Nothing is written of a file that is cut short.
+    // Scan the file first, so that nothing is restored from a truncated backup.
     let (mut count, mut end) = (0, None);
     for line in open()?.split(b'\n') {
         let line = line.map_err(|error| bad(error.to_string()))?;
@@ -106,7 +106,7 @@ pub(super) fn restore(args: &BackupArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The lines of all keys that begin with `prefix`.
+/// Requests all keys that start with `prefix`, and returns a reader for the response body.
 fn open(client: &mut Client, prefix: &str) -> Result<impl Read + use<>, Failure> {
     let target = format!("/v1/kv?prefix={}", escaped(prefix.as_bytes()));
     client.open(&target).map_err(|reason| Failure::new(FAILED, reason))

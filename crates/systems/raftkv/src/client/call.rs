@@ -1,9 +1,8 @@
-//! One request, sent until its outcome is known.
+//! Sends a request to the cluster, retrying until its outcome is known.
 //!
-//! A server that does not lead names the leader, which is asked next; a server that cannot be
-//! reached is skipped. Without an answer, the request may have taken effect. It is sent again all
-//! the same, which is safe for each command: a read, a write in a session, or a change with the
-//! same result if it is made twice.
+//! The client follows leader hints and skips unreachable servers. A request that gets no response
+//! may have taken effect, but resending it is safe, because every command is a read, a write within
+//! a session, or an idempotent change.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -16,37 +15,39 @@ use super::args::Servers;
 use super::{BAD_ARGUMENT, Failure};
 use crate::url::Url;
 
-/// For one server to answer: longer than the server's own limit for a request.
+/// Timeout for one attempt. This is longer than the server's default request timeout.
 const ANSWER_TIME: Duration = Duration::from_secs(6);
 
-/// Between rounds over all servers.
+/// The delay after every server has been tried once.
 const PAUSE_TIME: Duration = Duration::from_millis(100);
 
-/// A request to the leader.
+/// An HTTP request that can be sent to any server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Call {
     pub(super) method: Method,
-    /// Path and query.
+    /// The path and query string.
     pub(super) target: String,
     pub(super) body: Vec<u8>,
-    /// The session, and the request's number in it.
+    /// The session id and the request's sequence number within that session.
     pub(super) session: Option<(u64, u64)>,
 }
 
-/// The outcome of a request.
+/// The final outcome of a request, after retries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It was done, or found what the status means.
+    /// The request was executed. `status` may still be 404 (no such key) or 412 (comparison
+    /// failed).
     Answered { status: u16, body: Vec<u8> },
-    /// It did not take effect. `was_open`: an earlier attempt may have.
+    /// The last attempt was rejected. If `maybe_applied` is set, an earlier attempt may have taken
+    /// effect.
     Refused { status: u16, reason: String, was_open: bool },
-    /// No server could be asked in time.
+    /// No server accepted the request before the deadline, so it had no effect.
     Unreachable(String),
-    /// It may have taken effect, or may do so later.
+    /// The request may have taken effect, or may do so later.
     Unknown(String),
 }
 
-/// The servers, and the one to ask next.
+/// An HTTP client that tracks which server to try next.
 #[derive(Debug)]
 pub(super) struct Client {
     agent: Agent,
@@ -56,24 +57,24 @@ pub(super) struct Client {
     until: Instant,
 }
 
-/// The result of one attempt.
+/// The result of sending a request to one server.
 enum Attempt {
     Final(Outcome),
-    /// It did not take effect; another server may do it.
+    /// The request had no effect, and another server may accept it.
     Elsewhere {
         reason: String,
         leader: Option<String>,
     },
-    /// It may have taken effect.
+    /// The request may have taken effect.
     Unknown(String),
 }
 
 impl Client {
-    /// A client of these servers that gives up in time.
+    /// Creates a client whose deadline is `--within-millis` from now.
     ///
     /// # Errors
     ///
-    /// If one of them is no address.
+    /// Fails if a server URL or a credential file is invalid.
     pub(super) fn new(args: &Servers) -> Result<Self, Failure> {
         let parse = |text: &String| match Url::parse(text) {
             Ok(url) if url.tls != args.tls_ca.is_some() => {
@@ -89,16 +90,16 @@ impl Client {
         Ok(Client { agent, servers, at: 0, within, until: Instant::now() + within })
     }
 
-    /// Gives the next request as much time as the first one had.
+    /// Restarts the deadline, so that the next request gets the full timeout.
     pub(super) fn renew(&mut self) {
         self.until = Instant::now() + self.within;
     }
 
-    /// A long answer, as it arrives.
+    /// Sends a GET request and returns a reader that streams the response body.
     ///
     /// # Errors
     ///
-    /// Why no server answers.
+    /// Returns the last error if no server responds successfully before the deadline.
     pub(super) fn open(&mut self, target: &str) -> Result<BodyReader<'static>, String> {
         let mut last = "no time to ask".to_owned();
         while Instant::now() < self.until {
@@ -124,12 +125,12 @@ impl Client {
         Err(last)
     }
 
-    /// The servers, as they were named.
+    /// Returns the known servers: those on the command line, then any learned from leader hints.
     pub(super) fn servers(&self) -> &[String] {
         &self.servers
     }
 
-    /// Sends the request until its outcome is known, or the time is up.
+    /// Sends the request until its outcome is known or the deadline passes.
     pub(super) fn call(&mut self, call: &Call) -> Outcome {
         let mut unknown: Option<String> = None;
         let mut last = "no time to ask".to_owned();
@@ -166,11 +167,11 @@ impl Client {
         }
     }
 
-    /// A document that one server has about itself.
+    /// Fetches a JSON document from one server, without retrying.
     ///
     /// # Errors
     ///
-    /// Why there is none.
+    /// Fails if the server is unreachable, or responds with an error or invalid JSON.
     pub(super) fn document(&self, server: &str, path: &str) -> Result<Json, String> {
         let left = self.until.saturating_duration_since(Instant::now());
         let call = Call { target: path.to_owned(), ..Call::default() };
@@ -185,7 +186,8 @@ impl Client {
         serde_json::from_str(&text).map_err(|_| "its answer is not JSON".to_owned())
     }
 
-    /// Takes the leader that `from` named as the next server, unless it is `from` itself.
+    /// Makes `leader` the next server to try. Returns false if the hint is invalid or points back
+    /// to `from`.
     fn turn_to(&mut self, leader: &str, from: &str) -> bool {
         let Ok(leader) = Url::parse(leader).map(|url| url.to_string()) else { return false };
         if leader == from {
@@ -249,7 +251,7 @@ impl Client {
     }
 }
 
-/// Whether the request cannot have reached a server.
+/// Returns whether `error` proves that the request never reached a server.
 fn never_arrived(error: &Error) -> bool {
     match error {
         Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,

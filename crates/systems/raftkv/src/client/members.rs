@@ -1,4 +1,4 @@
-//! Members and leader of the cluster.
+//! The membership and leadership subcommands.
 
 use serde_json::Value as Json;
 use ureq::http::Method;
@@ -7,7 +7,7 @@ use super::args::{ConfArgs, ConfCommand, Servers, TransferArgs};
 use super::call::{Call, Client, Outcome};
 use super::{Failure, print};
 
-/// Lists, adds or removes members.
+/// Runs `raftkv conf`.
 pub(super) fn conf(args: &ConfArgs) -> Result<(), Failure> {
     match &args.command {
         ConfCommand::Get { servers } => list(servers),
@@ -23,14 +23,15 @@ pub(super) fn conf(args: &ConfArgs) -> Result<(), Failure> {
     }
 }
 
-/// Transfers the leadership.
+/// Runs `raftkv transfer`.
 pub(super) fn transfer(args: &TransferArgs) -> Result<(), Failure> {
     let target = format!("/v1/transfer?to={}", args.id);
     let call = Call { method: Method::POST, target, ..Call::default() };
     done(Client::new(&args.servers)?.call(&call))
 }
 
-/// The result of a change: a member with or without a vote, or none (`voter` is `None`).
+/// The intended result of a membership change. `voter` is `None` if the node should no longer be a
+/// member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ExpectedMember {
     id: u64,
@@ -38,7 +39,7 @@ struct ExpectedMember {
 }
 
 impl ExpectedMember {
-    /// Whether a list of members has this result.
+    /// Returns whether the member list in `document` reflects the change.
     fn holds(self, document: &Json) -> bool {
         let members = document["members"].as_array().map(Vec::as_slice).unwrap_or_default();
         let found = members.iter().find(|member| member["id"].as_u64() == Some(self.id));
@@ -46,8 +47,8 @@ impl ExpectedMember {
     }
 }
 
-/// Sends a change. If it is refused after an attempt whose outcome is unknown, the list of members
-/// decides whether that attempt made it.
+/// Requests a membership change. If it is rejected after an attempt with an unknown outcome, checks
+/// the member list to see whether that attempt succeeded.
 fn change(
     servers: &Servers,
     method: Method,
@@ -66,7 +67,7 @@ fn change(
     done(outcome)
 }
 
-/// Prints the members as the leader knows them, or else the node that has applied most.
+/// Prints the members according to the leader or, if no leader responds, the most up-to-date node.
 fn list(servers: &Servers) -> Result<(), Failure> {
     let client = Client::new(servers)?;
     let mut error = String::new();
@@ -85,7 +86,7 @@ fn list(servers: &Servers) -> Result<(), Failure> {
     Ok(())
 }
 
-/// One line for each member.
+/// Formats the members as a table.
 fn table(document: &Json) -> String {
     let mut text = format!("{:<4} {:<8} ADDRESS\n", "ID", "ROLE");
     let leader = document["leader"].as_u64().filter(|leader| *leader > 0);

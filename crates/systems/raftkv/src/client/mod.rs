@@ -1,11 +1,7 @@
-//! The client and the administrator: `raftkv put`, `get`, `delete`, `cas`, `append`, `list`, `backup`,
-//! `restore`, `conf`, `transfer`, `status`.
+//! The command-line client: key-value operations, membership changes and cluster status.
 //!
-//! * [`args`]: the commands and their options. [`call`]: finds a node that can answer, and retries.
-//! * [`store`]: keys and values, exactly once. [`backup`]: many of them. [`members`]: members and leader.
-//! * [`status`]: a table of all nodes. [`agent`]: token and TLS.
-//!
-//! The exit codes are below, and in `raftkv --help`.
+//! Each write first opens a session, so that it takes effect exactly once however often it is
+//! retried. Exit codes distinguish requests that failed from those whose outcome is unknown.
 
 mod agent;
 pub(crate) mod args;
@@ -22,20 +18,20 @@ use args::ClientCommand;
 use call::Outcome;
 use squall_system::OpKind;
 
-/// The key is absent, or does not hold what was expected.
+/// Exit code: the key does not exist, or a comparison failed.
 const OTHERWISE: u8 = 1;
-/// An argument is wrong.
+/// Exit code: an argument is invalid.
 const BAD_ARGUMENT: u8 = 2;
-/// The request did not take effect.
+/// Exit code: the request did not take effect.
 const FAILED: u8 = 3;
-/// It is not known whether the request took effect.
+/// Exit code: the request may or may not have taken effect.
 const UNKNOWN: u8 = 4;
 
-/// The end of a command without success.
+/// A failed command.
 struct Failure {
-    /// The exit code.
+    /// The process exit code.
     code: u8,
-    /// For standard error; empty for nothing.
+    /// The message for standard error. Nothing is printed if it is empty.
     reason: String,
 }
 
@@ -93,7 +89,7 @@ pub(crate) fn run(command: &ClientCommand) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Writes a result. A reader that closes the pipe is no error.
+/// Writes to standard output, ignoring errors such as a closed pipe.
 fn print(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
     let _ = out.write_all(bytes).and_then(|()| out.flush());

@@ -1,4 +1,4 @@
-//! A table of all nodes.
+//! The `status` subcommand.
 
 use serde_json::{Value as Json, json};
 
@@ -6,7 +6,7 @@ use super::args::StatusArgs;
 use super::call::Client;
 use super::{FAILED, Failure, print};
 
-/// Prints a line for each node in `--servers`, and for each one that those know.
+/// Prints one line for each node in `--servers` and for every other member that they know.
 pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
     let client = Client::new(&args.servers)?;
     let mut rows: Vec<(String, Result<Json, String>)> = Vec::new();
@@ -27,7 +27,7 @@ pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
     if answered { Ok(()) } else { Err(Failure::new(FAILED, "")) }
 }
 
-/// The client addresses that a node knows.
+/// Returns the client URLs of the members in a status document.
 fn clients(status: &Json) -> Vec<String> {
     let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
     members.iter().filter_map(|member| member["client"].as_str()).map(str::to_owned).collect()
@@ -68,7 +68,7 @@ fn table(rows: &[(String, Result<Json, String>)]) -> String {
     text
 }
 
-/// How many of the other members a node is connected to.
+/// Formats the number of other members that a node is connected to.
 fn peers(status: &Json) -> String {
     let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
     let others = || members.iter().filter(|member| member["id"] != status["id"]);

@@ -1,5 +1,4 @@
-//! Keys and values. A write opens a session first, so that it takes effect once, however often it
-//! is sent.
+//! The key-value subcommands.
 
 use std::io::IsTerminal;
 
@@ -18,7 +17,7 @@ pub(super) fn get(args: &GetArgs) -> Result<(), Failure> {
     let target = format!("{}?consistency={}", target(&args.key), mode.get_name());
     match Client::new(&args.servers)?.call(&Call { target, ..Call::default() }) {
         Outcome::Answered { status: 200, mut body } => {
-            // A script gets the bytes and nothing else.
+            // Add a newline only on a terminal, so that scripts get the exact value.
             if std::io::stdout().is_terminal() {
                 body.push(b'\n');
             }
@@ -30,17 +29,17 @@ pub(super) fn get(args: &GetArgs) -> Result<(), Failure> {
     }
 }
 
-/// Sends an operation that takes a value.
+/// Runs `raftkv put` or `raftkv append`.
 pub(super) fn put(kind: OpKind, args: &WriteArgs) -> Result<(), Failure> {
     write(&args.servers, kind, target(&args.key), Some(&args.value))
 }
 
-/// Removes a key.
+/// Runs `raftkv delete`.
 pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     write(&args.servers, OpKind::Delete, target(&args.key), None)
 }
 
-/// Sets a key if it holds what is expected.
+/// Runs `raftkv cas`.
 pub(super) fn cas(args: &CasArgs) -> Result<(), Failure> {
     let query = match &args.expect {
         Some(expect) => format!("?expect={}", escaped(expect.as_bytes())),
@@ -62,7 +61,7 @@ fn write(
     let mut client = Client::new(servers)?;
     let session = match open_session(&mut client) {
         Ok(session) => session,
-        // Opening a session changes no key.
+        // The write was never sent, so it had no effect even if the session was opened.
         Err(Outcome::Unknown(reason)) => return Err(Outcome::Unreachable(reason).into()),
         Err(outcome) => return Err(outcome.into()),
     };

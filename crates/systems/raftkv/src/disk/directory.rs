@@ -1,19 +1,20 @@
-//! A node's data directory as a whole: its lock, and the node that it belongs to.
+//! A node's data directory, with its lock and metadata file.
 //!
 //! ```text
-//! lock      held while a process uses the directory
-//! raftkv    what the directory is: format, node, cluster, disk, starts, whether it has lived, and
-//!           whether its state is sound
-//! wal/      the node's write-ahead log
-//! snap/     its snapshots
+//! lock      locked while a process is using the directory
+//! raftkv    metadata: the node and cluster that own the directory, and its history
+//! wal/      the write-ahead log
+//! snap/     snapshots
 //! ```
 //!
-//! * One process at a time: `lock` carries an exclusive lock, which the system lets go when the
-//!   process ends, however it ends.
-//! * A directory whose log is gone is not taken for a new one: `lived yes` is durable before the
-//!   node first sends or answers anything, and then an empty log is refused.
-//! * A directory that is gone as a whole leaves nothing behind. Its successor has another random number
-//!   as its `disk`, by which the other members notice it (see [`crate::address_book`]).
+//! The metadata protects against several operator errors and failures:
+//!
+//! * Only one process can use the directory. The operating system releases the lock when that
+//!   process exits, even after a crash.
+//! * A directory that lost its log is not mistaken for a new one. `lived yes` is made durable
+//!   before the node sends its first message or reply, and from then on an empty log is an error.
+//! * If the whole directory is lost, its replacement gets a different random disk id, which the
+//!   other members detect (see [`crate::address_book`]).
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{ErrorKind, Write};
@@ -24,47 +25,48 @@ use squall_system::{NodeId, Random};
 
 use crate::random::OsRandom;
 
-/// The version of the layout above. Version 1 had no `disk`, version 2 no `state`.
+/// The current version of the metadata format. Version 2 added `disk`, and version 3 added `state`.
 const FORMAT: u64 = 3;
 
-/// A data directory that this process holds.
+/// A data directory that this process has locked.
 pub(crate) struct DataDir {
     path: PathBuf,
     meta: Meta,
     _lock: File,
 }
 
-/// The file `raftkv` of a data directory.
+/// The contents of the metadata file, `raftkv`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
-    /// The node whose directory it is.
+    /// The node that owns the directory.
     pub(crate) id: NodeId,
-    /// The name of its cluster.
+    /// The cluster name.
     pub(crate) cluster: String,
-    /// A random number that names the directory, never 0.
+    /// A random, nonzero id that identifies this directory.
     pub(crate) disk: u64,
-    /// How often it was started before.
+    /// The number of times that a node has started on this directory.
     pub(crate) starts: u64,
-    /// Whether the node may have sent or answered anything.
+    /// True if the node may have sent a message or a reply.
     pub(crate) lived: bool,
-    /// Whether the state was never found to differ from that of the other members.
+    /// False once the node's state has been found to differ from the other members'.
     pub(crate) is_sound: bool,
 }
 
 impl DataDir {
-    /// Takes the directory for this process, and makes it if it is absent.
+    /// Locks the data directory, creating it if necessary.
     ///
     /// # Errors
     ///
-    /// If another process holds it, if it belongs to another node or cluster, if its format is
-    /// not known, or if the disk fails: with the path and what was expected.
+    /// Fails if the directory is in use, belongs to another node or cluster, is marked as unusable
+    /// or has an unknown format, or if an I/O error occurs.
     pub(crate) fn open(path: &Path, id: NodeId, cluster: &str) -> Result<Self, String> {
         let failed = |what: &str, error| format!("{}: {what}: {error}", path.display());
-        // What is stored is nobody else's business.
+        // Keep the stored data private to this user.
         let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
         made.map_err(|error| failed("cannot be made", error))?;
         if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()) {
-            // It may have been made for this node. If another user owns it, its mode is that user's choice.
+            // The operator may have created it for this node. If another user owns it, this fails
+            // and the mode is left alone.
             let _ = fs::set_permissions(path, Permissions::from_mode(0o700));
         }
         let lock = lock(path)?;
@@ -95,26 +97,17 @@ impl DataDir {
         Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
     }
 
-    /// The content of the file `raftkv`.
     pub(crate) fn meta(&self) -> &Meta {
         &self.meta
     }
 
-    /// Counts a start. Durable.
-    ///
-    /// # Errors
-    ///
-    /// With the path and the system's words.
+    /// Durably increments the start counter.
     pub(crate) fn count_start(&mut self) -> Result<(), String> {
         self.meta.starts += 1;
         self.meta.write(&self.path)
     }
 
-    /// Records that the node sends and answers from now on. Durable.
-    ///
-    /// # Errors
-    ///
-    /// With the path and the system's words.
+    /// Durably records that the node is about to send messages or replies.
     pub(crate) fn note_life(&mut self) -> Result<(), String> {
         if self.meta.lived {
             return Ok(());
@@ -123,18 +116,15 @@ impl DataDir {
         self.meta.write(&self.path)
     }
 
-    /// Records that the state is not that of the other members: no node starts on it again. Durable.
-    ///
-    /// # Errors
-    ///
-    /// With the path and the system's words.
+    /// Durably records that the node's state has diverged, so that it never starts on this
+    /// directory again.
     pub(crate) fn condemn(&mut self) -> Result<(), String> {
         self.meta.is_sound = false;
         self.meta.write(&self.path)
     }
 }
 
-/// Whether a field says yes or no.
+/// Parses a field that has one of two values.
 fn flag(name: &str, text: &str, [yes, no]: [&str; 2]) -> Result<bool, String> {
     if text != yes && text != no {
         return Err(format!("`{name}` is {yes} or {no}, not {text}"));
@@ -160,7 +150,7 @@ fn lock(path: &Path) -> Result<File, String> {
     }
 }
 
-/// Makes the name of a directory durable.
+/// Syncs the parent of `path`, so that a newly created directory survives a power failure.
 fn sync_parent(path: &Path) -> std::io::Result<()> {
     let parent = path.canonicalize()?;
     match parent.parent() {
@@ -170,11 +160,11 @@ fn sync_parent(path: &Path) -> std::io::Result<()> {
 }
 
 impl Meta {
-    /// Reads the file of the directory at `path`; `None` if the directory is new.
+    /// Reads the metadata of the directory at `path`, or returns `None` if it has none yet.
     ///
     /// # Errors
     ///
-    /// If it cannot be read, or is not of the known format.
+    /// Fails if the file is unreadable or malformed.
     pub(crate) fn read(path: &Path) -> Result<Option<Meta>, String> {
         let file = path.join("raftkv");
         let text = match fs::read_to_string(&file) {

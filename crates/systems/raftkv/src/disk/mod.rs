@@ -1,11 +1,10 @@
-//! A node's files on the machine's file system: file effects performed one by one.
+//! Executes a node's file effects on the real file system.
 //!
-//! * What [`Disk::perform`] has synced survives a loss of power: content by `fdatasync`, names by
-//!   `fsync` of their directory, and of the directory above, which may be as new.
-//! * A failed effect is reported with the file and the system's error. Part of it may have
-//!   happened.
+//! File contents are synced with `fdatasync`. Directory entries are synced with `fsync` on the
+//! directory and on its parent, since the directory itself may be new. A failed effect is logged
+//! with the operating system's error, and may have been partially applied.
 //!
-//! **Not done here:** deciding what to write. That is `squall_node::store`'s.
+//! The node decides what to write and when to sync; see [`squall_node::store`].
 
 mod directory;
 #[cfg(test)]
@@ -28,10 +27,10 @@ use crate::metrics::Metrics;
 
 pub(crate) use directory::{DataDir, Meta};
 
-/// Files kept open for appending: the segment that is written, and the one before.
+/// The maximum number of files kept open for appending.
 const OPEN_MAX: usize = 4;
 
-/// The files below one directory.
+/// The files under one data directory.
 pub(crate) struct Disk {
     root: PathBuf,
     open: RefCell<BTreeMap<FilePath, File>>,
@@ -40,20 +39,20 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// The files below `root`, which exists.
+    /// Creates a handle for the existing directory `root`.
     pub(crate) fn new(root: &Path, metrics: Arc<Metrics>, log: slog::Logger) -> Self {
         Disk { root: root.to_owned(), open: RefCell::default(), metrics, log }
     }
 
-    /// Performs a file effect.
+    /// Executes a file effect.
     ///
     /// # Errors
     ///
-    /// The error of the system, as the node knows it.
+    /// Returns the I/O error, translated into the node's error type.
     ///
     /// # Panics
     ///
-    /// If the effect is not about files.
+    /// Panics if `effect` is not a file effect.
     pub(crate) fn perform<M>(&self, effect: &Effect<M>) -> Result<(), DiskFailure> {
         let path = effect.path();
         let result = match effect {
@@ -140,7 +139,7 @@ impl Disk {
         self.open.borrow_mut().remove(path);
     }
 
-    /// What was read of a file, or `None` if it is not there.
+    /// Converts the result of a read, mapping a missing file to `None` and logging other errors.
     fn found<T>(&self, path: &str, read: io::Result<T>) -> Result<Option<T>, DiskError> {
         match read {
             Ok(content) => Ok(Some(content)),
@@ -152,12 +151,12 @@ impl Disk {
         }
     }
 
-    /// Opens a file that must be there, for writing.
+    /// Opens an existing file for writing.
     fn existing(&self, path: &FilePath) -> io::Result<File> {
         OpenOptions::new().write(true).open(self.root.join(&**path))
     }
 
-    /// Opens a file, and makes it and its directory if they are absent.
+    /// Opens a file, creating it and its directory if necessary.
     fn create(&self, path: &FilePath, options: &mut OpenOptions) -> io::Result<File> {
         let path = self.root.join(&**path);
         if let Some(parent) = path.parent() {
@@ -167,7 +166,8 @@ impl Disk {
     }
 }
 
-/// What was performed when the node called. A failure that the node does not know of is reported now.
+/// Handles an effect that was already executed through [`Files::call`]. Reports its error only if
+/// the node has not seen it yet.
 fn answered(called: &Called) -> Result<(), DiskFailure> {
     match called.error {
         Some(error) if !called.is_answered => Err(DiskFailure::of(&called.effect, error)),
@@ -175,8 +175,8 @@ fn answered(called: &Called) -> Result<(), DiskFailure> {
     }
 }
 
-/// Nothing that is performed here waits: a call is performed when it is made. Messages that were
-/// pushed before it leave after it, which promises nothing too early.
+/// Calls are executed immediately. They may overtake messages that the node queued earlier, which
+/// is safe: delaying a message never acknowledges anything too early.
 impl Files for Disk {
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         self.found(path, fs::read(self.root.join(path)))
@@ -195,7 +195,7 @@ impl Files for Disk {
         let mut paths: Vec<FilePath> = Vec::new();
         for entry in entries {
             let entry = entry.map_err(failed)?;
-            // A name that is no text is not one of the node's.
+            // The node only creates UTF-8 file names.
             let Ok(name) = entry.file_name().into_string() else { continue };
             if entry.file_type().map_err(failed)?.is_file() {
                 let path = if dir.is_empty() { name } else { format!("{dir}/{name}") };
@@ -226,7 +226,7 @@ impl Files for Disk {
     }
 }
 
-/// Fills the buffer as far as the file goes.
+/// Reads from `offset` until the buffer is full or the file ends. Returns the number of bytes read.
 fn read_range(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
     let mut len = 0;
     while len < buffer.len() {

@@ -1,4 +1,4 @@
-//! The machine's disk and the simulator's one, side by side.
+//! Compares the real disk with the simulated one.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use squall_system::{
 
 use super::*;
 
-/// A directory that goes with the test.
+/// A temporary directory that is deleted on drop.
 struct Place(PathBuf);
 
 impl Place {
@@ -33,7 +33,7 @@ impl Drop for Place {
     }
 }
 
-/// The same numbers for both nodes.
+/// A constant RNG, so that both nodes behave identically.
 struct Fixed;
 
 impl Random for Fixed {
@@ -44,7 +44,8 @@ impl Random for Fixed {
 
 type Message = <RaftNode as System>::Message;
 
-/// Lets a node elect itself, take writes, snapshots and new segments, and go on in a second life.
+/// Runs a single node through an election, writes, snapshots and segment rotation, then restarts it
+/// and repeats.
 fn live(files: &SharedFiles, perform: impl Fn(&Effect<Message>)) {
     for incarnation in 0..2 {
         let effects = Effects::new(Rc::clone(files));

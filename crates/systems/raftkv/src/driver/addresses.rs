@@ -1,4 +1,4 @@
-//! The members' addresses and disks, which the store holds (see [`crate::address_book`]).
+//! Keeps the address book in sync with the store.
 
 use squall_system::{
     Halt, HaltReason, Input, NodeId, NodeSet, Op, Output, ReadMode, Reply, Request, Response,
@@ -10,7 +10,7 @@ use super::requesters::Requester;
 use crate::address_book::{self, MemberRecord};
 
 impl Driver {
-    /// Asks the store where the members are, and which disks they have.
+    /// Reads the address and disk id of every known node from the local store.
     pub(super) fn look_up_addresses(&mut self) {
         for id in self.members().union(self.shared.book(|book| book.ids())).iter() {
             self.ask(Op::Get { key: address_book::key(id) }, Requester::Address(id));
@@ -18,9 +18,11 @@ impl Driver {
         }
     }
 
-    /// The end of `--force-new-cluster`. When the log names this node alone, the others are recorded as
-    /// removed, so that they are refused if they return. Then the process ends: a flag that stayed in a unit
-    /// file would split the cluster at the next restart.
+    /// Completes `--force-new-cluster` once the configuration contains only this node.
+    ///
+    /// Marks all other nodes as removed, so that they are rejected if they return, and then halts.
+    /// The process must not keep serving: a flag left in a unit file would split the cluster on the
+    /// next restart.
     pub(super) fn finish_forcing(&mut self) {
         let forced = self.shared.settings.config.forced_members;
         if forced.is_empty() || self.members() != forced {
@@ -46,8 +48,8 @@ impl Driver {
         self.hand_over(Input::Request { id: waiter, request });
     }
 
-    /// What the store holds about the disk of a member. The own one is written down once, when the
-    /// cluster has other members who could notice that it changes.
+    /// Handles the result of a disk id lookup. If this node's own id is missing, records it,
+    /// provided that there are other members that could detect a change.
     pub(super) fn take_disk(&mut self, id: NodeId, reply: Reply) {
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = reply else {
             return;

@@ -1,9 +1,9 @@
-//! What takes long and what the node does not rely on ([`squall_node::BACKGROUND`]), performed by a thread of its
-//! own: writing the files of snapshots, and removing old ones and those of the log.
+//! A thread for slow file operations that must not block the driver: writing snapshots and deleting
+//! obsolete files (see [`squall_node::BACKGROUND`]).
 //!
-//! Clients wait for the log, which is on the same disk. So while the log is written, the thread rests as long
-//! as it has worked. A node that receives a snapshot writes no log, but the leader does. So that node keeps to
-//! a rate, and the leader waits for it.
+//! The log shares the disk, and clients wait for its fsyncs. While the log is being written, this
+//! thread therefore sleeps for as long as it has worked. A follower that is receiving a snapshot
+//! writes no log of its own but still loads the leader, so it limits its receive rate instead.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -14,18 +14,18 @@ use squall_system::{DiskFailure, Effect, FileEffect};
 use crate::disk::Disk;
 use crate::shared::{Event, Shared};
 
-/// File effects, and the name under which the node hears of their end.
+/// A completion token and the file effects to execute.
 type Submission = (u64, Vec<FileEffect>);
 
-/// The way to the thread. It ends with this.
+/// A handle to the background thread, which exits when the handle is dropped.
 pub(super) struct Background(Sender<Submission>);
 
 impl Background {
-    /// Starts the thread.
+    /// Spawns the thread.
     ///
     /// # Errors
     ///
-    /// If the system has none.
+    /// Fails if the operating system cannot create a thread.
     pub(super) fn start(shared: &Arc<Shared>) -> Result<Self, String> {
         let (sender, submissions) = channel();
         let shared = Arc::clone(shared);
@@ -36,7 +36,8 @@ impl Background {
         Ok(Background(sender))
     }
 
-    /// Hands file effects over. The node never has more than a few under way.
+    /// Queues file effects. The queue is unbounded, but the node keeps only a few submissions in
+    /// flight.
     pub(super) fn submit(&self, token: u64, effects: Vec<FileEffect>) {
         self.0.send((token, effects)).expect("the thread ends after the loop");
     }
@@ -44,7 +45,8 @@ impl Background {
 
 fn write(shared: &Shared, submissions: &Receiver<Submission>) {
     while let Ok((token, effects)) = submissions.recv() {
-        // A new one each time, so that no file stays open: a removed one would still take its space.
+        // Use a fresh handle each time, because a deleted file keeps its disk space while it is
+        // open.
         let root = &shared.settings.data_dir;
         let disk = Disk::new(root, Arc::clone(&shared.metrics), shared.log.clone());
         let (start, log_syncs) = (Instant::now(), shared.metrics.file_syncs.count());
@@ -63,7 +65,7 @@ fn write(shared: &Shared, submissions: &Receiver<Submission>) {
     }
 }
 
-/// Bytes of a leader's snapshot that these effects write. Its file ends in `.part` until it is complete.
+/// Returns how many bytes `effects` append to a snapshot that is being received (a `.part` file).
 fn received_bytes(effects: &[FileEffect]) -> u64 {
     let bytes = effects.iter().map(|effect| match effect {
         Effect::Append { path, data } if path.ends_with(".part") => data.len() as u64,

@@ -1,8 +1,9 @@
-//! Replicas compare their states: equal logs must give equal states (*Raft §5.4.3*).
+//! Detects diverged replicas by comparing state digests (State Machine Safety, *Raft §5.4.3*).
 //!
-//! Each node says once in a second what digest its state had at which entry, and the others look up their
-//! own for that entry. A node that differs from most voters is wrong: it ends, and its directory is not
-//! used again. Where there is no such majority nobody can tell who is wrong, and both say so.
+//! Once a second, each node sends its last applied index and state digest to its peers, which
+//! compare it with their own digest at that index. A node that differs from a majority of the
+//! voters halts and marks its data directory as unusable. Without such a majority it is impossible
+//! to tell which side is wrong, so both report the mismatch and keep running.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,21 +13,22 @@ use super::Driver;
 use crate::peers::Frame;
 use crate::shared::Comparison;
 
-/// Entries whose digests are kept: more than a follower is behind, or else it is compared later.
+/// The number of recent digests to retain. A peer that lags further behind is compared once it has
+/// caught up.
 const KEPT: usize = 1 << 16;
 
-/// The digests of this node, and what others said of theirs.
+/// This node's recent digests, and the peers' digests that have not been compared yet.
 #[derive(Default)]
 pub(super) struct Digests {
-    /// The entry of the first one.
+    /// The log index of the first digest in `own`.
     first: u64,
     own: VecDeque<u64>,
-    /// The entry and the digest that a peer named last, until they are compared.
+    /// The latest `(index, digest)` reported by each peer.
     named: BTreeMap<NodeId, (u64, u64)>,
 }
 
 impl Digests {
-    /// The state has this digest after the entry at `index`.
+    /// Records this node's digest after applying the entry at `index`.
     pub(super) fn push(&mut self, index: u64, digest: u64) {
         if index != self.first + self.own.len() as u64 {
             self.own.clear();
@@ -50,7 +52,8 @@ impl Digests {
         Some((self.first + self.own.len() as u64 - 1, digest))
     }
 
-    /// Compares what can be compared: the peer, the entry, and whether the states are equal.
+    /// Compares all reported digests whose index has been applied locally. Returns
+    /// `(peer, index, is_equal)` for each.
     fn compare(&mut self) -> Vec<(NodeId, u64, bool)> {
         let (first, own) = (self.first, &self.own);
         let mut compared = Vec::new();
@@ -58,7 +61,7 @@ impl Digests {
             let place = index.checked_sub(first).map(|place| place as usize);
             let known = place.and_then(|place| own.get(place));
             compared.extend(known.map(|&own| (peer, index, own == digest)));
-            // One that is not applied here yet is compared later.
+            // Keep reports for indexes that this node has not applied yet.
             place.is_some_and(|place| place >= own.len())
         });
         compared
@@ -66,7 +69,8 @@ impl Digests {
 }
 
 impl Driver {
-    /// Compares this node's state with those of the others, and tells them about it.
+    /// Compares the peers' digests with this node's, sends them its latest digest, and halts if it
+    /// differs from a majority.
     pub(super) fn compare_states(&mut self) {
         let members = self.members();
         let mut differing = self.shared.comparison().differing.intersection(members);
@@ -81,7 +85,7 @@ impl Driver {
         let voters = self.node.view().voters;
         let is_in_doubt = !voters.has_majority_in(voters.difference(differing));
         self.shared.set_comparison(Comparison { differing, is_in_doubt });
-        // Also if the node ends now: the others may not have its digest yet.
+        // Send even if this node is about to halt, because the peers may not have its digest yet.
         if let Some((index, digest)) = self.digests.last() {
             for peer in members.iter().filter(|&peer| self.shared.is_up(peer)) {
                 self.shared.send(peer, Frame::Digest { index, digest });
@@ -109,7 +113,7 @@ mod tests {
         assert_eq!(digests.compare(), []);
         digests.push(10, 110);
         assert_eq!(digests.compare(), [(4, 10, true)]);
-        // A snapshot leaves a gap.
+        // Installing a snapshot leaves a gap.
         digests.push(20, 120);
         digests.take(1, 10, 110);
         assert_eq!((digests.compare(), digests.last()), (vec![], Some((20, 120))));

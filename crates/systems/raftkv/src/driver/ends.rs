@@ -1,4 +1,4 @@
-//! Why a node ends that would itself go on: the others refuse it, have another state, or it is stopped.
+//! Shutdowns that the driver initiates.
 
 use squall_system::{Admin, Halt, HaltReason, NodeSet, Reply, Request};
 use tokio::sync::oneshot;
@@ -7,8 +7,8 @@ use super::Driver;
 use crate::shared::{Event, Expulsion};
 
 impl Driver {
-    /// Moves the leadership to a connected voter, so that no election timeout follows the stop
-    /// (*thesis §3.10*).
+    /// Transfers leadership to a connected voter before stopping, so that the cluster does not have
+    /// to wait for an election timeout (*Raft thesis §3.10*).
     pub(super) fn resign(&mut self, answer: oneshot::Sender<Reply>) {
         let connected = self.members().iter().filter(|&id| self.shared.is_up(id)).collect();
         if let Some(to) = self.node.successor(connected) {
@@ -17,8 +17,11 @@ impl Driver {
         }
     }
 
-    /// Ends the node when most of the others refuse it. A single one may not know yet that it was added
-    /// again. For a lost disk one witness is enough: the record of a disk is committed and never changes.
+    /// Halts if the peers' rejections are conclusive.
+    ///
+    /// A removal must be reported by a majority of the other members, because a single peer may not
+    /// know yet that this node was added again. One report of a lost disk is enough, because a disk
+    /// id is committed and never changes.
     pub(super) fn leave_if_expelled(&mut self, why: Expulsion) {
         let mut others = self.members();
         if others.is_empty() {
@@ -42,7 +45,7 @@ impl Driver {
         }
     }
 
-    /// Ends the node, whose state is not that of most voters.
+    /// Halts because this node's state differs from that of a majority of the voters.
     pub(super) fn end_as_inconsistent(&mut self, differing: NodeSet) {
         let id = self.shared.settings.id;
         if let Err(error) = self.directory.condemn() {

@@ -1,4 +1,4 @@
-//! The notes of the node: counted, and logged for people.
+//! Logs and counts the node's Raft events.
 
 use std::time::Instant;
 

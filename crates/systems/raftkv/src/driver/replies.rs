@@ -1,4 +1,4 @@
-//! Where a reply of the node goes: to a client, to a peer, or to the driver itself.
+//! Routes the node's replies to their requesters.
 
 use squall_system::{Admin, NodeId, Refusal, Reply};
 
@@ -16,7 +16,7 @@ impl Driver {
                 };
                 match admin.filter(|_| leader != 0 && leader != self.shared.settings.id) {
                     Some(admin) => self.forward(leader, admin, answer, reply),
-                    // The client may have hung up.
+                    // The client may have disconnected.
                     None => drop(answer.send(reply)),
                 }
             }
@@ -25,13 +25,14 @@ impl Driver {
             }
             Some(Requester::Address(id)) => self.take_address(id, reply),
             Some(Requester::Disk(id)) => self.take_disk(id, reply),
-            // The next look shows whether it is written.
+            // The next lookup shows whether the write succeeded.
             Some(Requester::Record) => {}
             None => slog::error!(self.shared.log, "no request waits for this answer: {reply:?}"),
         }
     }
 
-    /// Forwards a change of the cluster to the leader.
+    /// Forwards an administrative request to the leader. If the leader is unreachable, responds
+    /// with `refused`.
     fn forward(
         &mut self,
         leader: NodeId,

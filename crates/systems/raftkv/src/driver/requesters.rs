@@ -1,71 +1,72 @@
-//! The requesters that wait for an answer of the node, or of the leader.
+//! Tracks requests that await a reply from the node or the leader.
 
 use std::collections::BTreeMap;
 
 use squall_system::{Admin, NodeId, Reply, RequestId};
 use tokio::sync::oneshot;
 
-/// The origin of a request.
+/// The origin of a request, which determines where its reply goes.
 pub(super) enum Requester {
-    /// A client of this process.
+    /// An HTTP client of this process.
     Client {
         answer: oneshot::Sender<Reply>,
-        /// The change to forward if another node leads.
+        /// The administrative request, if any, to forward when another node is the leader.
         admin: Option<Admin>,
     },
-    /// A peer that forwarded a change to this node as the leader, and its number for the change.
+    /// A peer that forwarded an administrative request, and the peer's id for that request.
     Peer { from: NodeId, id: u64 },
-    /// The driver itself, about the address of a member.
+    /// The driver, looking up a member's address.
     Address(NodeId),
-    /// The driver itself, about the disk of a member.
+    /// The driver, looking up a member's disk id.
     Disk(NodeId),
-    /// The driver, which writes down something about a member.
+    /// The driver, writing a member's record or disk id.
     Record,
 }
 
-/// All requesters that wait.
+/// The requests that are awaiting a reply.
 #[derive(Default)]
 pub(super) struct Requesters {
     last: RequestId,
     node: BTreeMap<RequestId, Requester>,
-    /// Clients whose change was forwarded to the leader.
+    /// Clients whose request was forwarded to the leader.
     forwarded: BTreeMap<u64, oneshot::Sender<Reply>>,
 }
 
 impl Requesters {
-    /// A name for a request that is handed to the node.
+    /// Registers a request to the node and returns its id.
     pub(super) fn wait(&mut self, waiter: Requester) -> RequestId {
         self.last += 1;
         self.node.insert(self.last, waiter);
         self.last
     }
 
-    /// The requester that waits for the node's answer.
+    /// Removes a request and returns its origin.
     pub(super) fn take(&mut self, request: RequestId) -> Option<Requester> {
         self.node.remove(&request)
     }
 
-    /// Whether the driver itself asked.
+    /// Returns whether `request` is one of the driver's own lookups.
     pub(super) fn is_own(&self, request: RequestId) -> bool {
         matches!(self.node.get(&request), Some(Requester::Address(_) | Requester::Disk(_)))
     }
 
-    /// A number for a change that is forwarded to the leader.
+    /// Registers a request that is being forwarded to the leader and returns its id.
     pub(super) fn forward(&mut self, answer: oneshot::Sender<Reply>) -> u64 {
         self.last += 1;
         self.forwarded.insert(self.last, answer);
         self.last
     }
 
-    /// The leader's answer to a change.
+    /// Passes the leader's reply on to the client.
     pub(super) fn answer_forwarded(&mut self, id: u64, reply: Reply) {
         if let Some(answer) = self.forwarded.remove(&id) {
-            // The client may have hung up.
+            // The client may have disconnected.
             let _ = answer.send(reply);
         }
     }
 
-    /// Drops clients that hung up before the leader answered. The node itself always answers.
+    /// Forgets forwarded requests whose client has disconnected. Local requests need no cleanup,
+    /// because the node always replies.
     pub(super) fn remove_abandoned(&mut self) {
         self.forwarded.retain(|_, answer| !answer.is_closed());
     }

@@ -1,5 +1,4 @@
-//! What the driver does about the disk: submitted effects, failures, and the record that the node has
-//! been active.
+//! The driver's handling of asynchronous writes and disk failures.
 
 use squall_node::BACKGROUND;
 use squall_system::{DiskError, DiskFailure, FileEffect, Input};
@@ -7,9 +6,11 @@ use squall_system::{DiskError, DiskFailure, FileEffect, Input};
 use super::Driver;
 
 impl Driver {
-    /// Performs what the node does not wait for, at once: the node learns of the end with its next
-    /// inputs, and the contract does not say how soon that is. After a failure nothing else is
-    /// performed until it knows.
+    /// Executes an asynchronous submission.
+    ///
+    /// Background submissions go to the background thread. All others are executed immediately, and
+    /// their completion is delivered with the next batch. After a failure, nothing more is executed
+    /// until the node has been told.
     pub(super) fn submit(&mut self, token: u64, effects: Vec<FileEffect>) {
         if token & BACKGROUND != 0 {
             return self.background.submit(token, effects);
@@ -22,7 +23,7 @@ impl Driver {
         self.inputs.push_back(Input::Completed { token, failure });
     }
 
-    /// Why a submission failed, if the node has not heard of it.
+    /// Returns the failure of an earlier submission that the node has not been told about yet.
     pub(super) fn unheard_failure(&self) -> Option<DiskFailure> {
         self.inputs.iter().find_map(|input| match input {
             Input::Completed { failure, .. } => failure.clone(),
@@ -30,15 +31,15 @@ impl Driver {
         })
     }
 
-    /// The effects after a failed one are not performed.
+    /// Discards the pending effects and reports `failure` to the node.
     pub(super) fn fail(&mut self, mut failure: DiskFailure) {
         failure.dropped = self.effects.len();
         self.effects.clear();
         self.inputs.push_front(Input::DiskFailed(failure));
     }
 
-    /// Records, before anything is sent or answered, that the node has been active. False if that
-    /// failed.
+    /// Durably records that the node has been active, which must precede any message or reply. On
+    /// failure, reports a disk error to the node and returns false.
     pub(super) fn has_lived(&mut self) -> bool {
         match self.directory.note_life() {
             Ok(()) => true,

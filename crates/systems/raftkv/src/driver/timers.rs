@@ -1,10 +1,10 @@
-//! The timers that a node has set, on the machine's monotonic clock.
+//! The node's timers, driven by the monotonic clock.
 
 use std::time::{Duration, Instant};
 
 use squall_system::{Nanos, Timer};
 
-/// How long the loop sleeps if no timer is set.
+/// How long the driver waits for an event when no timer is set.
 const IDLE_TIME: Duration = Duration::from_secs(1);
 
 struct ActiveTimer {
@@ -13,7 +13,7 @@ struct ActiveTimer {
     period: Option<Duration>,
 }
 
-/// Armed timers, few of them.
+/// The active timers. A node sets only a few, so they are searched linearly.
 #[derive(Default)]
 pub(super) struct Timers(Vec<ActiveTimer>);
 
@@ -29,8 +29,8 @@ impl Timers {
         self.0.retain(|active| active.timer != timer);
     }
 
-    /// A timer that has fired by `now`. Of a periodic one that fired several times meanwhile,
-    /// only one firing is reported, as a ticker does.
+    /// Returns a timer that has expired by `now`. A periodic timer that missed several periods
+    /// fires only once.
     pub(super) fn due(&mut self, now: Instant) -> Option<Timer> {
         let position = self.0.iter().position(|active| active.at <= now)?;
         let active = &mut self.0[position];
@@ -45,7 +45,7 @@ impl Timers {
         Some(timer)
     }
 
-    /// How long nothing fires.
+    /// Returns the time until the next timer expires.
     pub(super) fn wait(&self, now: Instant) -> Duration {
         let next = self.0.iter().map(|active| active.at).min();
         next.map_or(IDLE_TIME, |at| at.saturating_duration_since(now))

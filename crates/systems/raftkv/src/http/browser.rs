@@ -1,12 +1,12 @@
-//! Web pages must not use the store. A browser sends requests to every address that a page names, also
-//! to those of this machine, where no firewall helps (etcd: CVE-2018-1098 and CVE-2018-1099).
+//! Protects the store from cross-site requests and DNS rebinding.
 //!
-//! Two headers tell it, and no page can change them:
+//! A web page can make the browser send requests to any address, including loopback addresses that
+//! no firewall protects (see etcd's CVE-2018-1098 and CVE-2018-1099). Two headers, which a page
+//! cannot forge, expose such requests:
 //!
-//! * `Origin` is the page that asks. Programs do not send it.
-//! * `Host` is the name that was asked for. A page can make its own name point to this machine (*DNS
-//!   rebinding*), and then asks under that name. So only names that were chosen for this node are taken.
-//!   An IP address cannot be made to point elsewhere.
+//! * `Origin` identifies the page that made the request. Other clients do not send it.
+//! * `Host` is the name that was requested. An attacker can point their own DNS name at this
+//!   machine, so only IP addresses and names configured for this node are accepted.
 
 use std::net::IpAddr;
 
@@ -16,17 +16,17 @@ use hyper::{StatusCode, Uri};
 
 use super::route::HttpError;
 
-/// Refuses a request that a page of another site makes. `names`: the names of this node's client
-/// interface, beside `localhost`.
+/// Rejects requests made by a web page from another site. `names` lists this node's host names in
+/// addition to `localhost`.
 ///
 /// # Errors
 ///
-/// Which header is refused, and how to allow it.
+/// Returns 403 if `Host` or `Origin` is not allowed, or 400 if `Host` is malformed.
 pub(super) fn check(uri: &Uri, headers: &HeaderMap, names: &[String]) -> Result<(), HttpError> {
     let asked = match (uri.authority(), headers.get(HOST)) {
         (Some(authority), _) => authority.as_str(),
         (None, Some(host)) => host.to_str().unwrap_or_default(),
-        // Browsers always send it.
+        // Browsers always send `Host`.
         (None, None) => return Ok(()),
     };
     let name = asked.parse::<Authority>();

@@ -1,4 +1,7 @@
-//! The execution of a request.
+//! Request handlers.
+//!
+//! Besides passing operations to the node, the handlers serve the status and health endpoints, and
+//! reject membership changes that would leave the cluster without a connected majority.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,12 +28,13 @@ use crate::args::Compat;
 use crate::shared::{Event, Shared};
 use crate::url::Url;
 
-/// Bytes of a body, at most: the node's own limit for values.
+/// The maximum size of a request body, which equals the node's limit for values.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// For a body to arrive.
+/// Timeout for receiving a request body.
 const BODY_TIME: Duration = Duration::from_secs(10);
 
-/// Answers a request, whatever it is. `is_full`: only questions about the node are answered.
+/// Handles one request. If `is_overflow` is set, the connection limit has been reached and only
+/// `/health` and `/metrics` are served.
 pub(super) async fn handle(
     shared: &Arc<Shared>,
     request: HttpRequest<Incoming>,
@@ -114,7 +118,7 @@ async fn attempt(
     })
 }
 
-/// The buffer that a head is read into may grow beyond its limit in one step.
+/// Enforces [`HEAD_BYTES_MAX`], which hyper's read buffer can overshoot in a single read.
 fn check_head(request: &HttpRequest<Incoming>) -> Result<(), HttpError> {
     let headers = request.headers().iter();
     let headers = headers.map(|(name, value)| name.as_str().len() + value.len()).sum::<usize>();
@@ -126,7 +130,7 @@ fn check_head(request: &HttpRequest<Incoming>) -> Result<(), HttpError> {
     Err(HttpError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, reason))
 }
 
-/// Refuses a write if the store holds as much as it may.
+/// Rejects a write if the store has reached its size limit.
 fn check_state(shared: &Shared) -> Result<(), HttpError> {
     let (bytes, max) = (shared.state_bytes.load(Relaxed), shared.settings.state_bytes_max);
     if bytes < max {
@@ -139,7 +143,7 @@ fn check_state(shared: &Shared) -> Result<(), HttpError> {
     Err(HttpError::new(StatusCode::INSUFFICIENT_STORAGE, reason))
 }
 
-/// Room for the body of a request, until it is answered.
+/// Reserves memory for a request's body. The caller holds the permit until it has responded.
 fn take_room<'a>(
     shared: &'a Shared,
     request: &HttpRequest<Incoming>,
@@ -156,7 +160,7 @@ fn default_read(shared: &Shared) -> ReadMode {
     }
 }
 
-/// Hands a request to the node.
+/// Submits a request to the node and converts the reply into a response.
 async fn ask(shared: &Shared, request: Request) -> HttpResponse {
     match outcome(shared, request).await {
         Ok(reply) => response::reply(shared, reply),
@@ -164,8 +168,8 @@ async fn ask(shared: &Shared, request: Request) -> HttpResponse {
     }
 }
 
-/// Answers with all keys that begin with `prefix`. A read before makes sure that the copy holds all that was
-/// done before the request.
+/// Streams all keys that start with `prefix`. A linearizable read goes first, so that the listing
+/// includes every write that completed before the request.
 async fn list(shared: &Shared, prefix: Bytes) -> HttpResponse {
     let op = Op::Get { key: prefix.clone() };
     match outcome(shared, Request::Op { op, read: default_read(shared), session: None }).await {
@@ -181,7 +185,8 @@ async fn list(shared: &Shared, prefix: Bytes) -> HttpResponse {
     }
 }
 
-/// Hands a request to the node. `Err`: the response if the node does not reply in time.
+/// Submits a request to the node and returns its reply, or an error response if there is none
+/// before the timeout.
 async fn outcome(shared: &Shared, request: Request) -> Result<Reply, Box<HttpResponse>> {
     let is_read = matches!(&request, Request::Op { op, .. } if op.is_read());
     let (sender, receiver) = oneshot::channel();
@@ -193,7 +198,7 @@ async fn outcome(shared: &Shared, request: Request) -> Result<Reply, Box<HttpRes
         Ok(Err(_)) => "the node has ended",
         Err(_) => "not known in time",
     };
-    // A read without an answer has no effect.
+    // A read has no side effects, so its outcome is never unknown.
     let answer = if is_read {
         response::unavailable(shared, reason)
     } else {
@@ -202,8 +207,8 @@ async fn outcome(shared: &Shared, request: Request) -> Result<Reply, Box<HttpRes
     Err(Box::new(answer))
 }
 
-/// Adds or removes a member. Its address is written to the store first, so that every member knows
-/// it when it applies the change (see [`address_book`]).
+/// Adds or removes a member. Its record is written to the store first, so that every member knows
+/// the address by the time it applies the change (see [`address_book`]).
 async fn change_members(
     shared: &Arc<Shared>,
     change: ConfChange,
@@ -211,7 +216,7 @@ async fn change_members(
     force: bool,
 ) -> HttpResponse {
     if shared.settings.compat == Some(Compat::Raftexample) {
-        // raftexample does not wait for the change either.
+        // Like raftexample, respond without waiting for the change.
         let shared = Arc::clone(shared);
         tokio::spawn(async move { change_now(&shared, change, url).await });
         return response::empty(StatusCode::NO_CONTENT);
@@ -231,7 +236,7 @@ async fn change_now(shared: &Shared, change: ConfChange, url: Option<Url>) -> Ht
         let read = ReadMode::ReadIndex;
         match outcome(shared, Request::Op { op, read, session: None }).await {
             Ok(Reply::Ok { .. }) => {}
-            // The address has no influence on the membership.
+            // Only the record's outcome is unknown. The membership change was never proposed.
             Ok(Reply::Unknown(reason)) => return response::unavailable(shared, reason),
             Ok(failed) => return response::reply(shared, failed),
             Err(answer) => return *answer,
@@ -244,7 +249,7 @@ async fn change_now(shared: &Shared, change: ConfChange, url: Option<Url>) -> Ht
     ask(shared, Request::Admin(Admin::Reconfigure { changes, transition })).await
 }
 
-/// Whether the node is such a member already: then only its address is new.
+/// Returns whether the node already has the requested role, in which case only its address changes.
 fn is_made_already(view: &View, change: ConfChange) -> bool {
     match change {
         ConfChange::AddVoter(id) => view.voters.contains(id),
@@ -253,7 +258,7 @@ fn is_made_already(view: &View, change: ConfChange) -> bool {
     }
 }
 
-/// The peer address in a body, if this node may send there.
+/// Parses the peer URL in a request body, and checks that this node may connect to it.
 fn peer_address(shared: &Shared, body: &[u8]) -> Result<Url, HttpError> {
     let text = std::str::from_utf8(body.trim_ascii());
     let text = text.map_err(|_| HttpError::bad("expected a peer address as the body"))?;
@@ -262,7 +267,7 @@ fn peer_address(shared: &Shared, body: &[u8]) -> Result<Url, HttpError> {
     Ok(url)
 }
 
-/// The session and the number in it that the headers name.
+/// Parses the session id and sequence number from the request headers.
 fn session(headers: &HeaderMap) -> Result<Option<SessionSeq>, HttpError> {
     let number = |name: &str| {
         let Some(value) = headers.get(name) else { return Ok(None) };
@@ -279,7 +284,7 @@ fn session(headers: &HeaderMap) -> Result<Option<SessionSeq>, HttpError> {
     }
 }
 
-/// The whole body.
+/// Reads the request body, enforcing the size limit and timeout.
 async fn body(request: HttpRequest<Incoming>) -> Result<Bytes, HttpError> {
     let too_large = || {
         let reason = format!("expected a body of at most {BODY_BYTES_MAX} bytes");

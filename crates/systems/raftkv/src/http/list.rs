@@ -1,13 +1,4 @@
-//! `GET /v1/kv?prefix=TEXT`: all keys that begin so, with their values, as they were at one moment.
-//!
-//! ```text
-//! a%20key its%20value
-//! another
-//! # 2 keys at entry 17
-//! ```
-//!
-//! Bytes that are no letters, digits or `-._~` are written as `%XX`. The last line tells that nothing is
-//! missing. The lines are made from a copy that shares the memory of the store, while they are sent.
+//! The streaming response body of `GET /v1/kv`.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -19,10 +10,19 @@ use hyper::body::{Body, Frame};
 use crate::shared::PairsCopy;
 use crate::url::escaped;
 
-/// Bytes that are made at once, about.
+/// The approximate size of each chunk of a listing.
 const PART_BYTES: usize = 128 << 10;
 
-/// The lines that are still to be sent.
+/// The response body of `GET /v1/kv`: a consistent listing of all keys with a prefix.
+///
+/// ```text
+/// a%20key its%20value
+/// another value
+/// # 2 keys at entry 17
+/// ```
+///
+/// All bytes except letters, digits and `-._~` are percent-encoded. The trailer shows that the
+/// listing is complete. Lines are generated on demand from a copy-on-write snapshot of the store.
 pub(super) struct Lines {
     copy: PairsCopy,
     prefix: Bytes,
@@ -45,7 +45,7 @@ impl Lines {
                 part.push_str(&format!("# {count} keys at entry {index}\n"));
                 break;
             };
-            // Those that begin with a zero byte are the program's own.
+            // Keys that start with a zero byte are internal.
             if key.first() != Some(&0) {
                 self.count += 1;
                 part.push_str(&format!("{} {}\n", escaped(&key), escaped(&value)));

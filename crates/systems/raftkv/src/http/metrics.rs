@@ -1,4 +1,4 @@
-//! `GET /metrics`: the state of the node and all counters, in the text format of Prometheus.
+//! `GET /metrics`: the node's state and counters in the Prometheus text format.
 
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +10,7 @@ use super::response::{self, HttpResponse};
 use crate::metrics::{BUCKETS_MICROS, Counter, DropReason, Latency};
 use crate::shared::Shared;
 
-/// The answer to `GET /metrics`.
+/// Handles `GET /metrics`.
 pub(super) fn metrics(shared: &Shared) -> HttpResponse {
     let mut text = MetricsText(String::with_capacity(8 << 10));
     node(&mut text, shared);
@@ -63,7 +63,7 @@ fn node(text: &mut MetricsText, shared: &Shared) {
     gauge("raftkv_learners", "Learners of the configuration.", view.learners.len() as u64);
 }
 
-/// Text that grows by metrics.
+/// A builder for the Prometheus text format.
 struct MetricsText(String);
 
 impl MetricsText {
@@ -72,7 +72,7 @@ impl MetricsText {
         self.line(format_args!("# TYPE {name} {kind}"));
     }
 
-    /// A metric with one value.
+    /// Writes a metric that has a single, unlabeled sample.
     fn single(&mut self, name: &str, kind: &str, help: &str, value: u64) {
         self.head(name, kind, help);
         self.line(format_args!("{name} {value}"));
@@ -102,7 +102,7 @@ impl MetricsText {
     }
 }
 
-/// Microseconds as a decimal fraction of seconds.
+/// Formats microseconds as decimal seconds.
 fn seconds(micros: u64) -> String {
     format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
 }

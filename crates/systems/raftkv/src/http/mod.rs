@@ -1,12 +1,10 @@
-//! The client interface: HTTP/1.1 over connections that are bounded in number, size and time.
+//! The client API: an HTTP/1.1 server with limits on connections, request size and time.
 //!
-//! * [`route`]: the meaning of a request. [`handle`]: its execution. [`response`]: its outcome, as
-//!   a status.
-//! * [`browser`]: no web page may use the store. [`quorum`]: no change of members stops the cluster.
-//! * [`list`]: many keys at once. [`status`], [`metrics`]: the state of the node.
+//! [`route`] parses a request, [`handler`] executes it, and [`response`] maps the outcome to a
+//! status code and headers.
 //!
-//! `hyper` serves the connections without a framework on top: keys are bytes, not text, the paths
-//! are few, and one pure function decides about them.
+//! The server uses `hyper` without a web framework, because keys are arbitrary bytes rather than
+//! text and there are few enough routes for one pure function.
 
 mod browser;
 mod handle;
@@ -37,24 +35,23 @@ use tokio_rustls::TlsAcceptor;
 use crate::peers::Stream;
 use crate::shared::Shared;
 
-/// For the head of a request to arrive; also how long a connection may be idle.
+/// Timeout for receiving a request's headers, which is also the idle timeout.
 const HEAD_TIME: Duration = Duration::from_secs(30);
-/// For the handshake of TLS.
+/// Timeout for the TLS handshake.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-/// For a client to read a part of a response.
+/// How long a response may stall because the client is not reading.
 const WRITE_TIME: Duration = Duration::from_secs(10);
-/// Bytes of a request's head, at most.
+/// The maximum size of a request's target and headers.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// Headers of a request, at most.
 const HEADERS_MAX: usize = 64;
-/// Connections beyond the limit that may ask how the node is, and nothing else.
+/// The number of connections beyond the limit that may still query `/health` and `/metrics`.
 const RESERVE: usize = 32;
-/// For connections of the reserve, instead of [`HEAD_TIME`].
+/// Replaces [`HEAD_TIMEOUT`] for connections beyond the limit.
 const RESERVE_TIME: Duration = Duration::from_secs(2);
-/// For connections to end when the process is asked to.
+/// How long in-flight requests may take to finish during shutdown.
 const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
 
-/// Serves clients until `stop` is true, and completes the requests under way.
+/// Serves clients until `stop` becomes true, then waits briefly for in-flight requests.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     listener: TcpListener,
@@ -81,7 +78,7 @@ pub(crate) async fn serve(
         let is_full = permit.is_err();
         reserve.retain(|connection| !connection.is_finished());
         if is_full && reserve.len() == RESERVE {
-            // The oldest one gives way, or idle connections would fill the reserve too.
+            // Close the oldest one, so that idle connections cannot use up the overflow slots too.
             reserve.remove(0).abort();
             shared.metrics.clients_refused.add(1);
         }
@@ -95,7 +92,7 @@ pub(crate) async fn serve(
     let _ = timeout(SHUTDOWN_TIME, room.acquire_many(connections_max)).await;
 }
 
-/// Serves one connection, after the handshake of TLS if there is one.
+/// Performs the TLS handshake, if TLS is enabled, and serves the connection.
 async fn open_connection(
     shared: Arc<Shared>,
     stream: TcpStream,
@@ -117,13 +114,13 @@ async fn open_connection(
     serve_connection(shared, stream, from, stop, is_full).await;
 }
 
-/// Counts and logs a client that is not let in. The reason may quote its headers, so it is cut.
+/// Counts and logs a rejected client. `reason` may quote request headers, so it is truncated.
 fn note_denial(shared: &Shared, from: SocketAddr, reason: &str) {
     shared.metrics.clients_denied.add(1);
     shared.log_stranger(format_args!("a client from {from}: {reason:.200}"));
 }
 
-/// Serves requests. If all other connections are taken (`is_full`), one question about the node.
+/// Serves requests on a connection. An overflow connection is closed after one request.
 async fn serve_connection(
     shared: Arc<Shared>,
     stream: Stream,
@@ -144,7 +141,7 @@ async fn serve_connection(
         .max_headers(HEADERS_MAX)
         .serve_connection(stream, service);
     tokio::pin!(connection);
-    // Errors on a client's connection concern the client alone.
+    // Connection errors affect only this client, so they are ignored.
     tokio::select! {
         _ = connection.as_mut() => return,
         _ = stop.wait_for(|stop| *stop) => connection.as_mut().graceful_shutdown(),
@@ -152,7 +149,7 @@ async fn serve_connection(
     let _ = connection.await;
 }
 
-/// A stream whose writes fail if the other end reads nothing for `limit`.
+/// Wraps `stream` so that a write fails if it makes no progress for `limit`.
 fn with_timeout<S: AsyncWrite>(stream: S, limit: Duration) -> Pin<Box<TimeoutWriter<S>>> {
     let mut stream = TimeoutWriter::new(stream);
     stream.set_timeout(Some(limit));

@@ -1,6 +1,4 @@
-//! A change of members must not stop the cluster: it is refused if fewer voters than a majority would be
-//! connected afterwards. A new voter is not started yet, so it counts as not connected. Only a single
-//! node cannot grow in any other way (etcd's `strict-reconfig-check`).
+//! Rejects membership changes that would leave the cluster without a connected majority.
 
 use hyper::StatusCode;
 use squall_system::{ConfChange, NodeSet};
@@ -8,11 +6,15 @@ use squall_system::{ConfChange, NodeSet};
 use super::route::HttpError;
 use crate::shared::Shared;
 
-/// Refuses a change after which the cluster could not decide.
+/// Rejects a membership change that would leave less than a majority of the voters connected, like
+/// etcd's `strict-reconfig-check`.
+///
+/// A new voter has not been started yet, so it counts as disconnected. Growing from one voter to
+/// two is exempt, because a single node could otherwise never add a voter.
 ///
 /// # Errors
 ///
-/// How many voters would be connected, and how to make the change all the same.
+/// Returns 409, with the number of voters that would be connected.
 pub(super) fn check(shared: &Shared, change: ConfChange) -> Result<(), HttpError> {
     let view = shared.view();
     let connected = |id: u64| id == shared.settings.id || shared.is_up(id);
@@ -56,7 +58,7 @@ mod tests {
         assert!(!is_refused(three, &[1, 2], ConfChange::AddLearner(4)));
         assert!(!is_refused(three, &[1, 2], ConfChange::Remove(3)));
         assert!(is_refused(three, &[1, 2], ConfChange::Remove(2)));
-        // These change only an address, or nothing.
+        // These changes leave the set of voters as it is.
         assert!(!is_refused(three, &[1], ConfChange::AddVoter(3)));
         assert!(!is_refused(three, &[1], ConfChange::Remove(9)));
         assert!(!is_refused(NodeSet::first(1), &[1], ConfChange::AddVoter(2)));

@@ -1,15 +1,15 @@
-//! The outcome of a request, as an HTTP response.
+//! Builds HTTP responses, which tell the client whether a request took effect.
 //!
-//! | | status | `Raftkv-Outcome` |
+//! | Outcome | Status | `Raftkv-Outcome` |
 //! |---|---|---|
-//! | done | 200, 201, 204; a key that is absent: 404 | |
-//! | compared, and not swapped | 412 | |
-//! | no effect, and a retry may help | 503, `Retry-After` | `failed` |
-//! | no effect, and a retry will not help | 4xx, 501 | `failed` |
-//! | may have taken effect, or may do so later | 503, `Retry-After` | `unknown` |
+//! | Success | 200, 201 or 204; 404 for a missing key | |
+//! | Comparison failed | 412 | |
+//! | No effect; a retry may succeed | 503 with `Retry-After` | `failed` |
+//! | No effect; a retry will not help | 4xx, 501 or 507 | `failed` |
+//! | May have taken effect, or may do so later | 503 with `Retry-After` | `unknown` |
 //!
-//! `Raftkv-Index` is the index of the log at which it took effect or was read; `Raftkv-Path` is
-//! how; `Raftkv-Leader` is the client address of the leader, if that is known.
+//! `Raftkv-Index` is the log index at which the request was executed, `Raftkv-Path` is the
+//! mechanism that served it, and `Raftkv-Leader` is the leader's client URL, if known.
 
 use bytes::Bytes;
 use http_body_util::{Either, Full};
@@ -21,7 +21,6 @@ use super::list::Lines;
 use super::route::HttpError;
 use crate::shared::Shared;
 
-/// A response to a client.
 pub(super) type HttpResponse = Response<Either<Full<Bytes>, Lines>>;
 
 const OUTCOME: HeaderName = HeaderName::from_static("raftkv-outcome");
@@ -29,7 +28,7 @@ const INDEX: HeaderName = HeaderName::from_static("raftkv-index");
 const PATH: HeaderName = HeaderName::from_static("raftkv-path");
 const LEADER: HeaderName = HeaderName::from_static("raftkv-leader");
 
-/// A response with a body of a type.
+/// Creates a response with a body of the given content type.
 pub(super) fn body(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> HttpResponse {
     let mut answer = Response::new(Either::Left(Full::new(body.into())));
     *answer.status_mut() = status;
@@ -37,14 +36,14 @@ pub(super) fn body(status: StatusCode, kind: &'static str, body: impl Into<Bytes
     answer
 }
 
-/// A response without a body.
+/// Creates a response without a body.
 pub(super) fn empty(status: StatusCode) -> HttpResponse {
     let mut answer = Response::new(Either::Left(Full::default()));
     *answer.status_mut() = status;
     answer
 }
 
-/// Many keys and their values.
+/// Creates a response that streams a key listing.
 pub(super) fn lines(lines: Lines) -> HttpResponse {
     let mut answer = Response::new(Either::Right(lines));
     let kind = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -58,7 +57,7 @@ fn text(status: StatusCode, reason: &str, outcome: &'static str) -> HttpResponse
     answer
 }
 
-/// The request has no valid meaning.
+/// Creates the response for an invalid or forbidden request.
 pub(super) fn problem(problem: &HttpError) -> HttpResponse {
     let mut answer = text(problem.status, &problem.reason, "failed");
     if problem.status == StatusCode::UNAUTHORIZED {
@@ -71,17 +70,17 @@ pub(super) fn problem(problem: &HttpError) -> HttpResponse {
     answer
 }
 
-/// The request had no effect; a retry may help.
+/// Creates the response for a request that had no effect but may succeed if retried.
 pub(super) fn unavailable(shared: &Shared, reason: &str) -> HttpResponse {
     again(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "failed"))
 }
 
-/// It is not known whether the request took effect.
+/// Creates the response for a request whose outcome is unknown.
 pub(super) fn unknown(shared: &Shared, reason: &str) -> HttpResponse {
     again(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "unknown"))
 }
 
-/// Adds where and when to retry.
+/// Adds the `Retry-After` header and a leader hint.
 fn again(shared: &Shared, mut answer: HttpResponse) -> HttpResponse {
     answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
     let leader = shared.view().leader;
@@ -96,7 +95,7 @@ fn again(shared: &Shared, mut answer: HttpResponse) -> HttpResponse {
     answer
 }
 
-/// The reply of the node.
+/// Converts the node's reply into a response.
 pub(super) fn reply(shared: &Shared, reply: Reply) -> HttpResponse {
     let (response, index, path) = match reply {
         Reply::Ok { response, index, path } => (response, index, path),

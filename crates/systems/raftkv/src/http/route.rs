@@ -1,38 +1,40 @@
-//! The meaning of a request, from its method and its target alone.
+//! Parses a request's method and target into a [`Route`].
 //!
-//! | raftexample's paths | |
+//! | raftexample API | Effect |
 //! |---|---|
-//! | `PUT /KEY`, `GET /KEY` | sets, reads a key |
-//! | `POST /ID`, `DELETE /ID` | adds a member whose peer address is the body, removes one |
+//! | `PUT /KEY`, `GET /KEY` | Writes or reads a key |
+//! | `POST /ID`, `DELETE /ID` | Adds a member (the body is its peer URL) or removes one |
 //!
-//! | path | |
+//! | Extended API | Effect |
 //! |---|---|
-//! | `GET`, `PUT`, `DELETE /v1/kv/KEY` | `GET ?consistency=read-index` (or `lease`, `log`, `local`); `PUT ?expect=VALUE` or `?expect-absent` compares first |
-//! | `POST /v1/kv/KEY` | appends the body |
-//! | `GET /v1/kv?prefix=TEXT` | all keys that begin so |
-//! | `POST /v1/call/KEY` | hands the body to a custom state machine |
-//! | `POST /v1/session` | opens a session |
-//! | `GET /v1/status`, `GET /v1/members` | |
-//! | `POST /v1/members/ID`, `DELETE /v1/members/ID` | as above; `?learner` adds one without a vote; `?force` also if the cluster would stop |
-//! | `POST /v1/transfer?to=ID` | hands over the leadership |
-//! | `GET /metrics`, `GET /health` | |
+//! | `GET /v1/kv/KEY` | Reads a key; `?consistency=` is `read-index`, `lease`, `log` or `local` |
+//! | `PUT /v1/kv/KEY` | Writes a key; `?expect=VALUE` or `?expect-absent` makes it conditional |
+//! | `POST /v1/kv/KEY` | Appends the body to the value |
+//! | `DELETE /v1/kv/KEY` | Deletes a key |
+//! | `GET /v1/kv?prefix=TEXT` | Lists the keys with a prefix |
+//! | `POST /v1/call/KEY` | Passes the body to a custom state machine |
+//! | `POST /v1/session` | Opens a session |
+//! | `GET /v1/status`, `GET /v1/members` | Describes the node or the membership |
+//! | `POST /v1/members/ID`, `DELETE /v1/members/ID` | Adds or removes a member; takes `?learner` and `?force` |
+//! | `POST /v1/transfer?to=ID` | Transfers leadership |
+//! | `GET /metrics`, `GET /health` | Monitoring |
 //!
-//! An id that was removed may be added again for a node that starts on its old directory. An empty
-//! directory needs a new id: its node would not know the votes of the old one.
+//! A removed id may be added again if the node still has its data directory. A node with an empty
+//! directory needs a new id, because it has forgotten its votes.
 //!
-//! Reserved: the short form does not reach keys named `metrics` or `health` or that begin with
-//! `v1/`, and `DELETE /KEY` is about members; `/v1/kv/KEY` reaches all keys but those that begin
-//! with a zero byte. In both forms `%XX` encodes a byte.
+//! The short form cannot reach the keys `metrics` and `health` or keys that start with `v1/`, and
+//! its `DELETE` removes a member rather than a key. `/v1/kv/KEY` reaches every key except those
+//! that start with a zero byte. Both forms decode `%XX` escapes.
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use squall_system::{NodeId, NodeSet, OpKind, ReadMode};
 
-/// Bytes of a key, at most: the node's own limit.
+/// The maximum key length, which equals the node's limit.
 pub(super) const KEY_BYTES_MAX: usize = 4 << 10;
 
-/// The meaning of a request, without its body.
+/// A parsed request, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Route {
     Op { kind: OpKind, key: Bytes, expect: Option<Bytes>, read: Option<ReadMode> },
@@ -47,12 +49,12 @@ pub(super) enum Route {
     Health,
 }
 
-/// Why a request is not valid.
+/// An error response to an invalid or forbidden request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HttpError {
     pub(super) status: StatusCode,
     pub(super) reason: String,
-    /// The methods that the path takes, if it is the method that is wrong.
+    /// The value of the `Allow` header for status 405, and empty otherwise.
     pub(super) allowed: String,
 }
 
@@ -66,11 +68,11 @@ impl HttpError {
     }
 }
 
-/// Reads a request's target.
+/// Parses a request's method and target.
 ///
 /// # Errors
 ///
-/// What is wrong with it, and what was expected.
+/// Returns a 4xx error if the path, method, key or query string is invalid.
 pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
     let path = uri.path();
     let mut query = Query::parse(uri.query().unwrap_or_default())?;
@@ -118,7 +120,7 @@ fn not_allowed(allowed: &[&Method]) -> HttpError {
     HttpError { status: StatusCode::METHOD_NOT_ALLOWED, reason, allowed }
 }
 
-/// The paths of raftexample.
+/// Parses the short paths of the raftexample API.
 fn short(method: &Method, rest: &str, query: &mut Query) -> Result<Route, HttpError> {
     match *method {
         Method::GET | Method::PUT => pair(method, rest, query),
@@ -188,7 +190,7 @@ fn node(text: &[u8]) -> Result<NodeId, HttpError> {
     id.ok_or_else(|| HttpError::bad("expected the id of a node, from 1 to 63"))
 }
 
-/// Decodes `%XX`.
+/// Decodes percent escapes, rejecting malformed ones.
 fn decode(text: &str) -> Result<Bytes, HttpError> {
     let is_byte = |rest: &str| {
         rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
@@ -199,7 +201,7 @@ fn decode(text: &str) -> Result<Bytes, HttpError> {
     Ok(percent_decode_str(text).collect())
 }
 
-/// The options after `?`.
+/// The query parameters that have not been consumed yet.
 struct Query(Vec<(Bytes, Bytes)>);
 
 impl Query {
@@ -225,7 +227,7 @@ impl Query {
         }
     }
 
-    /// Refuses options that were not taken: a misspelt one must not be ignored.
+    /// Rejects leftover parameters, so that a misspelled one is not silently ignored.
     fn finish(&self) -> Result<(), HttpError> {
         match self.0.first() {
             None => Ok(()),

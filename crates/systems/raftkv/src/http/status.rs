@@ -1,4 +1,4 @@
-//! The state of a node and of the cluster, as JSON.
+//! The status and health endpoints.
 
 use hyper::StatusCode;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use squall_system::{NodeId, View};
 use super::response::{self, HttpResponse};
 use crate::shared::{Comparison, Shared};
 
-/// `GET /v1/status`.
+/// Handles `GET /v1/status`.
 pub(super) fn status(shared: &Shared) -> HttpResponse {
     let view = shared.view();
     let settings = &shared.settings;
@@ -29,13 +29,14 @@ pub(super) fn status(shared: &Shared) -> HttpResponse {
     json(&status)
 }
 
-/// `GET /v1/members`.
+/// Handles `GET /v1/members`.
 pub(super) fn members(shared: &Shared) -> HttpResponse {
     let view = shared.view();
     json(&json!({ "leader": view.leader, "members": list(shared, &view) }))
 }
 
-/// `GET /health`: whether the node knows a leader, and so can answer, and has the state of most voters.
+/// Handles `GET /health`. A node is healthy if it knows a leader and its state matches a majority
+/// of the voters.
 pub(super) fn health(shared: &Shared) -> HttpResponse {
     let Comparison { differing, is_in_doubt } = shared.comparison();
     if is_in_doubt {

@@ -1,4 +1,4 @@
-//! The receiving end: connections of peers. Nothing is accepted from one before the handshake.
+//! Incoming peer connections. No frame reaches the driver until the handshake has succeeded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,19 +17,18 @@ use super::wire::Frame;
 use crate::metrics::DropReason;
 use crate::shared::{Event, Shared};
 
-/// Connections of peers at the same time, including those before the handshake.
+/// The maximum number of incoming peer connections, including unauthenticated ones.
 const CONNECTIONS_MAX: usize = 256;
-/// For the handshake.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
 
-/// Takes connections of peers. Runs until it is dropped.
+/// Accepts peer connections until the future is dropped.
 pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                // Perhaps out of file descriptors: others must end first.
+                // The process may be out of file descriptors. Wait for other connections to close.
                 slog::warn!(shared.log, "cannot accept a peer's connection: {error}");
                 sleep(Duration::from_millis(100)).await;
                 continue;
@@ -67,13 +66,13 @@ async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream) {
     }
 }
 
-/// Counts a refused connection, and logs it unless strangers have filled the log already.
+/// Counts a rejected connection and logs it, subject to the rate limit.
 fn refuse(shared: &Shared, place: &str, reason: &str) {
     shared.metrics.peers_refused.add(1);
     shared.log_stranger(format_args!("a peer from {place}: {reason}"));
 }
 
-/// A peer, its disk, and its connection.
+/// An authenticated peer's node id and disk id, and both halves of its connection.
 type AcceptedPeer = ((NodeId, u64), FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
 
 async fn authenticate(
@@ -94,7 +93,7 @@ async fn authenticate(
     Ok(((hello.from, hello.disk), reader, writer))
 }
 
-/// Hands over what a peer sends, until the connection breaks.
+/// Passes a peer's frames to the driver until the connection closes.
 async fn receive(
     shared: &Shared,
     (peer, disk): (NodeId, u64),
@@ -106,7 +105,8 @@ async fn receive(
     loop {
         let (kind, content) = tokio::select! {
             frame = reader.next() => frame?,
-            // The peer connects again, and the handshake reports why it is refused.
+            // Drop the connection. When the peer reconnects, the handshake tells it why it is
+            // rejected.
             _ = book.wait_for(|_| shared.expulsion(peer, disk).is_some()) => return Ok(()),
         };
         shared.metrics.frames_received.add(1);

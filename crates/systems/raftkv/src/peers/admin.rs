@@ -1,4 +1,5 @@
-//! Changes of the cluster, and their outcomes, as bytes: a follower passes them on to the leader.
+//! The wire encoding of administrative requests and their replies, which followers forward to and
+//! from the leader.
 
 use squall_system::{
     Admin, ConfChange, NodeId, NodeSet, ReadPath, Refusal, Reply, Response, Transition,
@@ -11,7 +12,7 @@ const OK: u8 = 0;
 const FAILED: u8 = 1;
 const UNKNOWN: u8 = 2;
 
-/// The refusals that can answer a change, by their number on the wire.
+/// The possible refusals of an administrative request, indexed by their wire code.
 const REFUSALS: [Refusal; 8] = [
     Refusal::NotLeader { hint: 0 },
     Refusal::Dropped,
@@ -40,7 +41,7 @@ pub(super) fn encode(admin: &Admin, out: &mut Vec<u8>) {
     }
 }
 
-/// Ids are at most 63.
+/// Encodes a node id, which is at most 63, as one byte.
 fn small(id: NodeId) -> u8 {
     u8::try_from(id).expect("an id that was checked")
 }
@@ -84,7 +85,7 @@ pub(super) fn encode_reply(reply: &Reply, out: &mut Vec<u8>) {
             let same = |known: &Refusal| known.name() == refusal.name();
             match REFUSALS.iter().position(same) {
                 Some(number) => out.extend_from_slice(&[FAILED, number as u8, hint]),
-                // No change is answered like this; nothing is claimed about it.
+                // This refusal has no wire code. Reporting an unknown outcome is always safe.
                 None => out.push(UNKNOWN),
             }
         }

@@ -1,4 +1,7 @@
-//! The sending end of the connection to one peer: dial, handshake, send, and again.
+//! Outgoing peer connections.
+//!
+//! There is one task for each node in the address book that has not been removed. It connects,
+//! sends queued frames, and reconnects with exponential backoff.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,16 +22,15 @@ use crate::metrics::DropReason;
 use crate::shared::{Event, QueuedFrame, Shared};
 use crate::url::Url;
 
-/// For a connection to be made, and for the handshake.
+/// Timeout for connecting and completing the handshake.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
-/// Between pings.
 const PING_TIME: Duration = Duration::from_secs(1);
-/// Between two attempts, at first and at most.
+/// The initial and maximum delay between connection attempts.
 const BACKOFF_TIMES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
-/// Bytes of frames written at once.
+/// Frames are coalesced into writes of about this size.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A connection to one peer, for as long as its queue exists.
+/// The outgoing link to one peer, which lasts as long as its send queue.
 pub(super) struct Link {
     pub(super) shared: Arc<Shared>,
     pub(super) tls: Option<Tls>,
@@ -39,12 +41,13 @@ pub(super) struct Link {
 
 type Connection = (FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
 
-/// Keeps the connection up until the queue's other end is gone.
+/// Keeps the link connected until the queue's sender is dropped.
 pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
     let log = link.shared.log.clone();
     let mut backoff = BACKOFF_TIMES[0];
     let mut logged = false;
-    // The node takes a peer for connected until it hears otherwise, and keeps its log for it.
+    // The node assumes that a peer is connected until told otherwise, and would retain log entries
+    // for it.
     link.set_up(false);
     loop {
         let connected = timeout(HANDSHAKE_TIME, link.connect()).await;
@@ -68,7 +71,7 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
             Err(_) => Some("no handshake in time".to_owned()),
         };
         if let Some(failure) = failure.filter(|_| !logged) {
-            // Once per outage: the attempts continue, and the line would only repeat.
+            // Log once per outage rather than once per attempt.
             logged = true;
             slog::info!(log, "cannot reach node {} at {}: {failure}", link.peer, link.url);
         }
@@ -104,7 +107,7 @@ impl Link {
         self.shared.post(Event::Link { peer: self.peer, up });
     }
 
-    /// Sends what the queue brings. `Ok` if the queue's other end is gone.
+    /// Sends queued frames until the connection fails. Returns `Ok` if the queue was closed.
     async fn run(
         &self,
         (mut reader, mut writer): Connection,
@@ -141,7 +144,8 @@ impl Link {
                 let start = Instant::now();
                 stream::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
                 if start.elapsed() > PING_TIME {
-                    // The other end was busy reading.
+                    // A slow write that completed shows that the peer is alive, although no pong
+                    // was read meanwhile.
                     reader.touch();
                 }
                 self.shared.metrics.bytes_sent.add(out.len() as u64);
@@ -167,7 +171,8 @@ impl Link {
         }
     }
 
-    /// Drops the frames that waited for a lost connection. False if the queue is closed, too.
+    /// Drops the frames that were queued for a lost connection. Returns false if the queue is
+    /// closed.
     fn discard(&self, frames: &mut mpsc::Receiver<QueuedFrame>) -> bool {
         loop {
             match frames.try_recv() {

@@ -1,4 +1,4 @@
-//! How two nodes authenticate each other before they exchange anything else.
+//! The handshake with which two nodes authenticate each other before exchanging any other frames.
 //!
 //! ```text
 //! acceptor                                dialer
@@ -10,10 +10,11 @@
 //!    | -----------------------------------> |
 //! ```
 //!
-//! A proof is HMAC-SHA-256 under the shared token over both nonces and all that its sender sends,
-//! so the token never travels, an old proof is not valid, and each end knows that the other
-//! one has the token. Without `--token-file` the token is empty on both sides. The token keeps
-//! unrelated programs out; against an attacker who can change what is on the wire, use TLS.
+//! A proof is an HMAC-SHA-256, keyed with the shared token, of both nonces and the rest of the
+//! frame. The token is never transmitted, proofs cannot be replayed, and each side learns that the
+//! other has the token. Without `--token-file`, both sides use an empty token.
+//!
+//! Later frames are not authenticated, so use TLS if an attacker can tamper with the traffic.
 
 use ring::hmac;
 use ring::rand::SecureRandom;
@@ -25,25 +26,25 @@ use super::wire;
 use crate::shared::{Expulsion, Shared};
 use crate::url::Url;
 
-/// The version of the protocol between nodes.
+/// The version of the peer protocol.
 const VERSION: u8 = 2;
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
-/// Longest text in a handshake, in bytes.
+/// The maximum length of a string in a handshake frame, in bytes.
 const TEXT_BYTES_MAX: usize = 512;
 
 type Nonce = [u8; NONCE_BYTES];
 
-/// Why a handshake failed.
+/// The reason that a handshake failed.
 #[derive(Debug)]
 pub(super) enum HandshakeError {
-    /// The connection broke, or the other end sent a bad frame.
+    /// The connection failed, or the peer sent an invalid frame.
     Connection(ConnectionError),
-    /// The other end is not the expected node, or does not have the token.
+    /// This node rejected the peer, for example because it lacks the token.
     Rejected(String),
-    /// The other end refused, with its reason.
+    /// The peer rejected this node, for the given reason.
     Refused(String),
-    /// The other end does not take this node for a member any more.
+    /// The peer no longer accepts this node as a member.
     Expelled(Expulsion),
 }
 
@@ -70,16 +71,16 @@ impl From<ConnectionError> for HandshakeError {
 }
 
 const REFUSED: u8 = 1;
-/// Codes of an expulsion, and what is signed with it.
+/// The wire code of each expulsion, and the label that its proof signs.
 const EXPULSIONS: [(u8, Expulsion, &[u8]); 2] =
     [(2, Expulsion::Removed, b"removed"), (3, Expulsion::LostDisk, b"lost disk")];
 
-/// The first frame of a dialer.
+/// The dialer's first frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    /// The name of the sender's disk.
+    /// The sender's disk id.
     pub(super) disk: u64,
     pub(super) cluster: String,
     pub(super) peer: Url,
@@ -112,7 +113,7 @@ impl Hello {
     }
 }
 
-/// The dialing side. Returns the other end's client address.
+/// Performs the dialer's side of the handshake. Returns the peer's client URL.
 pub(super) async fn dial<R, W>(
     shared: &Shared,
     to: NodeId,
@@ -179,7 +180,7 @@ where
     }
 }
 
-/// The accepting side. Returns the hello of the other end.
+/// Performs the acceptor's side of the handshake. Returns the peer's hello.
 pub(super) async fn accept<R, W>(
     shared: &Shared,
     reader: &mut FrameReader<R>,
@@ -229,7 +230,7 @@ where
     Ok(hello)
 }
 
-/// Why a peer is refused although it has the token.
+/// Returns the reason, if any, for rejecting a peer that has the correct token.
 fn refusal(shared: &Shared, hello: &Hello) -> Option<String> {
     let settings = &shared.settings;
     if hello.cluster != settings.cluster_name {
@@ -277,10 +278,10 @@ fn nonce() -> Nonce {
     nonce
 }
 
-/// Makes and checks the proofs of one handshake.
+/// Creates and verifies the proofs of one handshake.
 struct Proofs {
     key: hmac::Key,
-    /// The nonces of the accepting and of the dialing end.
+    /// The acceptor's nonce, then the dialer's.
     nonces: [Nonce; 2],
 }
 
@@ -294,7 +295,7 @@ impl Proofs {
         [role, b"\0", &self.nonces[0], &self.nonces[1], content].concat()
     }
 
-    /// Appends the proof of its content to a message.
+    /// Appends the proof of `message` to it.
     fn sign(&self, role: &[u8], message: &mut Vec<u8>) {
         let proof = hmac::sign(&self.key, &self.signed(role, message));
         message.extend_from_slice(proof.as_ref());

@@ -1,4 +1,4 @@
-//! Which peers are dialed: those in the address book that the cluster has not removed.
+//! Starts and stops outgoing links as the address book changes.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,17 +13,17 @@ use super::tls::Tls;
 use crate::shared::{Outbox, QUEUE_BYTES, Shared};
 use crate::url::Url;
 
-/// Frames that may wait for one peer.
+/// The capacity of each peer's send queue, in frames.
 const QUEUE_FRAMES: usize = 4_096;
 
-/// Keeps one connection to each peer, as the address book says. Runs until it is dropped.
+/// Maintains a link to every peer in the address book, until the future is dropped.
 pub(crate) async fn keep(shared: Arc<Shared>, tls: Option<Tls>) {
     let mut book = shared.watch_book();
     let mut dialed: BTreeMap<NodeId, Url> = BTreeMap::new();
     loop {
         book.mark_unchanged();
         let wanted = wanted(&shared);
-        // A link whose queue is gone sends what is left in it, and ends.
+        // Dropping a link's outbox makes it send its remaining frames and exit.
         dialed.retain(|id, url| {
             let stays = wanted.get(id) == Some(url);
             if !stays {

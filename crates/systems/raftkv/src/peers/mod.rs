@@ -1,16 +1,12 @@
-//! Connections between nodes.
+//! The transport between nodes.
 //!
-//! Each node dials each other node and sends on the connection that it dialed; only reports on the
-//! transport come back there. A message may be lost whenever a connection breaks or a queue is
-//! full: the contract of the node allows that, and Raft sends again.
+//! Each node dials every other node, and sends only on the connections that it dialed. The reverse
+//! direction carries nothing but pongs and delivery acknowledgments. Messages are lost when a
+//! connection breaks or a queue is full, which Raft tolerates.
 //!
-//! * [`wire`]: frames and their content. [`admin`]: changes of the cluster as bytes.
-//!   [`stream`]: frames on a connection.
-//! * [`handshake`]: authentication by a token. [`tls`]: the same by certificates.
-//! * [`links`], [`dial`]: the sending end. [`accept`]: the receiving one.
-//!
-//! After the handshake, a peer is trusted in all that concerns Raft, as Raft itself does (*Raft §2:
-//! non-Byzantine*).
+//! [`dial`] and [`accept`] manage the two ends of a connection, [`handshake`] authenticates them,
+//! and [`wire`] defines the frames. After the handshake a peer is fully trusted, since Raft assumes
+//! non-Byzantine failures (*Raft §2*).
 
 pub(crate) mod accept;
 mod admin;
@@ -27,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 pub(crate) use wire::Frame;
 
-/// A connection, encrypted or not.
+/// A bidirectional byte stream, with or without TLS.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
 pub(crate) type Stream = Pin<Box<dyn Io>>;

@@ -1,4 +1,4 @@
-//! Frames on a connection: read and written, each with a time limit.
+//! Reads and writes frames on a connection, with timeouts.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -10,20 +10,20 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::wire::{FRAME_BYTES_MAX, HEAD_BYTES, checksum};
 use crate::metrics::DropReason;
 
-/// Bytes of a frame at most, before the handshake.
+/// The maximum frame size before the handshake has completed.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
-/// A connection counts as broken after this time without a byte read or written. Pings are more
-/// frequent.
+/// A connection that transfers nothing for this long is considered dead. Pings keep an idle
+/// connection alive.
 pub(super) const SILENCE_TIME: Duration = Duration::from_secs(5);
-/// Bytes written before their time begins anew.
+/// Writes are split into chunks of this size, each with its own timeout.
 const WRITE_BYTES: usize = 128 << 10;
 
-/// Why a connection ended.
+/// The reason that a connection ended.
 #[derive(Debug)]
 pub(super) enum ConnectionError {
-    /// The connection ended or failed.
+    /// The connection was closed, timed out or failed.
     Closed(io::Error),
-    /// The other end sent a bad frame.
+    /// The peer sent an invalid frame.
     Bad(DropReason),
 }
 
@@ -36,12 +36,12 @@ impl std::fmt::Display for ConnectionError {
     }
 }
 
-/// Reads frames. It keeps the bytes of an unfinished frame, so a cancelled call loses nothing.
+/// Reads frames from a stream. Partial frames stay buffered, so reading is cancellation safe.
 pub(super) struct FrameReader<R> {
     stream: R,
     buffer: BytesMut,
     frame_bytes_max: usize,
-    /// When the other end last showed that it is alive.
+    /// When the peer was last known to be alive.
     last_sign: Instant,
 }
 
@@ -51,23 +51,23 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         FrameReader { stream, buffer, frame_bytes_max: HANDSHAKE_BYTES_MAX, last_sign }
     }
 
-    /// The other end has shown that it is alive.
+    /// Resets the idle timeout.
     pub(super) fn touch(&mut self) {
         self.last_sign = Instant::now();
     }
 
-    /// The handshake is complete: the other end may send long frames.
+    /// Raises the frame size limit, once the peer has been authenticated.
     pub(super) fn trust(&mut self) {
         self.frame_bytes_max = FRAME_BYTES_MAX;
     }
 
-    /// The next frame's kind and content.
+    /// Reads the next frame and returns its kind and payload.
     pub(super) async fn next(&mut self) -> Result<(u8, BytesMut), ConnectionError> {
         loop {
             if let Some(frame) = self.take()? {
                 return Ok(frame);
             }
-            // Memory grows with the bytes that arrived, not with the length in a head.
+            // Grow the buffer as data arrives, instead of trusting the length in the header.
             self.buffer.reserve(16 << 10);
             let deadline = self.last_sign + SILENCE_TIME;
             let read = timeout_at(deadline, self.stream.read_buf(&mut self.buffer)).await;
@@ -104,11 +104,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Writes whole frames.
+/// Writes and flushes encoded frames.
 ///
 /// # Errors
 ///
-/// If the connection breaks, or the other end takes nothing for [`SILENCE_TIME`].
+/// Fails if the connection breaks, or a write stalls for [`IDLE_TIMEOUT`].
 pub(super) async fn write<W: AsyncWrite + Unpin>(writer: &mut W, out: &[u8]) -> io::Result<()> {
     for part in out.chunks(WRITE_BYTES) {
         timeout(SILENCE_TIME, writer.write_all(part)).await.map_err(|_| silent())??;

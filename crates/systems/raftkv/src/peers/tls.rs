@@ -1,7 +1,4 @@
-//! Mutual TLS between nodes: each end shows a certificate of the cluster's own authority.
-//!
-//! The name in a certificate must be the host in the peer's address. The
-//! handshake determines which node it is.
+//! Mutual TLS between nodes.
 
 use std::path::PathBuf;
 
@@ -12,7 +9,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::Stream;
 use crate::certificates;
 
-/// The files that `--tls-cert`, `--tls-key` and `--tls-ca` name, in PEM.
+/// The PEM files given by `--tls-cert`, `--tls-key` and `--tls-ca`.
 #[derive(Clone, Debug)]
 pub(crate) struct TlsFiles {
     pub(crate) certificate: PathBuf,
@@ -20,7 +17,11 @@ pub(crate) struct TlsFiles {
     pub(crate) authority: PathBuf,
 }
 
-/// Both roles of one node.
+/// A node's mutual TLS configuration for incoming and outgoing connections.
+///
+/// Both sides present a certificate signed by the cluster's CA, and the dialer checks that the
+/// certificate is valid for the host in the peer's URL. Node ids are established by the handshake,
+/// not by certificates.
 #[derive(Clone)]
 pub(crate) struct Tls {
     acceptor: TlsAcceptor,
@@ -28,11 +29,11 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Loads the certificates and the private key.
     ///
     /// # Errors
     ///
-    /// With the file and what is wrong with it.
+    /// Fails if a file is unreadable or invalid.
     pub(crate) fn read(files: &TlsFiles) -> Result<Tls, String> {
         let TlsFiles { certificate, key, authority } = files;
         Ok(Tls {

@@ -1,14 +1,15 @@
-//! Frames between nodes, with a checksum.
+//! The frame format of the peer protocol, and the reading and writing of frames.
 //!
 //! ```text
-//! 0  length   4   of kind and content, in bytes
-//! 4  crc      4   of length, kind and content
-//! 8  kind     1
-//! 9  content
+//! offset  size  field
+//! 0       4     length of the kind and payload, in bytes
+//! 4       4     CRC-32 of the length, kind and payload
+//! 8       1     kind
+//! 9             payload
 //! ```
 //!
-//! Numbers are little-endian. Anything else ends the connection: nothing can be read after a
-//! damaged length. [`super::stream`] moves frames.
+//! Integers are little-endian. An invalid frame closes the connection, because there is no way to
+//! resynchronize after a corrupt length.
 
 use bytes::Buf;
 use squall_node::RaftNode;
@@ -17,7 +18,8 @@ use squall_system::{Admin, Reply, System};
 use super::admin;
 use crate::shared::Message;
 
-/// Bytes of a frame at most, once a peer is let in: more than a piece of a snapshot, or the longest entry.
+/// The maximum frame size after the handshake. This exceeds the largest snapshot chunk and the
+/// largest log entry.
 pub(crate) const FRAME_BYTES_MAX: usize = 8 << 20;
 
 pub(super) const HEAD_BYTES: usize = 8;
@@ -30,33 +32,34 @@ const PING: u8 = 5;
 const PONG: u8 = 6;
 const TAKEN: u8 = 7;
 const DIGEST: u8 = 8;
-/// Kinds of the handshake.
+/// The first of the frame kinds that are used only during the handshake.
 pub(super) const CHALLENGE: u8 = 16;
 pub(super) const HELLO: u8 = 17;
 pub(super) const WELCOME: u8 = 18;
 pub(super) const REFUSAL: u8 = 19;
 
-/// The content of a frame.
+/// A frame exchanged after the handshake.
 #[derive(Debug)]
 pub(crate) enum Frame {
-    /// A message of Raft. With a token, the receiver reports that it has taken it.
+    /// A Raft message. If `report` holds a token, the receiver responds with [`Frame::Ack`].
     Message { message: Message, report: Option<u64> },
-    /// A change of the cluster, forwarded to the leader.
+    /// An administrative request, forwarded to the leader.
     Admin { id: u64, admin: Admin },
-    /// The outcome of a forwarded change.
+    /// The reply to a forwarded request.
     AdminAnswer { id: u64, reply: Reply },
-    /// The digest of the sender's state after an entry.
+    /// The sender's state digest after applying the entry at `index`.
     Digest { index: u64, digest: u64 },
-    /// Asks whether the other end is alive.
+    /// A liveness probe.
     Ping,
-    /// Answers [`Frame::Ping`], in the other direction.
+    /// The response to [`Frame::Ping`], sent back on the same connection.
     Pong,
-    /// A reported message was taken; in the other direction.
+    /// Confirms, on the same connection, that a message reached the receiver's mailbox.
     Taken { token: u64 },
 }
 
 impl Frame {
-    /// Appends the frame to `out`; false if it is longer than a frame may be.
+    /// Appends the encoded frame to `out`. Returns false, leaving `out` unchanged, if the frame is
+    /// too large.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let kind = match self {
@@ -100,7 +103,7 @@ impl Frame {
         true
     }
 
-    /// Reads a frame's kind and content.
+    /// Decodes a frame from its kind and payload, or returns `None` if it is malformed.
     pub(super) fn decode(kind: u8, mut content: &[u8]) -> Option<Frame> {
         let mut number = || content.try_get_u64_le().ok();
         let frame = match kind {
@@ -123,13 +126,13 @@ impl Frame {
     }
 }
 
-/// Begins a frame; its content follows, and then [`seal`].
+/// Appends a placeholder header to `out`. The caller appends the payload and then calls [`seal`].
 pub(super) fn begin(out: &mut Vec<u8>, kind: u8) {
     out.extend_from_slice(&[0; HEAD_BYTES]);
     out.push(kind);
 }
 
-/// Completes the frame that begins at `start` and ends where `out` does.
+/// Fills in the length and checksum of the frame that extends from `start` to the end of `out`.
 pub(super) fn seal(out: &mut [u8], start: usize) {
     let length = u32::try_from(out.len() - start - HEAD_BYTES).expect("a frame is below 4 GiB");
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());

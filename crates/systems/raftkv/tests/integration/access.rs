@@ -1,4 +1,4 @@
-//! Who may be a client, and what strangers can cause.
+//! Client authentication, and limits on what unauthenticated clients can do.
 
 use std::net::TcpStream;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Answers to clients: done, never happened, or unknown.
+//! The HTTP API, and how it reports successful, failed and unknown outcomes.
 
 use crate::support::{Cluster, curl, eventually};
 
@@ -18,7 +18,7 @@ fn compare_append_and_delete() {
     for (mode, path) in [("lease", "lease"), ("log", "log"), ("local", "local")] {
         let answer = node.get(&format!("/a/b?consistency={mode}"));
         assert_eq!(answer.text(), "two+", "{mode}");
-        // A lease is held only after a round that renewed it.
+        // Until a heartbeat round has established the lease, the read falls back to ReadIndex.
         let served = answer.header("raftkv-path").unwrap();
         assert!(served == path || (mode == "lease" && served == "read-index"), "{served}");
     }
@@ -90,7 +90,7 @@ fn compat_answers_before_it_knows() {
     for id in (1..=3).filter(|&id| id != leader) {
         cluster.node_mut(id).kill();
     }
-    // What a correct store must not say: done, although nobody else will ever hear of it.
+    // This is raftexample's bug: it acknowledges a write that will never be replicated.
     let node = cluster.node(leader);
     assert_eq!(node.put("/k", "lost").status, 204);
     assert_eq!(node.get("/k").text(), "v");
@@ -104,7 +104,7 @@ fn leadership_can_be_handed_over_by_anybody() {
     let leader = cluster.node(1).wait_for_leader();
     let (next, asked) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.node(asked).wait_for_leader();
-    // On a busy machine the next leader may miss the time for it.
+    // On a busy machine the transfer may time out.
     eventually("it is handed over", || {
         cluster.node(asked).post(&format!("/v1/transfer?to={next}"), "").status == 204
     });
@@ -122,7 +122,7 @@ fn learners_come_without_a_vote_and_members_may_move() {
     let members = node.get("/v1/members").text();
     assert!(members.contains("\"voter\": false"), "{members}");
     assert_eq!(node.put("/k", "one vote is enough").status, 204);
-    // The same member at another address: nothing changes but that.
+    // Adding the same member with another URL changes only its address.
     assert_eq!(node.post("/v1/members/2?learner", "http://127.0.0.1:10").status, 204);
     eventually("the address is known", || {
         node.get("/v1/members").text().contains("http://127.0.0.1:10\"")

@@ -1,4 +1,4 @@
-//! Many keys at once: listed, kept in a file, and written into another cluster.
+//! Listing, backup and restore.
 
 use std::fs;
 
@@ -11,7 +11,7 @@ fn run(node: &Node, arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(text).unwrap())
 }
 
-/// The keys and values of a node, without the entry at which they were read.
+/// Returns a node's key listing without the log index at the end.
 fn pairs(node: &Node) -> String {
     let text = node.get("/v1/kv").text();
     text[..text.rfind(" at entry").unwrap()].to_owned()
@@ -34,7 +34,7 @@ fn a_backup_goes_into_another_cluster() {
     }
     let listed = node.get("/v1/kv?prefix=user%2F").text();
     assert!(listed.starts_with("user%2F1 one%20%25\nuser%2F2 \n# 2 keys at entry "), "{listed}");
-    // Members record their disks meanwhile, so the entry may be a later one.
+    // Members are still recording their disk ids, so the index may have advanced.
     let (code, printed) = run(node, &["list", "user/"]);
     assert_eq!((code, printed.split(" at ").next()), (Some(0), listed.split(" at ").next()));
 

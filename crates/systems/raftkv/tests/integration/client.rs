@@ -1,6 +1,6 @@
-//! The client against real nodes: it finds the leader, asks again, and says how it ended.
+//! The command-line client: leader discovery, retries and exit codes.
 
-// Tests of a program start processes and look at clocks.
+// These tests spawn processes and read the clock.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::fs;
@@ -13,7 +13,6 @@ use serde_json::Value as Json;
 
 const RAFTKV: &str = env!("CARGO_BIN_EXE_raftkv");
 
-/// A directory and three nodes; both go with the value, however the test ends.
 struct Cluster {
     directory: PathBuf,
     peers: Vec<String>,
@@ -26,7 +25,6 @@ impl Cluster {
         let directory = std::env::temp_dir().join(format!("raftkv-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&directory);
         fs::create_dir_all(&directory).expect("a directory");
-        // All are held until all are known, so that none is given twice.
         let held: Vec<TcpListener> =
             (0..8).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
         let address = |held: &TcpListener| held.local_addr().expect("bound");
@@ -61,12 +59,10 @@ impl Cluster {
         }
     }
 
-    /// Runs the client; the exit code, what it wrote to stdout, and to stderr.
     fn ask(&self, arguments: &[&str]) -> (i32, String, String) {
         ask(&self.servers[..3].join(","), arguments)
     }
 
-    /// Who leads.
     fn leader(&self) -> usize {
         let until = Instant::now() + Duration::from_secs(10);
         while Instant::now() < until {
@@ -116,7 +112,7 @@ fn keys_are_written_once_read_and_compared_whoever_leads() {
     assert!(code == 1 && stderr.contains("does not hold"), "{code} {stderr}");
     let leader = cluster.leader();
     cluster.kill(leader);
-    // The others elect a leader, and the client finds it.
+    // The remaining nodes elect a new leader, which the client must find.
     ok(&cluster, &["put", "after", "x"], "");
     ok(&cluster, &["get", "a key/1"], "v3");
     ok(&cluster, &["delete", "a key/1"], "");
@@ -146,7 +142,7 @@ fn members_come_and_go_and_hand_over() {
     assert!(members.contains(&format!("4    voter    {address}")), "{members}");
     let (code, _, stderr) = cluster.ask(&["conf", "del", "4"]);
     assert_eq!(code, 0, "{stderr}");
-    // Nobody is removed twice.
+    // Removing a node that is not a member fails.
     let (code, _, stderr) = cluster.ask(&["conf", "del", "9"]);
     assert_eq!(code, 3, "{stderr}");
     let mut removed = cluster.nodes[3].take().expect("it was started");
@@ -168,7 +164,7 @@ fn what_cannot_be_done_is_said_with_a_code() {
     let nobody = format!("http://{address}");
     let (code, _, stderr) = ask(&nobody, &["put", "k", "v", "--within-millis", "300"]);
     assert!(code == 3 && stderr.contains("no server listens there"), "{code} {stderr}");
-    // Somebody takes the request, and never says a word.
+    // This server accepts the connection but never responds.
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let silent = format!("http://{}", listener.local_addr().expect("bound"));
     let (code, _, stderr) = ask(&silent, &["conf", "del", "3", "--within-millis", "300"]);

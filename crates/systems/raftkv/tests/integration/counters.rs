@@ -1,10 +1,10 @@
-//! A custom state machine as a real cluster: the example `counters`.
+//! Runs the `counters` example, a custom state machine, as a real cluster.
 
 use std::path::Path;
 
 use crate::support::{Cluster, Node, PROGRAM, curl, eventually};
 
-/// Takes a ticket. The session makes it safe to ask again.
+/// Takes the next ticket number. The session makes retries safe.
 fn ticket(node: &Node, session: &str, number: u64) -> String {
     let headers = [format!("Raftkv-Session: {session}"), format!("Raftkv-Sequence: {number}")];
     let url = node.url("/v1/call/tickets");

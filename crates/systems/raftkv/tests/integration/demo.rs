@@ -1,4 +1,4 @@
-//! `raftkv demo`: the three nodes of raftexample's Procfile, at its addresses.
+//! `raftkv demo`, which runs three nodes on raftexample's fixed ports.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -7,7 +7,7 @@ use crate::support::{PROGRAM, Place, curl, eventually, kill_command};
 
 const CLUSTER: &str = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
 
-/// A program of the test, killed when it is dropped.
+/// A child process that is killed on drop.
 struct Running(Child);
 
 impl Drop for Running {
@@ -29,7 +29,7 @@ fn get(id: u64) -> String {
     curl(&[&url(id, "/my-key")]).text()
 }
 
-/// A node of the demo, found by its arguments, is killed as a person would.
+/// Finds a demo node by its command line and kills it with SIGKILL.
 #[cfg(target_os = "linux")]
 fn kill_node(place: &Place, id: u64) {
     let directory = place.path().join(format!("raftexample-{id}"));
@@ -43,7 +43,7 @@ fn kill_node(place: &Place, id: u64) {
     assert!(kill_command().args(["-9", &process]).status().unwrap().success());
 }
 
-/// The whole of it in one test, because there is one set of addresses.
+/// This is a single test because the demo's ports are fixed.
 #[test]
 fn three_nodes_run_until_the_demo_ends() {
     let place = Place::new();
@@ -58,7 +58,7 @@ fn three_nodes_run_until_the_demo_ends() {
     eventually("another one has it", || get(2) == "hello");
     eventually("and the third", || get(3) == "hello");
 
-    // A second demo finds the addresses taken, and says so by its exit code.
+    // A second demo fails, because the ports and directories are in use.
     assert_eq!(demo().output().unwrap().status.code(), Some(1));
     assert_eq!(get(3), "hello");
 
@@ -74,7 +74,7 @@ fn three_nodes_run_until_the_demo_ends() {
         eventually("it is back", || get(2) == "foo");
     }
 
-    // However the demo ends, its nodes do too.
+    // The nodes exit even if the demo is killed.
     drop(running);
     for id in 1..=3 {
         eventually("no node is left", || curl(&[&url(id, "/my-key")]).status == 0);

@@ -1,4 +1,4 @@
-//! The data directory: who may use it, what is refused, and that the simulator's node reads it.
+//! The data directory: locking, ownership, corruption and compatibility with the simulator.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -90,7 +90,7 @@ fn damage_is_shown_and_refused() {
 fn a_disk_that_takes_no_more_ends_the_node_and_loses_nothing() {
     let mut cluster = Cluster::new(1, "http", &[]);
     let node = cluster.node_mut(1);
-    // A limit for files, which also limits the log of the test itself.
+    // The file size limit also applies to the node's captured standard error.
     node.start_limited(64);
     node.wait_for_leader();
     let value = "v".repeat(3_000);
@@ -114,7 +114,7 @@ fn a_disk_that_takes_no_more_ends_the_node_and_loses_nothing() {
     }
 }
 
-/// Always the same number, as good as any for a node without others.
+/// A constant RNG, which is enough for a single node.
 struct Fixed;
 
 impl Random for Fixed {
@@ -123,7 +123,7 @@ impl Random for Fixed {
     }
 }
 
-/// The simulator's disk and node, without its clock.
+/// A single node on a simulated disk, driven by hand.
 struct Simulated {
     disk: SharedDisk,
     effects: Effects<<RaftNode as System>::Message>,
@@ -191,7 +191,7 @@ impl Simulated {
     }
 }
 
-/// All files of the node, by their name below the data directory.
+/// Returns the paths of all log segments and snapshots, relative to the data directory.
 fn names(directory: &Path) -> Vec<String> {
     let mut names = Vec::new();
     for part in ["wal", "snap"] {

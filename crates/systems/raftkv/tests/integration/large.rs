@@ -1,6 +1,6 @@
-//! The long form of `sizes`: one GiB, and what its snapshots cost those who write meanwhile.
+//! Measures how snapshots of a 1 GiB state affect concurrent writers.
 //!
-//! `cargo test --release -p squall-server --test raftkv large -- --ignored --nocapture`
+//! Run it with `cargo test --release -p squall-raftkv large -- --ignored --nocapture`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,10 +11,10 @@ use crate::support::{Cluster, Node, curl, eventually_within, free_port};
 
 const VALUES: u64 = 1_024;
 const VALUE_BYTES: usize = 1 << 20;
-/// For what takes as long as writing or sending the whole state.
+/// Timeout for writing or transferring the whole state.
 const LONG: Duration = Duration::from_secs(180);
 
-/// Clients that write short values, one after the other, until they are stopped.
+/// Client threads that write short values in a loop until they are stopped.
 struct Writers {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Vec<(Instant, Duration)>>>,
@@ -46,7 +46,7 @@ impl Writers {
     }
 }
 
-/// Writes in a second and the 99th percentile of their times, between two moments.
+/// Returns the writes per second and the p99 latency for the writes that started in an interval.
 fn rate(times: &[(Instant, Duration)], (from, to): (Instant, Instant)) -> (u64, Duration) {
     let within = times.iter().filter(|(start, _)| (from..to).contains(start));
     let mut took: Vec<Duration> = within.map(|(_, took)| *took).collect();
@@ -55,11 +55,11 @@ fn rate(times: &[(Instant, Duration)], (from, to): (Instant, Instant)) -> (u64, 
     (per_second, took[took.len() * 99 / 100])
 }
 
-/// How long something takes to come true.
+/// Waits for `condition`, and returns the start and end of the wait.
 fn span(what: &str, mut is_so: impl FnMut() -> bool) -> (Instant, Instant) {
     let start = Instant::now();
     eventually_within(LONG, what, || {
-        // Each look starts a process, which takes CPU from what is measured.
+        // Poll slowly: each check spawns `curl`, which competes with the nodes for CPU.
         sleep(Duration::from_millis(250));
         is_so()
     });
@@ -67,7 +67,7 @@ fn span(what: &str, mut is_so: impl FnMut() -> bool) -> (Instant, Instant) {
     (start, Instant::now())
 }
 
-/// Ends a follower for good and removes it from the cluster. Returns the peak of its memory.
+/// Kills a follower and removes it from the cluster. Returns its peak memory use in bytes.
 fn lose_follower(leader: &Node, mut node: Node) -> u64 {
     let (id, peak) = (node.status("id").unwrap(), node.memory_peak_bytes());
     node.kill();
@@ -121,7 +121,7 @@ fn snapshots_of_a_large_state_stop_nobody() {
     let times = writers.stop();
     peaks.extend([leader, &cluster.nodes[0], &fourth].map(Node::memory_peak_bytes));
     let last_term = leader.status("term");
-    // A restart needs most memory shortly before the next snapshot, when the log is long.
+    // A restart needs the most memory when the log is long, just before the next snapshot.
     (0..VALUES / 40).for_each(|part| write(&format!("/large-{part}-[1-16]")));
     fourth.kill();
     fourth.start();

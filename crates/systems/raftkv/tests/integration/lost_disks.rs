@@ -1,18 +1,18 @@
-//! Members that come back with an empty disk.
+//! Recovery from lost disks, including `--force-new-cluster`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::support::{Cluster, Node, eventually, free_port};
 
-/// Three nodes that know each other's disks.
+/// Starts three nodes and waits until each has durably recorded the disk ids of all of them.
 fn acquainted() -> Cluster {
     let cluster = Cluster::started(3, &[]);
     eventually("the disks are known", || {
         let members = cluster.nodes.iter().map(|node| node.get("/v1/members").text());
         members.into_iter().all(|members| members.contains("disk") && !members.contains("null"))
     });
-    // A later entry makes the commit of those records durable.
+    // The commit index that covers those records becomes durable with a later entry.
     for value in ["u", "v", "v"] {
         eventually("it is written", || cluster.node(1).put("/k", value).status == 204);
         eventually("all have it", || {
@@ -35,7 +35,7 @@ fn a_member_without_its_disk_is_refused() {
     assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
     let log = cluster.node(2).log();
     assert!(log.contains("add it under a new id"), "{log}");
-    // The lost member may have been the leader.
+    // The wiped member may have been the leader.
     eventually("the rest goes on", || cluster.node(1).put("/k", "w").status == 204);
     let address = cluster.addresses.split(',').nth(1).unwrap();
     eventually("it is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
@@ -47,8 +47,8 @@ fn a_member_without_its_disk_is_refused() {
     });
 }
 
-/// Two of three found a new cluster without knowing it. They end when the third returns, which has the data
-/// and goes on by force.
+/// Two wiped nodes unknowingly bootstrap a new cluster. They halt when the third node returns, and
+/// its data is recovered with `--force-new-cluster`.
 #[test]
 fn a_majority_without_its_disks_does_not_take_over_the_rest() {
     let mut cluster = acquainted();
@@ -69,7 +69,7 @@ fn a_majority_without_its_disks_does_not_take_over_the_rest() {
     force(cluster.node_mut(3));
 }
 
-/// Makes a node the only member, and sees that it has the data.
+/// Makes `node` the only member, and checks that it still has the data.
 fn force(node: &mut Node) {
     node.kill();
     node.start_with(&["--force-new-cluster"]);

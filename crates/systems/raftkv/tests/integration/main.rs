@@ -1,6 +1,6 @@
-//! `raftkv` as its users meet it: real processes, real files, `curl`.
+//! End-to-end tests that run real `raftkv` processes and talk to them with `curl`.
 
-// Tests of processes use processes.
+// These tests spawn processes and read the clock.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod access;

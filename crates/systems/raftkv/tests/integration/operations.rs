@@ -1,4 +1,4 @@
-//! What an operator relies on: restarts without an election timeout, and logs that programs can read.
+//! Graceful shutdown, JSON logs and the deployment files.
 
 use serde_json::Value as Json;
 

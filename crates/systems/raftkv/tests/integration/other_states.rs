@@ -1,11 +1,12 @@
-//! A member whose state is not that of the others.
+//! Detection of a replica whose state has diverged.
 
 use std::fs;
 use std::path::Path;
 
 use crate::support::{Cluster, eventually};
 
-/// Changes a value in the snapshots of a node, as a defect of its memory would: no checksum tells.
+/// Replaces a value in a node's snapshots and fixes the checksums, which imitates memory
+/// corruption. Returns the number of files changed.
 fn change_snapshots(directory: &Path, from: &[u8], to: &[u8]) -> usize {
     let mut changed = 0;
     for entry in fs::read_dir(directory.join("snap")).unwrap() {
@@ -45,11 +46,11 @@ fn a_member_with_another_state_ends_and_says_so() {
     eventually("another member notices", || cluster.node(1).metric(differs) == 1);
     let metrics = cluster.node(1).get("/metrics").text();
     assert!(metrics.contains("raftkv_peer_state_differs{peer=\"2\"} 0"), "{metrics}");
-    // The member that has ended may have been the leader.
+    // The halted member may have been the leader.
     eventually("the others are healthy", || cluster.node(1).get("/health").status == 200);
     eventually("they serve", || cluster.node(2).get("/k").text() == "the truth");
 
-    // It does not come back by itself.
+    // The node refuses to restart on the same directory.
     let node = cluster.node_mut(3);
     assert_eq!(node.terminate().code(), Some(1));
     node.start();

@@ -1,4 +1,4 @@
-//! Who may be a peer: those with the token, or with a certificate of the cluster's authority.
+//! Peer authentication with a shared token or mutual TLS.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 
 use crate::support::{Cluster, Node, Place, eventually};
 
-/// Two nodes make a cluster of three; the third is refused, and then let in with what it lacked.
+/// Starts two of three nodes, and checks that the third is rejected with each set of `wrong`
+/// arguments and accepted with the `right` ones.
 fn third_is_refused_until(cluster: &mut Cluster, wrong: &[&[&str]], right: &[&str]) {
     for id in 1..=2 {
         cluster.node_mut(id).start_with(right);
@@ -45,7 +46,7 @@ fn a_token_is_shared_by_all_or_nothing_is() {
     }
 }
 
-/// An authority, and what it signs.
+/// A certificate authority for tests.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     name: &'static str,
@@ -60,7 +61,8 @@ impl Authority {
         Authority { issuer, name }
     }
 
-    /// The arguments of a node whose certificate is for `host`, and who believes `trusted`.
+    /// Issues a certificate for `host`, and returns the TLS flags for a node that presents it and
+    /// trusts `trusted`.
     pub(crate) fn arguments(&self, place: &Place, host: &str, trusted: &Authority) -> [String; 6] {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([host.to_owned()]).unwrap();
@@ -84,7 +86,7 @@ fn certificates_are_of_one_authority_on_both_ends() {
     let place = Place::new();
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let right = ours.arguments(&place, "127.0.0.1", &ours);
-    // It believes us, but shows a certificate of somebody else.
+    // This node trusts the cluster's CA, but its own certificate comes from another CA.
     let wrong = theirs.arguments(&place, "127.0.0.1", &ours);
     let right = right.each_ref().map(String::as_str);
     let wrong = wrong.each_ref().map(String::as_str);

@@ -1,4 +1,5 @@
-//! Bad input: a sentence and a status, never more.
+//! Invalid input and resource limits. Each case must produce a clear error and leave the node
+//! running.
 
 use std::fs::Permissions;
 use std::io::{Read, Write};
@@ -26,7 +27,7 @@ fn sizes_have_limits() {
     assert_eq!(put(&format!("/{}", "k".repeat(4096)), "v", "X: y"), 204);
     assert_eq!(put(&format!("/{}", "k".repeat(4097)), "v", "X: y"), 413);
     assert_eq!(put("/k", "v", &format!("X: {}", "y".repeat(70_000))), 431);
-    // Nothing of it has done any harm.
+    // The rejected requests left the value unchanged.
     assert_eq!(node.get("/k").body.len(), 1 << 20);
 }
 
@@ -98,7 +99,7 @@ fn slow_and_many_clients_do_not_keep_others_out() {
     sleep(Duration::from_millis(200));
     let refused = node.get("/k");
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
-    // The state of the node can still be seen.
+    // The monitoring endpoints still respond.
     assert_eq!((node.get("/health").status, node.get("/metrics").status), (200, 200));
     drop(idle);
     eventually("there is room again", || node.get("/k").status == 404);
@@ -125,7 +126,7 @@ fn garbage_at_the_peer_port_is_counted_and_cut_off() {
         (&[0xff; 64], "oversized"),
         (&[0; 64], "malformed"),
         (&[9, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13], "checksum"),
-        // A frame of a peer, and a hello without a proof, from nobody.
+        // Well-formed frames: a message before the handshake, and an invalid hello.
         (&frame(1, b"raft"), ""),
         (&frame(17, &[1; 120]), ""),
     ];
@@ -141,7 +142,7 @@ fn garbage_at_the_peer_port_is_counted_and_cut_off() {
         let mut stranger = TcpStream::connect(("127.0.0.1", port)).unwrap();
         stranger.write_all(bytes).unwrap();
         stranger.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-        // The challenge comes, perhaps a refusal, and then the end.
+        // The server sends its challenge and possibly a refusal, then closes the connection.
         let ended = stranger.read_to_end(&mut Vec::new());
         assert!(!matches!(ended, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock));
         eventually("it is counted", || {

@@ -1,4 +1,4 @@
-//! How much a node holds, on its disk and in memory.
+//! Bounds on disk and memory use, and chunked snapshot transfer.
 
 use std::fs;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use crate::support::{Cluster, Node, curl, eventually, free_port};
 
-/// Bytes of the files below a directory.
+/// Returns the total size of the files under `directory`.
 fn bytes_below(directory: &Path) -> u64 {
     let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap());
     let bytes = entries.map(|entry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path()),
         Ok(metadata) => metadata.len(),
-        // The node has just removed it.
+        // The node deleted the file after it was listed.
         Err(_) => 0,
     });
     bytes.sum()
@@ -31,7 +31,7 @@ fn many_writes_to_one_key_leave_little() {
     arguments.extend(urls.iter().map(String::as_str));
     assert_eq!(curl(&arguments).status, 204);
     assert!(node.metric("raftkv_snapshots_taken_total") >= 5);
-    // Ten million bytes were written.
+    // The requests wrote 10 MB in total.
     let (disk, log) = (bytes_below(&node.directory), node.metric("raftkv_log_bytes"));
     assert!(disk < 2_500_000, "{disk} bytes of files");
     assert!((50_000..1_700_000).contains(&log), "{log} bytes of log");
@@ -54,7 +54,7 @@ fn a_full_store_refuses_writes_until_something_is_deleted() {
     eventually("there is room", || node.put("/c", "v").status == 204);
 }
 
-/// In pieces so small that there are hundreds, while writes go on.
+/// The chunks are so small that the transfer takes hundreds of them.
 #[test]
 fn a_new_member_gets_a_state_above_any_frame_while_writes_go_on() {
     let options = ["--snapshot-piece-bytes", "10000", "--snapshot-bytes", "500000"];
@@ -86,7 +86,7 @@ fn a_new_member_gets_a_state_above_any_frame_while_writes_go_on() {
     assert_eq!(fourth.get("/key-100?consistency=local").body.len(), 50_000);
     assert_eq!(leader.metric("raftkv_snapshots_sent_total"), 1);
     assert_eq!(leader.status("term"), term, "nobody missed a heartbeat");
-    // It starts from the file that was written in pieces.
+    // The node can restart from the snapshot that it received in chunks.
     fourth.kill();
     fourth.start();
     fourth.wait_for_leader();

@@ -1,4 +1,4 @@
-//! Nodes as processes that end with the test, and `curl`.
+//! Helpers for running `raftkv` processes and sending requests with `curl`.
 
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_raftkv");
 
-/// For whatever has to come true.
+/// The default timeout for [`eventually`].
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A directory that goes with the test.
+/// A temporary directory that is deleted on drop.
 pub(crate) struct Place(PathBuf);
 
 impl Place {
@@ -46,21 +46,21 @@ impl Drop for Place {
     }
 }
 
-/// A port that nobody uses, outside of the range that the system gives to connections.
+/// Returns an unused port below the ephemeral range.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let first = u64::from(std::process::id()) * 61;
     loop {
         let number = first + NEXT.fetch_add(1, Ordering::Relaxed);
         let port = u16::try_from(20_000 + number % 12_000).unwrap();
-        // Those of the demo are never free.
+        // Leave the demo's fixed ports alone.
         if !(22_379..=22_380).contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
     }
 }
 
-/// A node, running or not. Killed when it is dropped.
+/// A node that can be started and stopped. Its process is killed on drop.
 pub(crate) struct Node {
     pub(crate) port: u16,
     pub(crate) directory: PathBuf,
@@ -71,7 +71,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// A node that does not run yet. `arguments` are for this node alone.
+    /// Configures a node without starting it. `arguments` are added to the default flags.
     pub(crate) fn new(place: &Place, id: u64, cluster: &str, arguments: &[&str]) -> Node {
         let port = free_port();
         let directory = place.path().join(format!("node-{id}"));
@@ -95,7 +95,7 @@ impl Node {
         self.process = Some(command.spawn().unwrap());
     }
 
-    /// Starts the node with further arguments.
+    /// Starts the node with additional arguments, which apply to this start only.
     pub(crate) fn start_with(&mut self, arguments: &[&str]) {
         let own = self.arguments.len();
         self.arguments.extend(arguments.iter().map(|&word| word.to_owned()));
@@ -103,8 +103,8 @@ impl Node {
         self.arguments.truncate(own);
     }
 
-    /// Starts the node so that no file of it may grow beyond some blocks of 512 bytes: a write
-    /// beyond fails, as on a full disk.
+    /// Starts the node with a file size limit of `blocks` 512-byte blocks, which imitates a full
+    /// disk.
     pub(crate) fn start_limited(&mut self, blocks: u64) {
         let log = fs::File::options().create(true).append(true).open(&self.log).unwrap();
         let script = format!("trap '' XFSZ; ulimit -f {blocks}; exec \"$@\"");
@@ -113,7 +113,7 @@ impl Node {
         self.process = Some(command.stdin(Stdio::piped()).stderr(log).spawn().unwrap());
     }
 
-    /// `kill -9`.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             let _ = process.kill();
@@ -121,20 +121,20 @@ impl Node {
         }
     }
 
-    /// Asks the node to stop, and waits for its end.
+    /// Closes the node's standard input and waits for it to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         drop(self.process.as_mut().unwrap().stdin.take());
         self.wait()
     }
 
-    /// `kill -TERM`.
+    /// Sends SIGTERM and waits for the node to exit.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
         let id = self.process.as_ref().unwrap().id().to_string();
         assert!(kill_command().args(["-TERM", &id]).status().unwrap().success());
         self.wait()
     }
 
-    /// Waits until the node has ended by itself.
+    /// Waits for the node to exit on its own.
     pub(crate) fn wait(&mut self) -> ExitStatus {
         let process = self.process.as_mut().unwrap();
         let mut status = None;
@@ -146,7 +146,7 @@ impl Node {
         status.unwrap()
     }
 
-    /// All that the node has said.
+    /// Returns the node's standard error from all of its starts.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -171,24 +171,24 @@ impl Node {
         curl(&[&self.url(path), "-XDELETE"])
     }
 
-    /// A number out of `/v1/status`.
+    /// Returns a numeric field of `/v1/status`.
     pub(crate) fn status(&self, field: &str) -> Option<u64> {
         number(&self.get("/v1/status").text(), &format!("\"{field}\": "))
     }
 
-    /// A number out of `/metrics`.
+    /// Returns the value of a metric, or 0 if it is missing.
     pub(crate) fn metric(&self, name: &str) -> u64 {
         number(&self.get("/metrics").text(), &format!("\n{name} ")).unwrap_or(0)
     }
 
-    /// The most memory that the process has had.
+    /// Returns the process's peak resident memory.
     pub(crate) fn memory_peak_bytes(&self) -> u64 {
         let id = self.process.as_ref().unwrap().id();
         let status = fs::read_to_string(format!("/proc/{id}/status")).unwrap();
         number(&status.replace(['\t', ' '], ""), "VmHWM:").unwrap() << 10
     }
 
-    /// Waits until the node knows a leader.
+    /// Waits until the node knows a leader, and returns the leader's id.
     pub(crate) fn wait_for_leader(&self) -> u64 {
         let mut leader = 0;
         eventually("there is a leader", || {
@@ -214,16 +214,16 @@ fn number(text: &str, name: &str) -> Option<u64> {
     rest[..digits].parse().ok()
 }
 
-/// Nodes that found a cluster.
+/// The initial members of a cluster.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
-    /// Peer addresses, with commas.
+    /// The value of `--cluster`.
     pub(crate) addresses: String,
     pub(crate) place: Place,
 }
 
 impl Cluster {
-    /// A cluster that does not run yet.
+    /// Configures a cluster without starting it.
     pub(crate) fn new(count: u64, scheme: &str, arguments: &[&str]) -> Cluster {
         let place = Place::new();
         let address = |_| format!("{scheme}://127.0.0.1:{}", free_port());
@@ -233,7 +233,7 @@ impl Cluster {
         Cluster { nodes, addresses, place }
     }
 
-    /// A cluster whose nodes run and know a leader.
+    /// Starts a cluster and waits until every node knows a leader.
     pub(crate) fn started(count: u64, arguments: &[&str]) -> Cluster {
         let mut cluster = Cluster::new(count, "http", arguments);
         cluster.nodes.iter_mut().for_each(Node::start);
@@ -252,7 +252,7 @@ impl Cluster {
     }
 }
 
-/// What a server answered.
+/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -265,14 +265,14 @@ impl Answer {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The value of a header, named in small letters.
+    /// Returns the value of a header. `name` must be in lowercase.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let lines = self.head.lines().filter_map(|line| line.split_once(": "));
         lines.into_iter().find(|(known, _)| *known == name).map(|(_, value)| value)
     }
 }
 
-/// Asks as a person would; status 0 if nobody answers.
+/// Runs `curl` and parses the first final response. The status is 0 if there was none.
 pub(crate) fn curl(arguments: &[&str]) -> Answer {
     let mut command = Command::new("curl");
     command.args(["-sSLi", "--max-time", "15"]).args(arguments);
@@ -291,18 +291,18 @@ pub(crate) fn curl(arguments: &[&str]) -> Answer {
     }
 }
 
-/// Runs the program until it ends.
+/// Runs `raftkv` to completion.
 pub(crate) fn raftkv(arguments: &[&str]) -> Output {
     let mut command = Command::new(PROGRAM);
     command.args(arguments).stdin(Stdio::null()).output().unwrap()
 }
 
-/// Waits until something is so.
+/// Polls `condition` until it holds, and panics after [`TIMEOUT`].
 pub(crate) fn eventually(what: &str, is_so: impl FnMut() -> bool) {
     eventually_within(TIMEOUT, what, is_so);
 }
 
-/// The same for what takes longer.
+/// Polls `condition` until it holds, and panics after `limit`.
 pub(crate) fn eventually_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> bool) {
     let start = Instant::now();
     while !is_so() {
@@ -311,7 +311,8 @@ pub(crate) fn eventually_within(limit: Duration, what: &str, mut is_so: impl FnM
     }
 }
 
-/// The shell's own `kill`: a small system has no program of this name.
+/// Returns a command that runs the shell's built-in `kill`, since minimal systems have no `kill`
+/// binary.
 pub(crate) fn kill_command() -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", "kill \"$@\"", "kill"]);

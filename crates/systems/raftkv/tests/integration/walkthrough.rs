@@ -1,4 +1,4 @@
-//! The walk-through of etcd's raftexample, step by step.
+//! The steps of the tutorial for etcd's raftexample.
 
 use crate::support::{Cluster, Node, eventually, free_port};
 
@@ -19,7 +19,7 @@ fn a_single_node_keeps_what_it_is_given() {
 #[test]
 fn three_nodes_bear_a_loss_and_a_change_of_members() {
     let mut cluster = Cluster::started(3, &[]);
-    // Any node takes writes, and all answer alike.
+    // Every node accepts writes, and all nodes return the latest value.
     for id in 1..=3 {
         cluster.node(id).wait_for_leader();
         let value = format!("from-{id}");
@@ -29,7 +29,7 @@ fn three_nodes_bear_a_loss_and_a_change_of_members() {
         }
     }
 
-    // Kill a member, the leader even, and recover it.
+    // Kill the leader, then restart it.
     let leader = cluster.node(1).wait_for_leader();
     let other = leader % 3 + 1;
     cluster.node_mut(leader).kill();
@@ -40,7 +40,7 @@ fn three_nodes_bear_a_loss_and_a_change_of_members() {
     cluster.node(leader).wait_for_leader();
     assert_eq!(cluster.node(leader).get("/my-key").text(), "foo");
 
-    // Add a member, asking one that does not lead.
+    // Add a member through a follower.
     let address = format!("http://127.0.0.1:{}", free_port());
     let leader = cluster.node(1).wait_for_leader();
     let asked = leader % 3 + 1;
@@ -52,14 +52,15 @@ fn three_nodes_bear_a_loss_and_a_change_of_members() {
     assert_eq!(fourth.get("/my-key").text(), "foo");
     assert_eq!(fourth.put("/my-key", "four").status, 204);
 
-    // Remove a member: it ends by itself.
+    // Remove a member, which then exits.
     assert_eq!(fourth.delete(&format!("/{asked}")).status, 204);
     assert!(cluster.node_mut(asked).wait().success());
     assert!(cluster.node(asked).log().contains("the cluster has removed this node"));
     let remaining = asked % 3 + 1;
     assert_eq!(cluster.node(remaining).get("/my-key").text(), "four");
 
-    // The others, the new one too, find each other again without further words.
+    // After a restart with the original flags, all remaining members find each other, including the
+    // new one.
     cluster.nodes.iter_mut().for_each(Node::kill);
     fourth.kill();
     fourth.start();
@@ -83,7 +84,7 @@ fn a_node_that_was_removed_while_it_was_down_is_told() {
     assert!(cluster.node(3).log().contains("removed this node"), "{}", cluster.node(3).log());
     assert_eq!(cluster.node(1).get("/k").text(), "v");
 
-    // On its old disk it may come back.
+    // A removed node can be added again if it still has its data directory.
     let address = cluster.addresses.split(',').nth(2).unwrap().to_owned();
     assert_eq!(cluster.node(1).post("/3", &address).status, 204);
     cluster.node_mut(3).start();
@@ -98,7 +99,7 @@ fn a_slow_member_is_given_a_snapshot() {
     let mut cluster = Cluster::started(3, &options);
     cluster.node_mut(3).kill();
     for number in 0..60 {
-        // The node that was killed may have been the leader.
+        // The killed node may have been the leader.
         let node = cluster.node(1 + number % 2);
         eventually("it is written", || node.put("/k", &format!("value-{number}")).status == 204);
     }
