@@ -11,7 +11,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 use ring::digest::{Digest, SHA256, digest};
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::{certificates, secret};
+use crate::credentials;
 
 /// Command-line flags for client authentication.
 #[derive(Clone, Debug, clap::Args)]
@@ -51,21 +51,21 @@ impl Access {
     pub(crate) fn read(args: &AccessArgs, host: std::net::IpAddr) -> Result<Access, String> {
         let mut access = Access { token: None, tls: None };
         if let Some(path) = &args.client_token_file {
-            let token = secret::bearer_token("--client-token-file", path)?;
+            let token = credentials::bearer_token("--client-token-file", path)?;
             access.token = Some(digest(&SHA256, token.as_bytes()));
         }
         let authority = args.client_tls_ca.as_deref();
         if let (Some(certificate), Some(key)) = (&args.client_tls_cert, &args.client_tls_key) {
-            secret::private("--client-tls-key", key)?;
-            access.tls = Some(certificates::server((certificate, key), authority)?);
+            credentials::check_private("--client-tls-key", key)?;
+            access.tls = Some(credentials::server((certificate, key), authority)?);
         }
         let is_guarded = access.tls.is_some() && (access.token.is_some() || authority.is_some());
         if host.is_loopback() || is_guarded || args.insecure_clients {
             return Ok(access);
         }
         Err(format!(
-            "--host {host}: expected a loopback address, or --client-tls-cert with \
-             --client-token-file or --client-tls-ca, or --insecure-clients"
+            "--host {host} is not a loopback address; pass --client-tls-cert together with \
+                 --client-token-file or --client-tls-ca, or pass --insecure-clients"
         ))
     }
 

@@ -101,7 +101,7 @@ impl AddressBook {
 
     /// Applies a member record from the store. Returns true if the node's address or removal status
     /// changed.
-    pub(crate) fn take_record(
+    pub(crate) fn apply_record(
         &mut self,
         id: NodeId,
         record: &MemberRecord,
@@ -118,19 +118,19 @@ impl AddressBook {
     }
 
     /// Records the addresses from a peer's handshake. Returns true if its peer address changed.
-    pub(crate) fn take_hello(&mut self, id: NodeId, url: &Url, client: &str) -> bool {
-        self.take_client(id, client.to_owned());
+    pub(crate) fn record_hello(&mut self, id: NodeId, url: &Url, client: &str) -> bool {
+        self.record_client_url(id, client.to_owned());
         self.learn(id, url, Source::Hello)
     }
 
     /// Records a peer's client address. Always returns false, because no connection depends on it.
-    pub(crate) fn take_client(&mut self, id: NodeId, client: String) -> bool {
+    pub(crate) fn record_client_url(&mut self, id: NodeId, client: String) -> bool {
         self.clients.insert(id, client);
         false
     }
 
     /// Records a member's disk id. Returns true if the id was not already known.
-    pub(crate) fn take_disk(&mut self, id: NodeId, disk: u64) -> bool {
+    pub(crate) fn record_disk(&mut self, id: NodeId, disk: u64) -> bool {
         self.disks.insert(id, disk) != Some(disk)
     }
 
@@ -185,29 +185,29 @@ mod tests {
     }
 
     #[test]
-    fn the_better_source_is_believed() {
+    fn higher_precedence_source_wins() {
         let mut book = AddressBook::new(&[url(1), url(2)], &[(2, url(22))]);
-        assert!(!book.take_hello(1, &url(9), "c"));
+        assert!(!book.record_hello(1, &url(9), "c"));
         assert_eq!((book.url(1), book.client(1)), (Some(&url(1)), Some("c")));
-        assert!(book.take_hello(3, &url(3), "c"));
+        assert!(book.record_hello(3, &url(3), "c"));
         let record = |port| MemberRecord { url: url(port), leaving: false };
-        assert!(book.take_record(1, &record(11), true));
-        assert!(book.take_record(3, &record(33), true));
-        assert!(!book.take_record(2, &record(222), true), "--peer is last");
+        assert!(book.apply_record(1, &record(11), true));
+        assert!(book.apply_record(3, &record(33), true));
+        assert!(!book.apply_record(2, &record(222), true), "--peer takes precedence");
         assert_eq!([1, 2, 3].map(|id| book.url(id).unwrap().port), [11, 22, 33]);
     }
 
     #[test]
-    fn a_node_is_removed_when_it_was_asked_to_go_and_is_gone() {
+    fn node_is_removed_once_leaving_and_not_a_member() {
         let mut book = AddressBook::new(&[url(1)], &[]);
         let leaving = MemberRecord { url: url(1), leaving: true };
         assert_eq!(MemberRecord::decode(&leaving.encode()), Some(leaving.clone()));
-        book.take_record(1, &leaving, true);
+        book.apply_record(1, &leaving, true);
         assert!(!book.is_removed(1));
-        assert!(book.take_record(1, &leaving, false));
+        assert!(book.apply_record(1, &leaving, false));
         assert!(book.is_removed(1));
         let back = MemberRecord { url: url(1), leaving: false };
-        assert!(book.take_record(1, &back, false));
+        assert!(book.apply_record(1, &back, false));
         assert!(!book.is_removed(1));
         assert_eq!(MemberRecord::decode(b"nonsense"), None);
     }

@@ -15,10 +15,18 @@ use crate::url::Url;
 #[derive(Debug, Parser)]
 #[command(name = "raftkv", version = crate::VERSION, args_conflicts_with_subcommands = true)]
 #[command(after_help = "\
-Exit codes: 0 stopped or removed from the cluster, 1 the node ended itself (disk, damage),
-2 bad arguments or files, 101 a defect of the program.
-Exit codes of the client: 0 done, 1 the key is absent or does not hold what was expected,
-2 bad arguments, 3 the request did not take effect, 4 it is not known whether it did.")]
+Server exit codes:
+  0    stopped, or removed from the cluster
+  1    halted because of a disk failure, corruption or inconsistency
+  2    invalid arguments or files
+  101  internal error
+
+Client exit codes:
+  0    success
+  1    key not found, or comparison failed
+  2    invalid arguments
+  3    the request did not take effect
+  4    the outcome of the request is unknown")]
 pub(crate) struct Args {
     /// The subcommand. Without one, `raftkv` runs a server.
     #[command(subcommand)]

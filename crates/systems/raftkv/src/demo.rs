@@ -11,18 +11,18 @@ use crate::args::{Compat, DemoArgs};
 /// The peer URLs that raftexample uses. Each client port is the peer port plus one.
 const CLUSTER: &str = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
 
-const WORDS: &str = "\
-three nodes; try:
+const GREETING: &str = "\
+Started three nodes. Try:
   curl -L http://127.0.0.1:12380/my-key -XPUT -d hello
   curl -L http://127.0.0.1:22380/my-key
   curl http://127.0.0.1:32380/v1/status
-Ctrl-C ends them.";
+Press Ctrl-C to stop them.";
 
 /// Starts the nodes and waits for them to exit.
 pub(crate) fn demo(args: &DemoArgs) -> ExitCode {
     match start(args) {
         Ok(nodes) => {
-            println!("{WORDS}");
+            println!("{GREETING}");
             match wait(nodes) {
                 true => ExitCode::SUCCESS,
                 false => ExitCode::FAILURE,
@@ -50,7 +50,8 @@ fn wait(nodes: Vec<Child>) -> bool {
 }
 
 fn start(args: &DemoArgs) -> Result<Vec<Child>, String> {
-    let program = std::env::current_exe().map_err(|error| format!("no program: {error}"))?;
+    let program = std::env::current_exe()
+        .map_err(|error| format!("cannot locate the raftkv executable: {error}"))?;
     let parent = args.data_dir.clone().unwrap_or_else(|| PathBuf::from("."));
     (1..=3)
         .map(|id: u64| {

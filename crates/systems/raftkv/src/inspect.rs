@@ -13,7 +13,7 @@ use squall_node::store::{Effects, Store};
 use squall_system::Files;
 
 use crate::args::InspectArgs;
-use crate::disk::{Disk, Meta};
+use crate::disk::{DirMetadata, Disk};
 use crate::metrics::Metrics;
 
 /// Exit code: a node would refuse to start on this directory.
@@ -39,8 +39,8 @@ fn write(dir: &Path, out: &mut impl Write) -> Result<bool, String> {
     let disk = Rc::new(Disk::new(dir, Arc::new(Metrics::default()), log));
     let [segments, snapshots] = DIRECTORIES;
     if disk.list(segments).is_ok_and(|names| names.is_empty()) {
-        let place = dir.join(segments);
-        return Err(format!("{}: expected the segments of a log", place.display()));
+        let path = dir.join(segments);
+        return Err(format!("{}: no log segments found", path.display()));
     }
     match write_all(dir, &disk, [segments, snapshots], out) {
         // The output was piped into a program that exited early, such as `head`.
@@ -55,13 +55,13 @@ fn write_all(
     [segments, snapshots]: [&str; 2],
     out: &mut impl Write,
 ) -> io::Result<bool> {
-    match Meta::read(dir) {
+    match DirMetadata::read(dir) {
         Ok(Some(meta)) => {
-            let lived = if meta.lived { "has lived" } else { "has not lived" };
-            let Meta { id, cluster, starts, .. } = meta;
+            let lived = if meta.lived { "has been active" } else { "never active" };
+            let DirMetadata { id, cluster, starts, .. } = meta;
             writeln!(out, "node {id} of cluster \"{cluster}\", started {starts} times, {lived}")?;
         }
-        Ok(None) => writeln!(out, "the file that names the node is missing")?,
+        Ok(None) => writeln!(out, "the metadata file `raftkv` is missing")?,
         Err(reason) => writeln!(out, "{reason}")?,
     }
     let mut inspector = Inspector::default();
@@ -72,7 +72,7 @@ fn write_all(
             write!(out, "{:>10} {:>8}  ", found.offset, found.bytes)?;
             match found.what {
                 PartContent::Record { items, follows } => {
-                    let warning = if follows { "" } else { "DOES NOT FOLLOW: " };
+                    let warning = if follows { "" } else { "OUT OF SEQUENCE: " };
                     let gap = format!("\n{:21}", "");
                     writeln!(out, "{warning}{}", items.join(&gap))?;
                 }
@@ -86,7 +86,7 @@ fn write_all(
         match read_snapshot(&path, bytes) {
             Ok(file) => {
                 let conf = conf_words(&file.conf_state);
-                writeln!(out, "up to {} of term {}, {conf}", file.index, file.term)?;
+                writeln!(out, "index {}, term {}, {conf}", file.index, file.term)?;
             }
             Err(reason) => writeln!(out, "{reason}")?,
         }
@@ -103,7 +103,7 @@ fn verdict(disk: &Rc<Disk>, out: &mut impl Write) -> io::Result<bool> {
             writeln!(
                 out,
                 "a node would start: term {}, vote {}, commit {}, log {}..={}, snapshot {}, \
-                 {} bytes cut",
+                     {} bytes truncated",
                 state.term,
                 state.vote,
                 state.commit,

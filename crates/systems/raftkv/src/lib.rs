@@ -30,8 +30,8 @@
 mod access;
 mod address_book;
 mod args;
-mod certificates;
 mod client;
+mod credentials;
 mod demo;
 mod disk;
 mod driver;
@@ -41,7 +41,6 @@ mod log;
 mod metrics;
 mod peers;
 mod random;
-mod secret;
 mod serve;
 mod service;
 mod settings;

@@ -26,26 +26,26 @@ const LINES_MAX: u64 = 10;
 
 /// Limits the rate of log lines that unauthenticated connections can trigger.
 #[derive(Debug, Default)]
-pub(crate) struct Sparse(Mutex<Second>);
+pub(crate) struct LogRateLimiter(Mutex<Window>);
 
 #[derive(Debug, Default)]
-struct Second {
+struct Window {
     start: Option<Instant>,
     lines: u64,
 }
 
-impl Sparse {
+impl LogRateLimiter {
     /// Returns `None` if the line must be suppressed. Otherwise returns the number of suppressed
     /// lines that have not been reported yet.
-    pub(crate) fn due(&self, now: Instant) -> Option<u64> {
-        let mut second = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut left_out = 0;
-        if second.start.is_none_or(|start| now >= start + Duration::from_secs(1)) {
-            left_out = second.lines.saturating_sub(LINES_MAX);
-            *second = Second { start: Some(now), lines: 0 };
+    pub(crate) fn admit(&self, now: Instant) -> Option<u64> {
+        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut suppressed = 0;
+        if window.start.is_none_or(|start| now >= start + Duration::from_secs(1)) {
+            suppressed = window.lines.saturating_sub(LINES_MAX);
+            *window = Window { start: Some(now), lines: 0 };
         }
-        second.lines += 1;
-        (second.lines <= LINES_MAX).then_some(left_out)
+        window.lines += 1;
+        (window.lines <= LINES_MAX).then_some(suppressed)
     }
 }
 
@@ -54,10 +54,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_in_a_second_are_bounded() {
-        let (lines, start) = (Sparse::default(), Instant::now());
-        let due = |millis| lines.due(start + Duration::from_millis(millis));
-        assert_eq!((0..12).filter(|millis| due(*millis) == Some(0)).count(), 10);
-        assert_eq!([999, 1_000, 1_001, 2_000].map(due), [None, Some(3), Some(0), Some(0)]);
+    fn rate_limiter_bounds_lines_per_second() {
+        let (lines, start) = (LogRateLimiter::default(), Instant::now());
+        let admit = |millis| lines.admit(start + Duration::from_millis(millis));
+        assert_eq!((0..12).filter(|millis| admit(*millis) == Some(0)).count(), 10);
+        assert_eq!([999, 1_000, 1_001, 2_000].map(admit), [None, Some(3), Some(0), Some(0)]);
     }
 }

@@ -144,7 +144,6 @@ metrics! {
 }
 
 impl Metrics {
-    /// Counts a dropped frame.
     pub(crate) fn drop_frame(&self, reason: DropReason) {
         self.dropped[reason as usize].add(1);
     }
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_has_its_name() {
+    fn drop_reason_names_match_variants() {
         assert_eq!(DropReason::Checksum.name(), "checksum");
         assert_eq!(DropReason::MailboxFull.name(), "mailbox-full");
         assert_eq!(DropReason::Unreachable as usize, DropReason::NAMES.len() - 1);

@@ -15,7 +15,7 @@ impl OsRandom {
 impl Random for OsRandom {
     fn next_u64(&mut self) -> u64 {
         let mut bytes = [0; 8];
-        self.0.fill(&mut bytes).expect("the system gives random bytes");
+        self.0.fill(&mut bytes).expect("the operating system's RNG is available");
         u64::from_le_bytes(bytes)
     }
 }

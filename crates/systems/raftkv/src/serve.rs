@@ -16,26 +16,25 @@ use crate::disk::DataDir;
 use crate::driver;
 use crate::http;
 use crate::metrics::Metrics;
-use crate::peers::tls::Tls;
-use crate::peers::{accept, links};
+use crate::peers::{Tls, accept, dial};
 use crate::service::Service;
 use crate::settings::Settings;
 use crate::shared::{Event, MAILBOX_EVENTS, Shared};
 
 /// Exit code: the node halted because of a disk failure, corruption, inconsistency or Raft library
 /// error.
-const ENDED: u8 = 1;
+const HALTED: u8 = 1;
 /// Exit code: an argument, file or address is invalid.
 const BAD_INPUT: u8 = 2;
 /// Exit code: the driver panicked.
-const DEFECT: u8 = 101;
+const PANICKED: u8 = 101;
 
 /// How long a stopping leader waits for its leadership transfer.
-const RESIGN_TIME: Duration = Duration::from_secs(2);
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a server until the node halts or the process is asked to stop.
 pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
-    match prepared(args, service) {
+    match try_serve(args, service) {
         Ok(code) => code,
         Err(reason) => {
             eprintln!("raftkv: {reason}");
@@ -44,21 +43,21 @@ pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
     }
 }
 
-fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
+fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let settings = Settings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
     let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
-    check_age(args, directory.meta().starts == 0)
+    check_bootstrap_flags(args, directory.meta().starts == 0)
         .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
     if args.bootstrap {
         directory.count_start()?;
-        slog::info!(log, "the directory is made; start the node without --bootstrap");
+        slog::info!(log, "initialized the data directory; now start the node without --bootstrap");
         return Ok(ExitCode::SUCCESS);
     }
     let disk = directory.meta().disk;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let result = runtime.block_on(async {
         let peers = bind(settings.listen_peers.clone(), "peers").await?;
         let client_address =
@@ -75,31 +74,35 @@ fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
 }
 
 /// Checks the bootstrap flags against whether the data directory is new.
-fn check_age(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
+fn check_bootstrap_flags(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
     match (is_new, args.bootstrap) {
-        (false, true) => Err("is a member's directory already; --bootstrap is given once"),
-        (true, false) if args.force_new_cluster => {
-            Err("is empty; --force-new-cluster needs the directory of a surviving member")
+        (false, true) => {
+            Err("the data directory is already initialized; start the node without --bootstrap")
         }
-        (true, false) if args.require_bootstrap => Err(
-            "is empty; a new member needs --bootstrap once, and a member that has lost its disk \
-             must be removed and added under a new id",
-        ),
+        (true, false) if args.force_new_cluster => {
+            Err("the data directory is empty; --force-new-cluster needs the data of a surviving \
+                 member")
+        }
+        (true, false) if args.require_bootstrap => {
+            Err("the data directory is empty; run with --bootstrap once if this is a new \
+                 member, or, if the node has lost its data, remove it from the cluster and add \
+                 it under a new id")
+        }
         _ => Ok(()),
     }
 }
 
 /// Starts the peer transport once the driver has loaded the address book, and thus knows which
 /// nodes to reject.
-async fn meet_peers(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
+async fn start_peers(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
     shared.members_known.notified().await;
     tokio::spawn(accept::listen(Arc::clone(&shared), tls.clone(), listener));
-    links::keep(shared, tls).await;
+    dial::maintain_links(shared, tls).await;
 }
 
 async fn bind((host, port): (String, u16), users: &str) -> Result<TcpListener, String> {
     let listener = TcpListener::bind((host.as_str(), port)).await;
-    listener.map_err(|error| format!("cannot listen for {users} at {host}:{port}: {error}"))
+    listener.map_err(|error| format!("cannot listen for {users} on {host}:{port}: {error}"))
 }
 
 async fn run(
@@ -112,7 +115,7 @@ async fn run(
 ) -> Result<ExitCode, String> {
     let mut ended = start_node(&shared, directory, mailbox)?;
     if shared.settings.config.forced_members.is_empty() {
-        tokio::spawn(meet_peers(Arc::clone(&shared), tls, peers));
+        tokio::spawn(start_peers(Arc::clone(&shared), tls, peers));
     }
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::spawn(http::serve(Arc::clone(&shared), clients, stopped));
@@ -120,12 +123,12 @@ async fn run(
     let scheme = settings.access.scheme();
     slog::info!(shared.log, "serving clients at {scheme}://{}", settings.client_address);
 
-    let asked = asked_to_stop(stop_with_stdin);
+    let asked = stop_requested(stop_with_stdin);
     tokio::pin!(asked);
     let code = tokio::select! {
         end = &mut ended => {
             let code = exit_code(&shared, end);
-            if shared.comparison().is_in_doubt {
+            if shared.comparison().lacks_majority {
                 // Keep the process running, so that `/health` can report why the node halted.
                 asked.await;
             }
@@ -133,10 +136,10 @@ async fn run(
         }
         reason = &mut asked => {
             slog::info!(shared.log, "stopping: {reason}");
-            let (answer, resigned) = oneshot::channel();
-            shared.post(Event::Resign { answer });
+            let (reply_to, resigned) = oneshot::channel();
+            shared.post(Event::Resign { reply_to });
             // Stop even if the transfer does not complete.
-            let _ = timeout(RESIGN_TIME, resigned).await;
+            let _ = timeout(RESIGN_TIMEOUT, resigned).await;
             while !shared.post(Event::Stop) && !ended.is_terminated() {
                 sleep(Duration::from_millis(10)).await;
             }
@@ -159,14 +162,14 @@ fn start_node(
     std::thread::Builder::new()
         .name("node".into())
         .spawn(move || drop(sender.send(driver::run(shared, directory, &mailbox))))
-        .map_err(|error| format!("no thread for the node: {error}"))?;
+        .map_err(|error| format!("cannot spawn the driver thread: {error}"))?;
     Ok(receiver)
 }
 
 /// Waits for SIGTERM, SIGINT or, if requested, the end of standard input. Returns a description of
 /// the cause.
-async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
-    let listen = |kind| signal(kind).expect("signals can be listened to");
+async fn stop_requested(stop_with_stdin: bool) -> &'static str {
+    let listen = |kind| signal(kind).expect("signal handlers can be installed");
     let (mut terminate, mut interrupt) =
         (listen(SignalKind::terminate()), listen(SignalKind::interrupt()));
     let input_end = Arc::new(Notify::new());
@@ -181,17 +184,17 @@ async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
     tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
-        () = input_end.notified() => "the standard input has ended",
+        () = input_end.notified() => "standard input was closed",
     }
 }
 
 /// The result of the driver thread. The outer error means that the thread panicked.
-type End = Result<Result<Halt, String>, oneshot::error::RecvError>;
+type DriverResult = Result<Result<Halt, String>, oneshot::error::RecvError>;
 
 /// Logs why the node halted and returns the process's exit code.
-fn exit_code(shared: &Shared, end: End) -> Result<ExitCode, String> {
+fn exit_code(shared: &Shared, end: DriverResult) -> Result<ExitCode, String> {
     // The panic hook has already printed the message.
-    let Ok(end) = end else { return Ok(ExitCode::from(DEFECT)) };
+    let Ok(end) = end else { return Ok(ExitCode::from(PANICKED)) };
     let Halt { reason, detail } = end?;
     Ok(match reason {
         HaltReason::Stopped => {
@@ -199,15 +202,15 @@ fn exit_code(shared: &Shared, end: End) -> Result<ExitCode, String> {
             ExitCode::SUCCESS
         }
         HaltReason::Removed => {
-            slog::info!(shared.log, "the cluster has removed this node: {detail}");
+            slog::info!(shared.log, "this node was removed from the cluster: {detail}");
             ExitCode::SUCCESS
         }
         HaltReason::DiskFailed
         | HaltReason::Corrupt
         | HaltReason::Inconsistent
         | HaltReason::Library => {
-            slog::crit!(shared.log, "the node has ended itself ({}): {detail}", reason.name());
-            ExitCode::from(ENDED)
+            slog::crit!(shared.log, "the node halted ({}): {detail}", reason.name());
+            ExitCode::from(HALTED)
         }
     })
 }

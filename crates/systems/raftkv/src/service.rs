@@ -50,6 +50,9 @@ impl Service {
             return Ok(());
         }
         let calls = model.calls().iter().map(|call| format!("{name}.{}", call.name));
-        Err(format!("expected {} or {name}.read", calls.collect::<Vec<_>>().join(", ")))
+        Err(format!(
+            "unknown call; expected {} or {name}.read",
+            calls.collect::<Vec<_>>().join(", ")
+        ))
     }
 }

@@ -9,8 +9,8 @@ use squall_system::{NodeId, NodeSet, Start};
 
 use crate::access::Access;
 use crate::args::{Compat, ServeArgs};
-use crate::peers::tls::TlsFiles;
-use crate::secret;
+use crate::credentials;
+use crate::peers::TlsFiles;
 use crate::service::Service;
 use crate::url::Url;
 
@@ -49,7 +49,7 @@ pub(crate) struct Settings {
     pub(crate) state_bytes_max: u64,
     /// In bytes per second, and at least one chunk per second.
     pub(crate) snapshot_receive_rate: u64,
-    pub(crate) request_time: Duration,
+    pub(crate) request_timeout: Duration,
     pub(crate) connections_max: usize,
 }
 
@@ -68,13 +68,13 @@ impl Settings {
             None => {
                 let count = cluster.len();
                 return Err(format!(
-                    "--id {}: --cluster names the nodes 1 to {count}; expected one of them",
+                    "--id {} is out of range: --cluster lists nodes 1 to {count}",
                     args.id
                 ));
             }
         };
         let access = Access::read(&args.access, args.host)?;
-        let token = args.token_file.as_ref().map(|path| secret::token("--token-file", path));
+        let token = args.token_file.as_ref().map(|path| credentials::token("--token-file", path));
         let client_address = SocketAddr::new(args.host, args.port);
         let client_url = match &args.client_url {
             Some(url) => url.to_string(),
@@ -110,12 +110,12 @@ impl Settings {
             config: config(args)?,
             state_bytes_max: args.state_bytes_max,
             snapshot_receive_rate: receive_rate(args)?,
-            request_time: Duration::from_millis(args.request_millis.max(1)),
+            request_timeout: Duration::from_millis(args.request_millis.max(1)),
             connections_max: args.connections_max.max(1),
             cluster,
         };
         settings.check_addresses()?;
-        args.tls_key.iter().try_for_each(|path| secret::private("--tls-key", path))?;
+        args.tls_key.iter().try_for_each(|path| credentials::check_private("--tls-key", path))?;
         Ok(settings)
     }
 
@@ -130,46 +130,51 @@ impl Settings {
     ///
     /// Fails if the scheme does not match the TLS settings, or if a non-loopback connection would
     /// be unauthenticated.
-    pub(crate) fn may_dial(&self, url: &Url) -> Result<(), String> {
+    pub(crate) fn check_dialable(&self, url: &Url) -> Result<(), String> {
         if url.tls && self.tls.is_none() {
-            return Err(format!("{url} needs --tls-cert, --tls-key and --tls-ca"));
+            return Err(format!("{url} requires --tls-cert, --tls-key and --tls-ca"));
         }
         if !url.tls && self.tls.is_some() {
-            return Err(format!("{url}: with --tls-cert, peer addresses begin with https://"));
+            return Err(format!("{url}: peer URLs must use https:// when --tls-cert is given"));
         }
-        if url.is_loopback() || self.peers_prove_themselves() || self.insecure_peers {
+        if url.is_loopback() || self.peers_authenticate() || self.insecure_peers {
             return Ok(());
         }
         Err(format!(
-            "{url} is beyond this machine: expected --token-file, --tls-cert or --insecure-peers"
+            "{url} is not a loopback address; pass --token-file, --tls-cert or \
+                 --insecure-peers"
         ))
     }
 
-    fn peers_prove_themselves(&self) -> bool {
+    fn peers_authenticate(&self) -> bool {
         !self.token.is_empty() || self.tls.is_some()
     }
 
     fn check_addresses(&self) -> Result<(), String> {
         for url in &self.cluster {
-            self.may_dial(url).map_err(|reason| format!("--cluster {reason}"))?;
+            self.check_dialable(url).map_err(|reason| format!("--cluster {reason}"))?;
         }
         for (_, url) in &self.peers {
-            self.may_dial(url).map_err(|reason| format!("--peer {reason}"))?;
+            self.check_dialable(url).map_err(|reason| format!("--peer {reason}"))?;
         }
         let (host, port) = &self.listen_peers;
         let listen = Url { tls: self.tls.is_some(), host: host.clone(), port: *port };
-        self.may_dial(&listen).map_err(|reason| format!("--listen-peers {reason}"))?;
+        self.check_dialable(&listen).map_err(|reason| format!("--listen-peers {reason}"))?;
         Ok(())
     }
 }
 
 fn check_cluster(urls: &[Url]) -> Result<(), String> {
     if urls.len() as u64 > NodeSet::MAX {
-        return Err(format!("--cluster: {} nodes; expected at most {}", urls.len(), NodeSet::MAX));
+        return Err(format!(
+            "--cluster lists {} nodes; the maximum is {}",
+            urls.len(),
+            NodeSet::MAX
+        ));
     }
-    for (place, url) in urls.iter().enumerate() {
-        if urls[..place].contains(url) {
-            return Err(format!("--cluster: {url} is there twice"));
+    for (index, url) in urls.iter().enumerate() {
+        if urls[..index].contains(url) {
+            return Err(format!("--cluster lists {url} twice"));
         }
     }
     Ok(())
@@ -208,9 +213,10 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
     let tick_millis = args.heartbeat_millis / HEARTBEAT_TICKS;
     let election_ticks = args.election_millis / tick_millis;
     if !(2 * HEARTBEAT_TICKS..=100_000).contains(&election_ticks) {
-        let (given, least) = (args.election_millis, 2 * args.heartbeat_millis);
+        let (given, minimum) = (args.election_millis, 2 * args.heartbeat_millis);
         return Err(format!(
-            "--election-millis {given}: expected at least two heartbeats, {least}"
+            "--election-millis {given} is too short; it must be at least two heartbeat \
+                 intervals ({minimum} ms)"
         ));
     }
     Ok(Config {
@@ -235,7 +241,10 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
 fn receive_rate(args: &ServeArgs) -> Result<u64, String> {
     let (rate, piece) = (args.snapshot_receive_rate, args.snapshot_piece_bytes);
     if rate < piece {
-        return Err(format!("--snapshot-receive-rate {rate}: expected at least a piece, {piece}"));
+        return Err(format!(
+            "--snapshot-receive-rate {rate} is too low; it must be at least one chunk ({piece} \
+             bytes) per second"
+        ));
     }
     Ok(rate)
 }
@@ -247,24 +256,26 @@ mod tests {
     use clap::Parser;
 
     fn settings(arguments: &str) -> Result<Settings, String> {
-        let words = ["raftkv"].into_iter().chain(arguments.split_whitespace());
-        let args = Args::try_parse_from(words).map_err(|error| error.to_string())?;
+        let args = ["raftkv"].into_iter().chain(arguments.split_whitespace());
+        let args = Args::try_parse_from(args).map_err(|error| error.to_string())?;
         Settings::new(&args.serve, Service::STORE)
     }
 
     #[test]
-    fn raftexamples_own_command_line_is_taken() {
+    fn raftexample_command_line_is_accepted() {
         let three = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
         let settings = settings(&format!("--id 2 --cluster {three} --port 22380")).unwrap();
         assert_eq!(settings.own_url().port, 22379);
         assert_eq!(settings.client_url, "http://127.0.0.1:22380");
         assert_eq!(settings.data_dir, PathBuf::from("raftexample-2"));
-        let Start::Found { voters, .. } = settings.start else { panic!("it founds") };
+        let Start::Found { voters, .. } = settings.start else {
+            panic!("expected an initial member")
+        };
         assert_eq!(voters, NodeSet::first(3));
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_the_argument() {
+    fn errors_name_the_invalid_argument() {
         let far = "http://10.0.0.1:1";
         let bad = [
             ("--id 2", "--id 2"),
@@ -273,11 +284,11 @@ mod tests {
             ("--cluster http://a:1,http://a:1", "twice"),
             ("--host example.org", "--host"),
             ("--host 0.0.0.0", "--host"),
-            (&format!("--cluster {far}"), "beyond this machine"),
-            (&format!("--peer 2={far}"), "beyond this machine"),
-            ("--listen-peers 0.0.0.0:1", "beyond this machine"),
+            (&format!("--cluster {far}"), "not a loopback address"),
+            (&format!("--peer 2={far}"), "not a loopback address"),
+            ("--listen-peers 0.0.0.0:1", "not a loopback address"),
             ("--peer 64=http://a:1", "from 1 to 63"),
-            ("--cluster https://127.0.0.1:1", "needs --tls-cert"),
+            ("--cluster https://127.0.0.1:1", "requires --tls-cert"),
             ("--token-file /nonexistent", "--token-file"),
             ("--tls-cert x", "--tls-key"),
             ("--heartbeat-millis 1", "--heartbeat-millis"),

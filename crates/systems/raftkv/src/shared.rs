@@ -14,7 +14,7 @@ use squall_system::{
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::address_book::AddressBook;
-use crate::log::Sparse;
+use crate::log::LogRateLimiter;
 use crate::metrics::{DropReason, Metrics};
 use crate::peers::Frame;
 use crate::settings::Settings;
@@ -24,7 +24,7 @@ pub(crate) type Message = <squall_node::RaftNode as System>::Message;
 
 /// A snapshot of the key-value pairs from some key onward, taken after applying the entry at
 /// `index`.
-pub(crate) struct PairsCopy {
+pub(crate) struct StoreScan {
     pub(crate) index: u64,
     pub(crate) pairs: Box<dyn Iterator<Item = (Key, Value)> + Send + Sync>,
 }
@@ -32,15 +32,15 @@ pub(crate) struct PairsCopy {
 /// An event in the driver's mailbox.
 pub(crate) enum Event {
     /// A message from a peer, with the permit that accounts for its memory while it is queued.
-    Message { from: NodeId, message: Message, room: OwnedSemaphorePermit },
+    Message { from: NodeId, message: Message, capacity: OwnedSemaphorePermit },
     /// The delivery status of a message for which the node requested a report.
     Delivery { to: NodeId, token: u64, delivered: bool },
     /// The connection to a peer went up or down.
     Link { peer: NodeId, up: bool },
     /// A request from an HTTP client.
-    Request { request: Request, answer: oneshot::Sender<Reply> },
+    Request { request: Request, reply_to: oneshot::Sender<Reply> },
     /// A request for all key-value pairs from `from` onward.
-    Pairs { from: Key, answer: oneshot::Sender<PairsCopy> },
+    Pairs { from: Key, reply_to: oneshot::Sender<StoreScan> },
     /// An administrative request that a peer forwarded to this node as the leader.
     ForwardedAdmin { from: NodeId, id: u64, admin: Admin },
     /// The leader's reply to a request that this node forwarded.
@@ -53,7 +53,7 @@ pub(crate) enum Event {
     Saved { token: u64, failure: Option<DiskFailure> },
     /// A request to transfer leadership before stopping. `reply_to` is dropped if no transfer is
     /// started.
-    Resign { answer: oneshot::Sender<Reply> },
+    Resign { reply_to: oneshot::Sender<Reply> },
     /// A request to stop.
     Stop,
 }
@@ -69,11 +69,11 @@ pub(crate) enum Expulsion {
 
 /// The result of comparing this node's state digest with those of its peers.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Comparison {
+pub(crate) struct StateComparison {
     /// The members whose state differs from this node's.
     pub(crate) differing: NodeSet,
     /// True if the voters that do not differ from this node are less than a majority.
-    pub(crate) is_in_doubt: bool,
+    pub(crate) lacks_majority: bool,
 }
 
 /// The capacity of the mailbox. When it is full, peer messages are dropped and client requests are
@@ -93,7 +93,7 @@ pub(crate) type QueuedFrame = (Frame, OwnedSemaphorePermit);
 pub(crate) struct Outbox {
     pub(crate) queue: mpsc::Sender<QueuedFrame>,
     /// The queue's remaining capacity, in bytes.
-    pub(crate) room: Arc<Semaphore>,
+    pub(crate) capacity: Arc<Semaphore>,
     /// Whether the peer is connected. Frames for a disconnected peer are dropped, because they
     /// would be stale by the time it reconnects.
     pub(crate) up: Arc<AtomicBool>,
@@ -107,14 +107,14 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log: slog::Logger,
     /// Limits log lines about rejected connections.
-    strangers: Sparse,
+    rejection_log_limit: LogRateLimiter,
     mailbox: SyncSender<Event>,
     /// The mailbox's remaining capacity for messages, in bytes.
-    mailbox_room: Arc<Semaphore>,
+    mailbox_capacity: Arc<Semaphore>,
     /// The remaining capacity for request bodies, in bytes.
-    pub(crate) request_room: Semaphore,
+    pub(crate) request_capacity: Semaphore,
     view: Mutex<View>,
-    comparison: Mutex<Comparison>,
+    comparison: Mutex<StateComparison>,
     /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
     /// The memory used by the log, in bytes.
@@ -141,10 +141,10 @@ impl Shared {
             disk,
             metrics,
             log,
-            strangers: Sparse::default(),
+            rejection_log_limit: LogRateLimiter::default(),
             mailbox,
-            mailbox_room: Arc::new(Semaphore::new(QUEUE_BYTES)),
-            request_room: Semaphore::new(REQUEST_BYTES),
+            mailbox_capacity: Arc::new(Semaphore::new(QUEUE_BYTES)),
+            request_capacity: Semaphore::new(REQUEST_BYTES),
             view: Mutex::default(),
             comparison: Mutex::default(),
             state_bytes: AtomicU64::default(),
@@ -167,14 +167,15 @@ impl Shared {
 
     /// Queues an event that must not be lost, blocking while the mailbox is full. Returns false if
     /// the driver has stopped.
-    pub(crate) fn post_surely(&self, event: Event) -> bool {
+    pub(crate) fn post_blocking(&self, event: Event) -> bool {
         self.mailbox.send(event).is_ok()
     }
 
     /// Queues a peer's message for the driver. Returns false if the message was dropped.
     pub(crate) fn post_message(&self, from: NodeId, message: Message) -> bool {
-        let room = take_room(&self.mailbox_room, &message);
-        let taken = room.is_some_and(|room| self.post(Event::Message { from, message, room }));
+        let capacity = reserve_capacity(&self.mailbox_capacity, &message);
+        let taken =
+            capacity.is_some_and(|capacity| self.post(Event::Message { from, message, capacity }));
         if !taken {
             self.metrics.drop_frame(DropReason::MailboxFull);
         }
@@ -182,10 +183,12 @@ impl Shared {
     }
 
     /// Logs a rejected client or peer, subject to the rate limit.
-    pub(crate) fn log_stranger(&self, who: std::fmt::Arguments<'_>) {
-        match self.strangers.due(Instant::now()) {
-            Some(0) => slog::warn!(self.log, "refused {who}"),
-            Some(more) => slog::warn!(self.log, "refused {who}; {more} more before"),
+    pub(crate) fn log_rejection(&self, who: std::fmt::Arguments<'_>) {
+        match self.rejection_log_limit.admit(Instant::now()) {
+            Some(0) => slog::warn!(self.log, "rejected {who}"),
+            Some(more) => {
+                slog::warn!(self.log, "rejected {who} ({more} earlier rejections were not logged)")
+            }
             None => {}
         }
     }
@@ -200,17 +203,17 @@ impl Shared {
     }
 
     /// Returns the result of the latest digest comparison.
-    pub(crate) fn comparison(&self) -> Comparison {
+    pub(crate) fn comparison(&self) -> StateComparison {
         *lock(&self.comparison)
     }
 
-    pub(crate) fn set_comparison(&self, comparison: Comparison) {
+    pub(crate) fn set_comparison(&self, comparison: StateComparison) {
         *lock(&self.comparison) = comparison;
     }
 
     /// Calls `f` with the locked address book.
-    pub(crate) fn book<R>(&self, look: impl FnOnce(&AddressBook) -> R) -> R {
-        look(&lock(&self.book))
+    pub(crate) fn book<R>(&self, f: impl FnOnce(&AddressBook) -> R) -> R {
+        f(&lock(&self.book))
     }
 
     /// Updates the address book, and wakes its watchers if `change` returns true.
@@ -250,12 +253,14 @@ impl Shared {
             let outboxes = self.outboxes();
             match outboxes.get(&to) {
                 Some(outbox) if outbox.up.load(Ordering::Relaxed) => {
-                    let room = match &frame {
-                        Frame::Message { message, .. } => take_room(&outbox.room, message),
-                        _ => Arc::clone(&outbox.room).try_acquire_many_owned(0).ok(),
+                    let capacity = match &frame {
+                        Frame::Message { message, .. } => {
+                            reserve_capacity(&outbox.capacity, message)
+                        }
+                        _ => Arc::clone(&outbox.capacity).try_acquire_many_owned(0).ok(),
                     };
-                    let taken =
-                        room.is_some_and(|room| outbox.queue.try_send((frame, room)).is_ok());
+                    let taken = capacity
+                        .is_some_and(|capacity| outbox.queue.try_send((frame, capacity)).is_ok());
                     (!taken).then_some(DropReason::QueueFull)
                 }
                 _ => Some(DropReason::Unreachable),
@@ -270,11 +275,11 @@ impl Shared {
 
 /// Reserves queue capacity for a message. A message larger than the remaining capacity takes all of
 /// it, so that any message fits into an empty queue.
-fn take_room(room: &Arc<Semaphore>, message: &Message) -> Option<OwnedSemaphorePermit> {
+fn reserve_capacity(capacity: &Arc<Semaphore>, message: &Message) -> Option<OwnedSemaphorePermit> {
     let bytes = squall_node::RaftNode::summary(message).bytes;
-    let available = u32::try_from(room.available_permits()).unwrap_or(u32::MAX);
+    let available = u32::try_from(capacity.available_permits()).unwrap_or(u32::MAX);
     let taken = bytes.min(available);
-    if taken == 0 { None } else { Arc::clone(room).try_acquire_many_owned(taken).ok() }
+    if taken == 0 { None } else { Arc::clone(capacity).try_acquire_many_owned(taken).ok() }
 }
 
 /// Locks a mutex, ignoring poisoning. The protected values remain valid even if a thread panics.

@@ -24,7 +24,7 @@ impl Url {
     ///
     /// Fails if a component is missing, or if the URL has any other component.
     pub(crate) fn parse(text: &str) -> Result<Url, String> {
-        let wrong = || format!("\"{text}\": expected http://HOST:PORT");
+        let wrong = || format!("invalid URL \"{text}\": expected http://HOST:PORT");
         let uri: Uri = text.parse().map_err(|_| wrong())?;
         let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(0));
         let host = host.trim_matches(['[', ']']).to_owned();
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_come_back_as_they_were_written() {
+    fn urls_round_trip() {
         for text in ["http://127.0.0.1:12379", "https://node-1.example:1", "http://[::1]:80"] {
             assert_eq!(Url::parse(text).unwrap().to_string(), text);
         }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn invalid_urls_are_rejected() {
         let bad = [
             "",
             "127.0.0.1:1",
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_known() {
+    fn loopback_hosts_are_recognized() {
         for text in
             ["http://127.0.0.1:1", "http://127.8.8.8:1", "http://localhost:1", "http://[::1]:1"]
         {

@@ -43,7 +43,7 @@ impl StateMachine for Counters {
         match op.call().map(|call| (call.kind.name, call.argument)) {
             Some(("add", amount)) => {
                 let Ok(amount) = amount.parse() else {
-                    return Output::Value(Some("expected a whole number".into()));
+                    return Output::Value(Some("expected an integer".into()));
                 };
                 self.add(op.key(), amount);
                 return Output::Done;

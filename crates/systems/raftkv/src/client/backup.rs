@@ -11,13 +11,13 @@ use percent_encoding::percent_decode;
 use ureq::http::Method;
 
 use super::args::{BackupArgs, ListArgs};
-use super::call::{Call, Client, Outcome};
-use super::store::open_session;
+use super::open_session;
+use super::request::{Call, Client, Outcome};
 use super::{BAD_ARGUMENT, FAILED, Failure};
 use crate::url::escaped;
 
 /// The server's limit on request bodies. Longer values are restored in several requests.
-const PART_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Prints all keys with the given prefix, and their values.
 pub(super) fn list(args: &ListArgs) -> Result<(), Failure> {
@@ -47,7 +47,7 @@ fn write(args: &BackupArgs, temporary: &Path) -> Result<(), Failure> {
     while !line.starts_with(b"#") {
         line.clear();
         if lines.read_until(b'\n', &mut line).map_err(|error| broken(&error))? == 0 {
-            return Err(Failure::new(FAILED, "the answer ended too early"));
+            return Err(Failure::new(FAILED, "the server's response was truncated"));
         }
         out.write_all(&line).map_err(failed)?;
         count += 1;
@@ -72,30 +72,32 @@ pub(super) fn restore(args: &BackupArgs) -> Result<(), Failure> {
         if let Some(rest) = line.strip_prefix(b"# ") {
             end = String::from_utf8_lossy(rest).split(' ').next().and_then(|n| n.parse().ok());
         } else if !line.contains(&b' ') {
-            return Err(bad(format!("line {} is not of a backup", count + 1)));
+            return Err(bad(format!("line {} is not a valid backup record", count + 1)));
         } else {
             count += 1;
         }
     }
     if end != Some(count) {
-        return Err(bad(format!("{count} keys, and no last line that says so")));
+        return Err(bad(format!(
+            "the backup is incomplete: found {count} keys but no matching trailer"
+        )));
     }
     let mut client = Client::new(&args.servers)?;
     let session = open_session(&mut client)?;
     let mut sequence = 0;
     for line in open()?.split(b'\n').take(count as usize) {
         let line = line.map_err(|error| bad(error.to_string()))?;
-        let space = line.iter().position(|&byte| byte == b' ').expect("it was just there");
+        let space = line.iter().position(|&byte| byte == b' ').expect("the line was validated");
         let key: Vec<u8> = percent_decode(&line[..space]).collect();
         let value: Vec<u8> = percent_decode(&line[space + 1..]).collect();
         let target = format!("/v1/kv/{}", escaped(&key));
-        let (first, rest) = value.split_at(value.len().min(PART_BYTES));
+        let (first, rest) = value.split_at(value.len().min(CHUNK_BYTES));
         let parts = std::iter::once((Method::PUT, first));
-        for (method, part) in parts.chain(rest.chunks(PART_BYTES).map(|part| (Method::POST, part)))
+        for (method, part) in parts.chain(rest.chunks(CHUNK_BYTES).map(|part| (Method::POST, part)))
         {
             sequence += 1;
             let (target, session) = (target.clone(), Some((session, sequence)));
-            client.renew();
+            client.reset_deadline();
             match client.call(&Call { method, target, body: part.to_vec(), session }) {
                 Outcome::Answered { status: 200..=299, .. } => {}
                 outcome => return Err(outcome.into()),
@@ -113,5 +115,5 @@ fn open(client: &mut Client, prefix: &str) -> Result<impl Read + use<>, Failure>
 }
 
 fn broken(error: &io::Error) -> Failure {
-    Failure::new(FAILED, format!("the answer broke off: {error}"))
+    Failure::new(FAILED, format!("failed to read the server's response: {error}"))
 }

@@ -3,27 +3,34 @@
 //! Each write first opens a session, so that it takes effect exactly once however often it is
 //! retried. Exit codes distinguish requests that failed from those whose outcome is unknown.
 
-mod agent;
 pub(crate) mod args;
 mod backup;
-mod call;
-mod members;
-mod status;
-mod store;
+mod request;
 
-use std::io::Write as _;
+use std::io::{IsTerminal, Write as _};
 use std::process::ExitCode;
 
-use args::ClientCommand;
-use call::Outcome;
+use clap::ValueEnum;
+use serde_json::{Value as Json, json};
 use squall_system::OpKind;
+use ureq::http::Method;
+
+use crate::url::escaped;
+use args::{
+    CasArgs, ClientCommand, ConfArgs, ConfCommand, DeleteArgs, GetArgs, Servers, StatusArgs,
+    TransferArgs, WriteArgs, value,
+};
+use request::{Call, Client, Outcome};
 
 /// Exit code: the key does not exist, or a comparison failed.
-const OTHERWISE: u8 = 1;
+const NO_MATCH: u8 = 1;
+
 /// Exit code: an argument is invalid.
 const BAD_ARGUMENT: u8 = 2;
+
 /// Exit code: the request did not take effect.
 const FAILED: u8 = 3;
+
 /// Exit code: the request may or may not have taken effect.
 const UNKNOWN: u8 = 4;
 
@@ -46,10 +53,10 @@ impl From<Outcome> for Failure {
         match outcome {
             Outcome::Answered { status, body } => {
                 let body = String::from_utf8_lossy(&body);
-                Failure::new(FAILED, format!("unexpected answer: {status} {}", body.trim()))
+                Failure::new(FAILED, format!("unexpected response: {status} {}", body.trim()))
             }
-            Outcome::Refused { reason, was_open: true, .. } => {
-                let reason = format!("{reason}, and an earlier attempt may have taken effect");
+            Outcome::Refused { reason, maybe_applied: true, .. } => {
+                let reason = format!("{reason}; an earlier attempt may have taken effect");
                 Failure::new(UNKNOWN, reason)
             }
             Outcome::Refused { status: 400 | 413, reason, .. } => {
@@ -60,7 +67,7 @@ impl From<Outcome> for Failure {
                 Failure::new(FAILED, format!("the request did not take effect: {reason}"))
             }
             Outcome::Unknown(reason) => {
-                let reason = format!("it is not known whether the request took effect: {reason}");
+                let reason = format!("the outcome of the request is unknown: {reason}");
                 Failure::new(UNKNOWN, reason)
             }
         }
@@ -70,17 +77,17 @@ impl From<Outcome> for Failure {
 /// Runs a command and returns its exit code.
 pub(crate) fn run(command: &ClientCommand) -> ExitCode {
     let result = match command {
-        ClientCommand::Get(args) => store::get(args),
-        ClientCommand::Put(args) => store::put(OpKind::Put, args),
-        ClientCommand::Append(args) => store::put(OpKind::Append, args),
-        ClientCommand::Delete(args) => store::delete(args),
-        ClientCommand::Cas(args) => store::cas(args),
+        ClientCommand::Get(args) => get(args),
+        ClientCommand::Put(args) => put(OpKind::Put, args),
+        ClientCommand::Append(args) => put(OpKind::Append, args),
+        ClientCommand::Delete(args) => delete(args),
+        ClientCommand::Cas(args) => cas(args),
         ClientCommand::List(args) => backup::list(args),
         ClientCommand::Backup(args) => backup::backup(args),
         ClientCommand::Restore(args) => backup::restore(args),
-        ClientCommand::Conf(args) => members::conf(args),
-        ClientCommand::Transfer(args) => members::transfer(args),
-        ClientCommand::Status(args) => status::status(args),
+        ClientCommand::Conf(args) => conf(args),
+        ClientCommand::Transfer(args) => transfer(args),
+        ClientCommand::Status(args) => status(args),
     };
     let Err(Failure { code, reason }) = result else { return ExitCode::SUCCESS };
     if !reason.is_empty() {
@@ -93,4 +100,329 @@ pub(crate) fn run(command: &ClientCommand) -> ExitCode {
 fn print(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
     let _ = out.write_all(bytes).and_then(|()| out.flush());
+}
+
+/// Prints the value of a key.
+fn get(args: &GetArgs) -> Result<(), Failure> {
+    let mode = args.consistency.to_possible_value().expect("no consistency level is hidden");
+    let target = format!("{}?consistency={}", key_path(&args.key), mode.get_name());
+    match Client::new(&args.servers)?.call(&Call { target, ..Call::default() }) {
+        Outcome::Answered { status: 200, mut body } => {
+            // Add a newline only on a terminal, so that scripts get the exact value.
+            if std::io::stdout().is_terminal() {
+                body.push(b'\n');
+            }
+            print(&body);
+            Ok(())
+        }
+        Outcome::Answered { status: 404, .. } => Err(Failure::new(NO_MATCH, "no such key")),
+        outcome => Err(outcome.into()),
+    }
+}
+
+/// Runs `raftkv put` or `raftkv append`.
+fn put(kind: OpKind, args: &WriteArgs) -> Result<(), Failure> {
+    write(&args.servers, kind, key_path(&args.key), Some(&args.value))
+}
+
+/// Runs `raftkv delete`.
+fn delete(args: &DeleteArgs) -> Result<(), Failure> {
+    write(&args.servers, OpKind::Delete, key_path(&args.key), None)
+}
+
+/// Runs `raftkv cas`.
+fn cas(args: &CasArgs) -> Result<(), Failure> {
+    let query = match &args.expect {
+        Some(expect) => format!("?expect={}", escaped(expect.as_bytes())),
+        None => "?expect-absent".to_owned(),
+    };
+    write(&args.servers, OpKind::Cas, key_path(&args.key) + &query, Some(&args.value))
+}
+
+fn write(
+    servers: &Servers,
+    kind: OpKind,
+    target: String,
+    text: Option<&str>,
+) -> Result<(), Failure> {
+    let method = kind
+        .method()
+        .and_then(|name| name.parse().ok())
+        .expect("every write operation has an HTTP method");
+    let body = text.map(value).transpose();
+    let body = body.map_err(|error| {
+        Failure::new(BAD_ARGUMENT, format!("failed to read standard input: {error}"))
+    })?;
+    let mut client = Client::new(servers)?;
+    let session = match open_session(&mut client) {
+        Ok(session) => session,
+        // The write was never sent, so it had no effect even if the session was opened.
+        Err(Outcome::Unknown(reason)) => return Err(Outcome::Unreachable(reason).into()),
+        Err(outcome) => return Err(outcome.into()),
+    };
+    let (body, session) = (body.unwrap_or_default(), Some((session, 1)));
+    match client.call(&Call { method, target, body, session }) {
+        Outcome::Answered { status: 200..=299, .. } => Ok(()),
+        Outcome::Answered { status: 412, .. } => {
+            Err(Failure::new(NO_MATCH, "the key does not have the expected value"))
+        }
+        outcome => Err(outcome.into()),
+    }
+}
+
+fn open_session(client: &mut Client) -> Result<u64, Outcome> {
+    let target = "/v1/session".to_owned();
+    match client.call(&Call { method: Method::POST, target, ..Call::default() }) {
+        Outcome::Answered { status: 201, body } => {
+            let json: Option<serde_json::Value> = serde_json::from_slice(&body).ok();
+            let session = json.and_then(|json| json["session"].as_u64());
+            session.ok_or(Outcome::Answered { status: 201, body })
+        }
+        outcome => Err(outcome),
+    }
+}
+
+fn key_path(key: &str) -> String {
+    format!("/v1/kv/{}", escaped(key.as_bytes()))
+}
+
+/// Runs `raftkv conf`.
+fn conf(args: &ConfArgs) -> Result<(), Failure> {
+    match &args.command {
+        ConfCommand::Get { servers } => list_members(servers),
+        ConfCommand::Add { id, url, learner, force, servers } => {
+            let query = format!("?learner={learner}&force={force}");
+            let expected = ExpectedMember { id: *id, voter: Some(!learner) };
+            change_membership(
+                servers,
+                Method::POST,
+                format!("/v1/members/{id}{query}"),
+                url,
+                expected,
+            )
+        }
+        ConfCommand::Del { id, force, servers } => {
+            let expected = ExpectedMember { id: *id, voter: None };
+            change_membership(
+                servers,
+                Method::DELETE,
+                format!("/v1/members/{id}?force={force}"),
+                "",
+                expected,
+            )
+        }
+    }
+}
+
+/// Runs `raftkv transfer`.
+fn transfer(args: &TransferArgs) -> Result<(), Failure> {
+    let target = format!("/v1/transfer?to={}", args.id);
+    let call = Call { method: Method::POST, target, ..Call::default() };
+    expect_success(Client::new(&args.servers)?.call(&call))
+}
+
+/// The intended result of a membership change. `voter` is `None` if the node should no longer be a
+/// member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ExpectedMember {
+    id: u64,
+    voter: Option<bool>,
+}
+
+impl ExpectedMember {
+    /// Returns whether the member list in `document` reflects the change.
+    fn holds(self, document: &Json) -> bool {
+        let members = document["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+        let found = members.iter().find(|member| member["id"].as_u64() == Some(self.id));
+        found.and_then(|member| member["voter"].as_bool()) == self.voter
+    }
+}
+
+/// Requests a membership change. If it is rejected after an attempt with an unknown outcome, checks
+/// the member list to see whether that attempt succeeded.
+fn change_membership(
+    servers: &Servers,
+    method: Method,
+    target: String,
+    body: &str,
+    expected: ExpectedMember,
+) -> Result<(), Failure> {
+    let mut client = Client::new(servers)?;
+    let outcome = client.call(&Call { method, target, body: body.into(), session: None });
+    if matches!(outcome, Outcome::Refused { maybe_applied: true, .. }) {
+        let mut lists = client.servers().iter().map(|s| client.document(s, "/v1/members"));
+        if lists.any(|list| list.is_ok_and(|list| expected.holds(&list))) {
+            return Ok(());
+        }
+    }
+    expect_success(outcome)
+}
+
+/// Prints the members according to the leader or, if no leader responds, the most up-to-date node.
+fn list_members(servers: &Servers) -> Result<(), Failure> {
+    let client = Client::new(servers)?;
+    let mut error = String::new();
+    let mut found: Vec<Json> = Vec::new();
+    for server in client.servers() {
+        match client.document(server, "/v1/status") {
+            Ok(status) => found.push(status),
+            Err(reason) => error = reason,
+        }
+    }
+    let number = |status: &Json, name: &str| status[name].as_u64().unwrap_or(0);
+    let best = found.iter().max_by_key(|status| {
+        (status["role"] == "leader", number(status, "term"), number(status, "applied"))
+    });
+    print(members_table(best.ok_or(Outcome::Unreachable(error))?).as_bytes());
+    Ok(())
+}
+
+/// Formats the members as a table.
+fn members_table(document: &Json) -> String {
+    let mut text = format!("{:<4} {:<8} ADDRESS\n", "ID", "ROLE");
+    let leader = document["leader"].as_u64().filter(|leader| *leader > 0);
+    for member in document["members"].as_array().map(Vec::as_slice).unwrap_or_default() {
+        let id = member["id"].as_u64().unwrap_or(0);
+        let role = match member["voter"].as_bool() {
+            _ if leader == Some(id) => "leader",
+            Some(false) => "learner",
+            _ => "voter",
+        };
+        let address = member["address"].as_str().unwrap_or("-");
+        text.push_str(&format!("{id:<4} {role:<8} {address}\n"));
+    }
+    text
+}
+
+fn expect_success(outcome: Outcome) -> Result<(), Failure> {
+    match outcome {
+        Outcome::Answered { status: 200..=299, .. } => Ok(()),
+        outcome => Err(outcome.into()),
+    }
+}
+
+/// Prints one line for each node in `--servers` and for every other member that they know.
+fn status(args: &StatusArgs) -> Result<(), Failure> {
+    let client = Client::new(&args.servers)?;
+    let mut rows: Vec<(String, Result<Json, String>)> = Vec::new();
+    let mut open = client.servers().to_vec();
+    while let Some(server) = (!open.is_empty()).then(|| open.remove(0)) {
+        if rows.iter().any(|(known, _)| *known == server) {
+            continue;
+        }
+        let found = client.document(&server, "/v1/status");
+        if let Ok(status) = &found {
+            open.extend(client_urls(status));
+        }
+        rows.push((server, found));
+    }
+    let answered = rows.iter().any(|(_, found)| found.is_ok());
+    let text = if args.json { status_json_lines(&rows) } else { status_table(&rows) };
+    print(text.as_bytes());
+    if answered { Ok(()) } else { Err(Failure::new(FAILED, "")) }
+}
+
+/// Returns the client URLs of the members in a status document.
+fn client_urls(status: &Json) -> Vec<String> {
+    let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+    members.iter().filter_map(|member| member["client"].as_str()).map(str::to_owned).collect()
+}
+
+fn status_json_lines(rows: &[(String, Result<Json, String>)]) -> String {
+    let line = |(server, found): &(String, Result<Json, String>)| match found {
+        Ok(status) => format!("{}\n", json!({ "server": server, "status": status })),
+        Err(error) => format!("{}\n", json!({ "server": server, "error": error })),
+    };
+    rows.iter().map(line).collect()
+}
+
+fn status_table(rows: &[(String, Result<Json, String>)]) -> String {
+    let mut text = format!(
+        "{:<4} {:<13} {:>6} {:>6} {:>10} {:>10}  {:<28} PEERS\n",
+        "ID", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "ADDRESS"
+    );
+    for (server, found) in rows {
+        let row = match found {
+            Err(error) => format!("{:<4} {:<51}  {server}\n", "-", error),
+            Ok(status) => {
+                let number = |name: &str| status[name].as_u64().unwrap_or(0);
+                format!(
+                    "{:<4} {:<13} {:>6} {:>6} {:>10} {:>10}  {server:<28} {}\n",
+                    number("id"),
+                    status["role"].as_str().unwrap_or("-"),
+                    number("term"),
+                    number("leader"),
+                    number("commit"),
+                    number("applied"),
+                    connected_peers(status),
+                )
+            }
+        };
+        text.push_str(&row);
+    }
+    text
+}
+
+/// Formats the number of other members that a node is connected to.
+fn connected_peers(status: &Json) -> String {
+    let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let others = || members.iter().filter(|member| member["id"] != status["id"]);
+    let up = others().filter(|member| member["reachable"].as_bool() == Some(true)).count();
+    format!("{up} of {} connected", others().count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn document() -> Json {
+        json!({ "leader": 2, "members": [
+            { "id": 1, "voter": true, "address": "http://127.0.0.1:1" },
+            { "id": 2, "voter": true, "address": "http://127.0.0.1:2" },
+            { "id": 4, "voter": false, "address": null },
+        ]})
+    }
+
+    #[test]
+    fn member_list_shows_whether_change_was_applied() {
+        let holds = |id, voter| ExpectedMember { id, voter }.holds(&document());
+        assert!(holds(1, Some(true)) && holds(4, Some(false)) && holds(3, None));
+        assert!(!holds(4, Some(true)) && !holds(3, Some(true)) && !holds(1, None));
+    }
+
+    #[test]
+    fn members_table_shows_roles() {
+        let expected = "ID   ROLE     ADDRESS\n\
+                        1    voter    http://127.0.0.1:1\n\
+                        2    leader   http://127.0.0.1:2\n\
+                        4    learner  -\n";
+        assert_eq!(members_table(&document()), expected);
+    }
+
+    #[test]
+    fn status_table_has_a_row_per_node() {
+        let status = json!({
+            "id": 2, "role": "leader", "term": 7, "leader": 2, "commit": 41, "applied": 40,
+            "members": [
+                { "id": 1, "client": "http://a:1", "reachable": false },
+                { "id": 2, "client": "http://b:2", "reachable": true },
+            ],
+        });
+        assert_eq!(client_urls(&status), ["http://a:1", "http://b:2"]);
+        let rows = [
+            ("http://b:2".to_owned(), Ok(status)),
+            ("http://a:1".to_owned(), Err("connection refused".to_owned())),
+        ];
+        let text = status_table(&rows);
+        let words: Vec<Vec<&str>> =
+            text.lines().map(|line| line.split_whitespace().collect()).collect();
+        let expected =
+            ["2", "leader", "7", "2", "41", "40", "http://b:2", "0", "of", "1", "connected"];
+        assert_eq!(words[1], expected);
+        assert_eq!(words[2], ["-", "connection", "refused", "http://a:1"]);
+        assert!(
+            status_json_lines(&rows).lines().nth(1).is_some_and(|line| line.contains("\"error\""))
+        );
+    }
 }

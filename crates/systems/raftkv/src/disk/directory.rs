@@ -31,13 +31,13 @@ const FORMAT: u64 = 3;
 /// A data directory that this process has locked.
 pub(crate) struct DataDir {
     path: PathBuf,
-    meta: Meta,
+    meta: DirMetadata,
     _lock: File,
 }
 
 /// The contents of the metadata file, `raftkv`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Meta {
+pub(crate) struct DirMetadata {
     /// The node that owns the directory.
     pub(crate) id: NodeId,
     /// The cluster name.
@@ -49,7 +49,7 @@ pub(crate) struct Meta {
     /// True if the node may have sent a message or a reply.
     pub(crate) lived: bool,
     /// False once the node's state has been found to differ from the other members'.
-    pub(crate) is_sound: bool,
+    pub(crate) is_consistent: bool,
 }
 
 impl DataDir {
@@ -63,41 +63,47 @@ impl DataDir {
         let failed = |what: &str, error| format!("{}: {what}: {error}", path.display());
         // Keep the stored data private to this user.
         let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
-        made.map_err(|error| failed("cannot be made", error))?;
+        made.map_err(|error| failed("cannot create the directory", error))?;
         if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()) {
             // The operator may have created it for this node. If another user owns it, this fails
             // and the mode is left alone.
             let _ = fs::set_permissions(path, Permissions::from_mode(0o700));
         }
         let lock = lock(path)?;
-        let meta = match Meta::read(path)? {
+        let meta = match DirMetadata::read(path)? {
             Some(meta) => meta,
             None => {
-                sync_parent(path).map_err(|error| failed("cannot be synced", error))?;
+                sync_parent(path)
+                    .map_err(|error| failed("cannot sync the parent directory", error))?;
                 let (cluster, disk) = (cluster.to_owned(), random_disk());
-                Meta { id, cluster, disk, starts: 0, lived: false, is_sound: true }
+                DirMetadata { id, cluster, disk, starts: 0, lived: false, is_consistent: true }
             }
         };
         if meta.id != id {
             let theirs = meta.id;
-            return Err(format!("{}: is the directory of node {theirs}, not {id}", path.display()));
+            return Err(format!(
+                "{}: this data directory belongs to node {theirs}, not node {id}",
+                path.display()
+            ));
         }
         if meta.cluster != cluster {
             let theirs = &meta.cluster;
             let path = path.display();
-            return Err(format!("{path}: belongs to cluster \"{theirs}\", not \"{cluster}\""));
-        }
-        if !meta.is_sound {
             return Err(format!(
-                "{}: its state differed from that of the other members; remove node {id} from the \
-                 cluster, and add it under a new id and with a new directory",
+                "{path}: this data directory belongs to cluster \"{theirs}\", not \"{cluster}\""
+            ));
+        }
+        if !meta.is_consistent {
+            return Err(format!(
+                "{}: this node's state diverged from the other members; remove node {id} \
+                     from the cluster, and add it under a new id with an empty data directory",
                 path.display()
             ));
         }
         Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
     }
 
-    pub(crate) fn meta(&self) -> &Meta {
+    pub(crate) fn meta(&self) -> &DirMetadata {
         &self.meta
     }
 
@@ -108,7 +114,7 @@ impl DataDir {
     }
 
     /// Durably records that the node is about to send messages or replies.
-    pub(crate) fn note_life(&mut self) -> Result<(), String> {
+    pub(crate) fn mark_active(&mut self) -> Result<(), String> {
         if self.meta.lived {
             return Ok(());
         }
@@ -118,8 +124,8 @@ impl DataDir {
 
     /// Durably records that the node's state has diverged, so that it never starts on this
     /// directory again.
-    pub(crate) fn condemn(&mut self) -> Result<(), String> {
-        self.meta.is_sound = false;
+    pub(crate) fn mark_diverged(&mut self) -> Result<(), String> {
+        self.meta.is_consistent = false;
         self.meta.write(&self.path)
     }
 }
@@ -127,7 +133,7 @@ impl DataDir {
 /// Parses a field that has one of two values.
 fn flag(name: &str, text: &str, [yes, no]: [&str; 2]) -> Result<bool, String> {
     if text != yes && text != no {
-        return Err(format!("`{name}` is {yes} or {no}, not {text}"));
+        return Err(format!("`{name}` must be {yes} or {no}, found {text}"));
     }
     Ok(text == yes)
 }
@@ -144,7 +150,7 @@ fn lock(path: &Path) -> Result<File, String> {
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => {
-            Err(format!("{}: another process uses this directory", path.display()))
+            Err(format!("{}: another process is using this data directory", path.display()))
         }
         Err(TryLockError::Error(error)) => Err(failed(error)),
     }
@@ -159,23 +165,25 @@ fn sync_parent(path: &Path) -> std::io::Result<()> {
     }
 }
 
-impl Meta {
+impl DirMetadata {
     /// Reads the metadata of the directory at `path`, or returns `None` if it has none yet.
     ///
     /// # Errors
     ///
     /// Fails if the file is unreadable or malformed.
-    pub(crate) fn read(path: &Path) -> Result<Option<Meta>, String> {
+    pub(crate) fn read(path: &Path) -> Result<Option<DirMetadata>, String> {
         let file = path.join("raftkv");
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(format!("{}: {error}", file.display())),
         };
-        Meta::parse(&text).map(Some).map_err(|reason| format!("{}: {reason}", file.display()))
+        DirMetadata::parse(&text)
+            .map(Some)
+            .map_err(|reason| format!("{}: {reason}", file.display()))
     }
 
-    fn parse(text: &str) -> Result<Meta, String> {
+    fn parse(text: &str) -> Result<DirMetadata, String> {
         let mut lines = text.lines();
         let mut field = |name: &str| {
             let line = lines.next().unwrap_or_default();
@@ -187,7 +195,9 @@ impl Meta {
         };
         let format = number("format", field("format")?)?;
         if !(1..=FORMAT).contains(&format) {
-            return Err(format!("format {format} is not known; this program knows 1 to {FORMAT}"));
+            return Err(format!(
+                "unsupported format version {format}; this build supports versions 1 to {FORMAT}"
+            ));
         }
         let id = number("node", field("node")?)?;
         let cluster = field("cluster")?;
@@ -196,22 +206,22 @@ impl Meta {
             _ => {
                 let text = field("disk")?;
                 let disk = u64::from_str_radix(&text, 16).ok().filter(|&disk| disk != 0);
-                disk.ok_or_else(|| format!("`disk` is no hexadecimal number: {text}"))?
+                disk.ok_or_else(|| format!("`disk` is not a nonzero hexadecimal number: {text}"))?
             }
         };
         let starts = number("starts", field("starts")?)?;
         let lived = flag("lived", &field("lived")?, ["yes", "no"])?;
-        let is_sound = match format {
+        let is_consistent = match format {
             1 | 2 => true,
             _ => flag("state", &field("state")?, ["sound", "differs"])?,
         };
-        Ok(Meta { id, cluster, disk, starts, lived, is_sound })
+        Ok(DirMetadata { id, cluster, disk, starts, lived, is_consistent })
     }
 
     fn text(&self) -> String {
-        let Meta { id, cluster, disk, starts, lived, is_sound } = self;
+        let DirMetadata { id, cluster, disk, starts, lived, is_consistent } = self;
         let lived = if *lived { "yes" } else { "no" };
-        let state = if *is_sound { "sound" } else { "differs" };
+        let state = if *is_consistent { "sound" } else { "differs" };
         format!(
             "format {FORMAT}\nnode {id}\ncluster {cluster}\ndisk {disk:016x}\nstarts {starts}\n\
              lived {lived}\nstate {state}\n"
@@ -236,26 +246,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_directory_says_comes_back() {
-        let meta =
-            Meta { id: 3, cluster: "a b".into(), disk: 5, starts: 7, lived: true, is_sound: true };
-        assert_eq!(Meta::parse(&meta.text()), Ok(meta));
+    fn metadata_round_trips() {
+        let meta = DirMetadata {
+            id: 3,
+            cluster: "a b".into(),
+            disk: 5,
+            starts: 7,
+            lived: true,
+            is_consistent: true,
+        };
+        assert_eq!(DirMetadata::parse(&meta.text()), Ok(meta));
     }
 
     #[test]
-    fn other_formats_are_refused() {
-        let text =
-            Meta { id: 3, cluster: "a".into(), disk: 5, starts: 7, lived: true, is_sound: true }
-                .text();
+    fn old_formats_parse_and_unknown_ones_are_rejected() {
+        let text = DirMetadata {
+            id: 3,
+            cluster: "a".into(),
+            disk: 5,
+            starts: 7,
+            lived: true,
+            is_consistent: true,
+        }
+        .text();
         let newer = text.replace("format 3", "format 4");
         assert_eq!(
-            Meta::parse(&newer),
-            Err("format 4 is not known; this program knows 1 to 3".to_owned())
+            DirMetadata::parse(&newer),
+            Err("unsupported format version 4; this build supports versions 1 to 3".to_owned())
         );
         let older = "format 1\nnode 3\ncluster a\nstarts 7\nlived yes\n";
-        assert_eq!(Meta::parse(older).map(|meta| meta.starts), Ok(7));
+        assert_eq!(DirMetadata::parse(older).map(|meta| meta.starts), Ok(7));
         for cut in 0..text.len() - 1 {
-            assert!(Meta::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
+            assert!(DirMetadata::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
         }
     }
 }

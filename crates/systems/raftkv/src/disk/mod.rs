@@ -7,8 +7,6 @@
 //! The node decides what to write and when to sync; see [`squall_node::store`].
 
 mod directory;
-#[cfg(test)]
-mod tests;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,7 +23,7 @@ use squall_system::{
 
 use crate::metrics::Metrics;
 
-pub(crate) use directory::{DataDir, Meta};
+pub(crate) use directory::{DataDir, DirMetadata};
 
 /// The maximum number of files kept open for appending.
 const OPEN_MAX: usize = 4;
@@ -65,8 +63,8 @@ impl Disk {
             Effect::Rename { from, to } => self.rename(from, to),
             Effect::Remove { path } => self.remove(path),
             Effect::SyncDir { dir } => self.sync_dir(dir),
-            Effect::Called(called) => return answered(called),
-            _ => unreachable!("{} is no file effect", effect.name()),
+            Effect::Called(called) => return unreported_error(called),
+            _ => unreachable!("{} is not a file effect", effect.name()),
         };
         result.map_err(|error| {
             self.open.borrow_mut().clear();
@@ -140,7 +138,7 @@ impl Disk {
     }
 
     /// Converts the result of a read, mapping a missing file to `None` and logging other errors.
-    fn found<T>(&self, path: &str, read: io::Result<T>) -> Result<Option<T>, DiskError> {
+    fn optional<T>(&self, path: &str, read: io::Result<T>) -> Result<Option<T>, DiskError> {
         match read {
             Ok(content) => Ok(Some(content)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -168,7 +166,7 @@ impl Disk {
 
 /// Handles an effect that was already executed through [`Files::call`]. Reports its error only if
 /// the node has not seen it yet.
-fn answered(called: &Called) -> Result<(), DiskFailure> {
+fn unreported_error(called: &Called) -> Result<(), DiskFailure> {
     match called.error {
         Some(error) if !called.is_answered => Err(DiskFailure::of(&called.effect, error)),
         _ => Ok(()),
@@ -179,7 +177,7 @@ fn answered(called: &Called) -> Result<(), DiskFailure> {
 /// is safe: delaying a message never acknowledges anything too early.
 impl Files for Disk {
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
-        self.found(path, fs::read(self.root.join(path)))
+        self.optional(path, fs::read(self.root.join(path)))
     }
 
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
@@ -213,12 +211,12 @@ impl Files for Disk {
         buffer: &mut [u8],
     ) -> Result<Option<usize>, DiskError> {
         let read = File::open(self.root.join(path));
-        self.found(path, read.and_then(|file| read_range(&file, offset, buffer)))
+        self.optional(path, read.and_then(|file| read_range(&file, offset, buffer)))
     }
 
     fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
         let metadata = fs::metadata(self.root.join(path));
-        self.found(path, metadata.map(|metadata| metadata.len()))
+        self.optional(path, metadata.map(|metadata| metadata.len()))
     }
 
     fn call(&self, effect: &FileEffect) -> DiskAnswer {
@@ -245,5 +243,172 @@ fn disk_error(error: &io::Error) -> DiskError {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => DiskError::Full,
         ErrorKind::NotFound => DiskError::NotFound,
         _ => DiskError::Io,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use squall_node::{Config, RaftNode};
+    use squall_sim::{Chance, Delay, DiskOptions, SharedDisk};
+    use squall_system::{
+        Boot, Effects, Input, NodeSet, Op, Random, ReadMode, Request, Role, SharedFiles, Start,
+        System, Timer,
+    };
+
+    use super::*;
+
+    /// A temporary directory that is deleted on drop.
+    struct TempDir(PathBuf);
+
+    impl TempDir {
+        fn new(name: &str) -> TempDir {
+            let path = std::env::temp_dir().join(format!("raftkv-{name}-{}", std::process::id()));
+            let _ = fs::remove_dir_all(&path);
+            fs::create_dir(&path).unwrap();
+            TempDir(path)
+        }
+
+        fn disk(&self) -> Disk {
+            Disk::new(&self.0, Arc::default(), slog::Logger::root(slog::Discard, slog::o!()))
+        }
+    }
+
+    impl Drop for TempDir {
+        fn drop(&mut self) {
+            let _ = fs::remove_dir_all(&self.0);
+        }
+    }
+
+    /// A constant RNG, so that both nodes behave identically.
+    struct Fixed;
+
+    impl Random for Fixed {
+        fn next_u64(&mut self) -> u64 {
+            1 << 60
+        }
+    }
+
+    type Message = <RaftNode as System>::Message;
+
+    /// Runs a single node through an election, writes, snapshots and segment rotation, then restarts it
+    /// and repeats.
+    fn exercise_node(files: &SharedFiles, perform: impl Fn(&Effect<Message>)) {
+        for incarnation in 0..2 {
+            let effects = Effects::new(Rc::clone(files));
+            let voters = NodeSet::first(1);
+            let boot = Boot {
+                id: 1,
+                incarnation,
+                now: 0,
+                start: Start::Found { voters, learners: NodeSet::EMPTY },
+                has_lived: incarnation > 0,
+                random: Box::new(Fixed),
+            };
+            let config = Config {
+                snapshot_every: 20,
+                catch_up_entries: 3,
+                segment_bytes: 600,
+                ..Config::default()
+            };
+            let mut node = RaftNode::boot(&config, boot, &effects).unwrap();
+            let put = |number: u64| Request::Op {
+                op: Op::Put { key: "k".into(), value: vec![7; number as usize * 9].into() },
+                read: ReadMode::ReadIndex,
+                session: None,
+            };
+            for number in 0..200 {
+                let leads = node.view().role == Role::Leader;
+                let input = if leads && number % 2 == 0 {
+                    Input::Request { id: number, request: put(number) }
+                } else {
+                    Input::Timer(Timer("tick"))
+                };
+                node.handle(number, input, &effects);
+                node.flush(number, &effects);
+                while let Some(effect) = effects.pop() {
+                    if effect.is_disk() {
+                        perform(&effect);
+                    }
+                }
+            }
+            assert!(
+                node.view().applied > 60 * (incarnation + 1),
+                "the node made too little progress"
+            );
+        }
+    }
+
+    #[test]
+    fn real_and_simulated_disks_hold_identical_files() {
+        let dir = TempDir::new("bytes");
+        let real = Rc::new(dir.disk());
+        let files: SharedFiles = real.clone();
+        exercise_node(&files, |effect| real.perform(effect).unwrap());
+
+        let options = DiskOptions::sound(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
+        let simulated = SharedDisk::new(squall_sim::Disk::new(options, 1, &Chance::new(1)));
+        let files: SharedFiles = Rc::new(simulated.clone());
+        exercise_node(&files, |effect| {
+            simulated.borrow_mut().perform(effect).unwrap();
+        });
+
+        for dir in ["wal", "snap"] {
+            let names = real.list(dir).unwrap();
+            assert_eq!(names, simulated.list(dir).unwrap());
+            assert!(!names.is_empty(), "{dir}");
+            for name in names {
+                let bytes = real.read(&name).unwrap().unwrap();
+                assert!(simulated.read(&name).unwrap() == Some(bytes), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn file_effects_are_applied() {
+        let dir = TempDir::new("effects");
+        let disk = dir.disk();
+        let perform = |effect: Effect<()>| disk.perform(&effect).unwrap();
+        let append =
+            |path: &str, data: &str| Effect::Append { path: path.into(), data: data.into() };
+        perform(append("d/a", "hello"));
+        perform(append("d/a", " you"));
+        perform(Effect::Write { path: "d/a".into(), offset: 0, data: b"J".to_vec() });
+        perform(Effect::Truncate { path: "d/a".into(), len: 5 });
+        perform(append("d/a", "!"));
+        perform(Effect::Sync { path: "d/a".into() });
+        assert_eq!(disk.read("d/a").unwrap().unwrap(), b"Jello!");
+        perform(Effect::Rename { from: "d/a".into(), to: "d/b".into() });
+        perform(append("d/a", "new"));
+        perform(Effect::SyncDir { dir: "d".into() });
+        assert_eq!(disk.list("d").unwrap(), ["d/a".into(), "d/b".into()]);
+        assert_eq!(disk.read("d/a").unwrap().unwrap(), b"new");
+        perform(Effect::Remove { path: "d/a".into() });
+        perform(Effect::Remove { path: "d/a".into() });
+        assert_eq!(disk.read("d/a").unwrap(), None);
+        assert_eq!(disk.list("nowhere").unwrap(), []);
+        assert_eq!(disk.metrics.file_syncs.count(), 1);
+        assert_eq!(disk.metrics.directory_syncs.count(), 1);
+    }
+
+    #[test]
+    fn io_errors_map_to_disk_errors() {
+        let dir = TempDir::new("failures");
+        let disk = dir.disk();
+        fs::create_dir(dir.0.join("directory")).unwrap();
+        let path: FilePath = "directory".into();
+        let gone: FilePath = "gone".into();
+        let failures: [(Effect<()>, DiskError); 4] = [
+            (Effect::Append { path: path.clone(), data: b"x".to_vec() }, DiskError::Io),
+            (Effect::Truncate { path: gone.clone(), len: 0 }, DiskError::NotFound),
+            (Effect::Sync { path: gone.clone() }, DiskError::NotFound),
+            (Effect::Rename { from: gone, to: path }, DiskError::NotFound),
+        ];
+        for (effect, error) in failures {
+            let failure = disk.perform(&effect).unwrap_err();
+            assert_eq!((failure.effect, failure.error), (effect.name(), error));
+        }
+        assert_eq!(disk.read("directory"), Err(DiskError::Io));
     }
 }

@@ -31,34 +31,34 @@ impl Background {
         let shared = Arc::clone(shared);
         std::thread::Builder::new()
             .name("background".into())
-            .spawn(move || write(&shared, &submissions))
-            .map_err(|error| format!("no thread for the background: {error}"))?;
+            .spawn(move || run(&shared, &submissions))
+            .map_err(|error| format!("cannot spawn the background thread: {error}"))?;
         Ok(Background(sender))
     }
 
     /// Queues file effects. The queue is unbounded, but the node keeps only a few submissions in
     /// flight.
     pub(super) fn submit(&self, token: u64, effects: Vec<FileEffect>) {
-        self.0.send((token, effects)).expect("the thread ends after the loop");
+        self.0.send((token, effects)).expect("the background thread outlives the driver");
     }
 }
 
-fn write(shared: &Shared, submissions: &Receiver<Submission>) {
+fn run(shared: &Shared, submissions: &Receiver<Submission>) {
     while let Ok((token, effects)) = submissions.recv() {
         // Use a fresh handle each time, because a deleted file keeps its disk space while it is
         // open.
         let root = &shared.settings.data_dir;
         let disk = Disk::new(root, Arc::clone(&shared.metrics), shared.log.clone());
         let (start, log_syncs) = (Instant::now(), shared.metrics.file_syncs.count());
-        let mut left = effects.iter();
-        let failure = left.find_map(|effect| disk.perform(effect).err());
-        let failure = failure.map(|failure| DiskFailure { dropped: left.len(), ..failure });
-        let took = start.elapsed();
-        if !shared.post_surely(Event::Saved { token, failure }) {
+        let mut remaining = effects.iter();
+        let failure = remaining.find_map(|effect| disk.perform(effect).err());
+        let failure = failure.map(|failure| DiskFailure { dropped: remaining.len(), ..failure });
+        let elapsed = start.elapsed();
+        if !shared.post_blocking(Event::Saved { token, failure }) {
             return;
         }
         if shared.metrics.file_syncs.count() > log_syncs {
-            std::thread::sleep(took);
+            std::thread::sleep(elapsed);
         }
         let micros = received_bytes(&effects) * 1_000_000 / shared.settings.snapshot_receive_rate;
         std::thread::sleep(Duration::from_micros(micros).saturating_sub(start.elapsed()));

@@ -11,11 +11,11 @@ use squall_system::{NodeId, System};
 
 use super::Driver;
 use crate::peers::Frame;
-use crate::shared::Comparison;
+use crate::shared::StateComparison;
 
 /// The number of recent digests to retain. A peer that lags further behind is compared once it has
 /// caught up.
-const KEPT: usize = 1 << 16;
+const RETAINED_DIGESTS: usize = 1 << 16;
 
 /// This node's recent digests, and the peers' digests that have not been compared yet.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(super) struct Digests {
     first: u64,
     own: VecDeque<u64>,
     /// The latest `(index, digest)` reported by each peer.
-    named: BTreeMap<NodeId, (u64, u64)>,
+    reported: BTreeMap<NodeId, (u64, u64)>,
 }
 
 impl Digests {
@@ -33,7 +33,7 @@ impl Digests {
         if index != self.first + self.own.len() as u64 {
             self.own.clear();
         }
-        if self.own.len() == KEPT {
+        if self.own.len() == RETAINED_DIGESTS {
             self.own.pop_front();
             self.first += 1;
         }
@@ -43,8 +43,8 @@ impl Digests {
         self.own.push_back(digest);
     }
 
-    pub(super) fn take(&mut self, from: NodeId, index: u64, digest: u64) {
-        self.named.insert(from, (index, digest));
+    pub(super) fn record_peer(&mut self, from: NodeId, index: u64, digest: u64) {
+        self.reported.insert(from, (index, digest));
     }
 
     fn last(&self) -> Option<(u64, u64)> {
@@ -57,12 +57,12 @@ impl Digests {
     fn compare(&mut self) -> Vec<(NodeId, u64, bool)> {
         let (first, own) = (self.first, &self.own);
         let mut compared = Vec::new();
-        self.named.retain(|&peer, &mut (index, digest)| {
-            let place = index.checked_sub(first).map(|place| place as usize);
-            let known = place.and_then(|place| own.get(place));
+        self.reported.retain(|&peer, &mut (index, digest)| {
+            let offset = index.checked_sub(first).map(|offset| offset as usize);
+            let known = offset.and_then(|offset| own.get(offset));
             compared.extend(known.map(|&own| (peer, index, own == digest)));
             // Keep reports for indexes that this node has not applied yet.
-            place.is_some_and(|place| place >= own.len())
+            offset.is_some_and(|offset| offset >= own.len())
         });
         compared
     }
@@ -79,12 +79,15 @@ impl Driver {
                 differing.remove(peer);
             } else if members.contains(peer) && !differing.contains(peer) {
                 differing.insert(peer);
-                slog::error!(self.shared.log, "node {peer} has another state after entry {index}");
+                slog::error!(
+                    self.shared.log,
+                    "the state of node {peer} differs from this node's at index {index}"
+                );
             }
         }
         let voters = self.node.view().voters;
-        let is_in_doubt = !voters.has_majority_in(voters.difference(differing));
-        self.shared.set_comparison(Comparison { differing, is_in_doubt });
+        let lacks_majority = !voters.has_majority_in(voters.difference(differing));
+        self.shared.set_comparison(StateComparison { differing, lacks_majority });
         // Send even if this node is about to halt, because the peers may not have its digest yet.
         if let Some((index, digest)) = self.digests.last() {
             for peer in members.iter().filter(|&peer| self.shared.is_up(peer)) {
@@ -92,7 +95,7 @@ impl Driver {
             }
         }
         if !voters.is_empty() && voters.has_majority_in(differing) {
-            self.end_as_inconsistent(differing);
+            self.halt_as_diverged(differing);
         }
     }
 }
@@ -102,12 +105,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_compared_after_the_same_entry() {
+    fn digests_are_compared_at_the_same_index() {
         let mut digests = Digests::default();
         (5..10).for_each(|index| digests.push(index, 100 + index));
         assert_eq!(digests.last(), Some((9, 109)));
         for (peer, index, digest) in [(1, 4, 0), (2, 5, 105), (3, 9, 9), (4, 10, 110)] {
-            digests.take(peer, index, digest);
+            digests.record_peer(peer, index, digest);
         }
         assert_eq!(digests.compare(), [(2, 5, true), (3, 9, false)]);
         assert_eq!(digests.compare(), []);
@@ -115,9 +118,9 @@ mod tests {
         assert_eq!(digests.compare(), [(4, 10, true)]);
         // Installing a snapshot leaves a gap.
         digests.push(20, 120);
-        digests.take(1, 10, 110);
+        digests.record_peer(1, 10, 110);
         assert_eq!((digests.compare(), digests.last()), (vec![], Some((20, 120))));
-        (21..21 + KEPT as u64).for_each(|index| digests.push(index, index));
-        assert_eq!((digests.first, digests.own.len()), (21, KEPT));
+        (21..21 + RETAINED_DIGESTS as u64).for_each(|index| digests.push(index, index));
+        assert_eq!((digests.first, digests.own.len()), (21, RETAINED_DIGESTS));
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use squall_system::{Nanos, Timer};
 
 /// How long the driver waits for an event when no timer is set.
-const IDLE_TIME: Duration = Duration::from_secs(1);
+const IDLE_WAIT: Duration = Duration::from_secs(1);
 
 struct ActiveTimer {
     timer: Timer,
@@ -31,7 +31,7 @@ impl Timers {
 
     /// Returns a timer that has expired by `now`. A periodic timer that missed several periods
     /// fires only once.
-    pub(super) fn due(&mut self, now: Instant) -> Option<Timer> {
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<Timer> {
         let position = self.0.iter().position(|active| active.at <= now)?;
         let active = &mut self.0[position];
         let timer = active.timer;
@@ -48,7 +48,7 @@ impl Timers {
     /// Returns the time until the next timer expires.
     pub(super) fn wait(&self, now: Instant) -> Duration {
         let next = self.0.iter().map(|active| active.at).min();
-        next.map_or(IDLE_TIME, |at| at.saturating_duration_since(now))
+        next.map_or(IDLE_WAIT, |at| at.saturating_duration_since(now))
     }
 }
 
@@ -57,17 +57,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ticker_drops_what_it_missed() {
+    fn periodic_timer_skips_missed_periods() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         let mut timers = Timers::default();
         timers.set(start, Timer("tick"), 10_000_000, true);
         timers.set(start, Timer("once"), 5_000_000, false);
         assert_eq!(timers.wait(start), Duration::from_millis(5));
-        assert_eq!(timers.due(at(4)), None);
-        assert_eq!(timers.due(at(6)), Some(Timer("once")));
-        assert_eq!(timers.due(at(35)), Some(Timer("tick")));
-        assert_eq!(timers.due(at(35)), None);
+        assert_eq!(timers.pop_expired(at(4)), None);
+        assert_eq!(timers.pop_expired(at(6)), Some(Timer("once")));
+        assert_eq!(timers.pop_expired(at(35)), Some(Timer("tick")));
+        assert_eq!(timers.pop_expired(at(35)), None);
         assert_eq!(timers.wait(at(35)), Duration::from_millis(10));
     }
 }

@@ -31,12 +31,13 @@ pub(super) fn check(uri: &Uri, headers: &HeaderMap, names: &[String]) -> Result<
     };
     let name = asked.parse::<Authority>();
     let name = name.as_ref().map(|authority| authority.host().trim_matches(['[', ']']));
-    let name = name.map_err(|_| HttpError::bad("Host: expected NAME:PORT"))?;
+    let name = name.map_err(|_| HttpError::bad("invalid Host header: expected NAME:PORT"))?;
     let is_own = name.parse::<IpAddr>().is_ok()
         || name.eq_ignore_ascii_case("localhost")
         || names.iter().any(|own| own.eq_ignore_ascii_case(name));
     if !is_own {
-        let reason = format!("Host: {name} is not a name of this node; --allow-host allows it");
+        let reason =
+            format!("unknown host name {name}; start the node with --allow-host to accept it");
         return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
     }
     let is_foreign = |origin: &&str| {
@@ -45,7 +46,7 @@ pub(super) fn check(uri: &Uri, headers: &HeaderMap, names: &[String]) -> Result<
     let origins = headers.get_all(ORIGIN).iter().map(|origin| origin.to_str().unwrap_or("null"));
     match origins.into_iter().find(is_foreign) {
         Some(origin) => {
-            let reason = format!("Origin: {origin}: pages of other sites may not use this node");
+            let reason = format!("cross-origin requests are not allowed (Origin: {origin})");
             Err(HttpError::new(StatusCode::FORBIDDEN, reason))
         }
         None => Ok(()),
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn only_own_names_are_taken() {
+    fn unknown_host_is_rejected() {
         for own in ["127.0.0.1:9121", "[::1]:9121", "10.0.0.1", "LocalHost:1", "kv.example:9121"] {
             assert_eq!(refused(own, None), None, "{own}");
         }
@@ -81,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn only_own_pages_may_ask() {
+    fn foreign_origin_is_rejected() {
         assert_eq!(refused("localhost:9121", Some("http://localhost:9121")), None);
         let forbidden = Some(StatusCode::FORBIDDEN);
         for origin in ["http://evil.example", "null", "http://localhost:9122", "http://localhost"] {

@@ -18,27 +18,31 @@ pub(super) fn metrics(shared: &Shared) -> HttpResponse {
     for (name, help, value) in metrics.counters() {
         text.single(name, "counter", help, value);
     }
-    text.head("raftkv_fsync_seconds", "histogram", "Time of a sync.");
+    text.head("raftkv_fsync_seconds", "histogram", "Latency of fsync calls.");
     text.latency("raftkv_fsync_seconds", "kind=\"file\"", &metrics.file_syncs);
     text.latency("raftkv_fsync_seconds", "kind=\"snapshot\"", &metrics.snapshot_syncs);
     text.latency("raftkv_fsync_seconds", "kind=\"directory\"", &metrics.directory_syncs);
-    text.head("raftkv_peer_frames_dropped_total", "counter", "Frames that were dropped.");
+    text.head("raftkv_peer_frames_dropped_total", "counter", "Peer frames dropped, by reason.");
     for (name, count) in DropReason::NAMES.iter().zip(&metrics.dropped) {
         let label = format!("reason=\"{name}\"");
         text.sample("raftkv_peer_frames_dropped_total", &label, count.get());
     }
-    text.head("raftkv_peer_up", "gauge", "Whether a peer is connected.");
+    text.head("raftkv_peer_up", "gauge", "Whether the peer is connected.");
     for id in shared.book(|book| book.ids()).iter().filter(|&id| id != shared.settings.id) {
         let up = u64::from(shared.is_up(id));
         text.sample("raftkv_peer_up", &format!("peer=\"{id}\""), up);
     }
-    text.head("raftkv_peer_state_differs", "gauge", "Whether a peer has another state.");
+    text.head(
+        "raftkv_peer_state_differs",
+        "gauge",
+        "Whether the peer's state digest differs from this node's.",
+    );
     let differing = shared.comparison().differing;
     for id in shared.book(|book| book.ids()).iter().filter(|&id| id != shared.settings.id) {
         let differs = u64::from(differing.contains(id));
         text.sample("raftkv_peer_state_differs", &format!("peer=\"{id}\""), differs);
     }
-    text.head("raftkv_http_answers_total", "counter", "Answers to clients.");
+    text.head("raftkv_http_answers_total", "counter", "HTTP responses, by status class.");
     for (class, count) in metrics.responses.iter().enumerate().skip(2) {
         text.sample("raftkv_http_answers_total", &format!("status=\"{class}xx\""), count.get());
     }
@@ -48,19 +52,31 @@ pub(super) fn metrics(shared: &Shared) -> HttpResponse {
 fn node(text: &mut MetricsText, shared: &Shared) {
     let view = shared.view();
     let mut gauge = |name, help, value: u64| text.single(name, "gauge", help, value);
-    gauge("raftkv_term", "The node's term.", view.term);
-    gauge("raftkv_leader", "The leader that the node knows, or 0.", view.leader);
-    gauge("raftkv_is_leader", "Whether the node leads.", u64::from(view.role == Role::Leader));
+    gauge("raftkv_term", "The current term.", view.term);
+    gauge("raftkv_leader", "The ID of the current leader, or 0 if unknown.", view.leader);
+    gauge(
+        "raftkv_is_leader",
+        "Whether this node is the leader.",
+        u64::from(view.role == Role::Leader),
+    );
     gauge("raftkv_commit_index", "The highest index known to be committed.", view.commit);
-    gauge("raftkv_applied_index", "The highest index that is applied.", view.applied);
+    gauge("raftkv_applied_index", "The highest applied index.", view.applied);
     gauge("raftkv_first_index", "The first index in the log.", view.first_index);
     gauge("raftkv_last_index", "The last index in the log.", view.last_index);
-    let in_doubt = u64::from(shared.comparison().is_in_doubt);
-    gauge("raftkv_inconsistent", "Whether the state differs from that of most voters.", in_doubt);
-    gauge("raftkv_state_bytes", "Bytes of all keys and values.", shared.state_bytes.load(Relaxed));
-    gauge("raftkv_log_bytes", "What the log takes in memory.", shared.log_bytes.load(Relaxed));
-    gauge("raftkv_voters", "Voters of the configuration.", view.voters.len() as u64);
-    gauge("raftkv_learners", "Learners of the configuration.", view.learners.len() as u64);
+    let in_doubt = u64::from(shared.comparison().lacks_majority);
+    gauge(
+        "raftkv_inconsistent",
+        "Whether the state fails to match a majority of the voters.",
+        in_doubt,
+    );
+    gauge(
+        "raftkv_state_bytes",
+        "Total size of all keys and values.",
+        shared.state_bytes.load(Relaxed),
+    );
+    gauge("raftkv_log_bytes", "Memory used by the log.", shared.log_bytes.load(Relaxed));
+    gauge("raftkv_voters", "The number of voters.", view.voters.len() as u64);
+    gauge("raftkv_learners", "The number of learners.", view.learners.len() as u64);
 }
 
 /// A builder for the Prometheus text format.
@@ -98,7 +114,7 @@ impl MetricsText {
     }
 
     fn line(&mut self, text: std::fmt::Arguments<'_>) {
-        writeln!(self.0, "{text}").expect("text grows in memory");
+        writeln!(self.0, "{text}").expect("writing to a String cannot fail");
     }
 }
 
@@ -113,7 +129,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn histograms_add_up() {
+    fn histogram_buckets_are_cumulative() {
         let latency = Latency::default();
         latency.record(Duration::from_micros(70));
         latency.record(Duration::from_secs(3));

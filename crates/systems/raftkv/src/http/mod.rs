@@ -7,13 +7,10 @@
 //! text and there are few enough routes for one pure function.
 
 mod browser;
-mod handle;
-mod list;
+mod handler;
 mod metrics;
-mod quorum;
 mod response;
 mod route;
-mod status;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -36,20 +33,20 @@ use crate::peers::Stream;
 use crate::shared::Shared;
 
 /// Timeout for receiving a request's headers, which is also the idle timeout.
-const HEAD_TIME: Duration = Duration::from_secs(30);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the TLS handshake.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a response may stall because the client is not reading.
-const WRITE_TIME: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a request's target and headers.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 64;
 /// The number of connections beyond the limit that may still query `/health` and `/metrics`.
-const RESERVE: usize = 32;
+const OVERFLOW_MAX: usize = 32;
 /// Replaces [`HEAD_TIMEOUT`] for connections beyond the limit.
-const RESERVE_TIME: Duration = Duration::from_secs(2);
+const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long in-flight requests may take to finish during shutdown.
-const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves clients until `stop` becomes true, then waits briefly for in-flight requests.
 pub(crate) async fn serve(
@@ -58,7 +55,7 @@ pub(crate) async fn serve(
     mut stop: watch::Receiver<bool>,
 ) {
     let connections_max = u32::try_from(shared.settings.connections_max).unwrap_or(u32::MAX);
-    let room = Arc::new(Semaphore::new(connections_max as usize));
+    let capacity = Arc::new(Semaphore::new(connections_max as usize));
     let mut reserve: Vec<JoinHandle<()>> = Vec::new();
     loop {
         let accepted = tokio::select! {
@@ -68,28 +65,28 @@ pub(crate) async fn serve(
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                slog::warn!(shared.log, "cannot accept a client's connection: {error}");
+                slog::warn!(shared.log, "failed to accept a client connection: {error}");
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
         let (shared, stop) = (Arc::clone(&shared), stop.clone());
-        let permit = Arc::clone(&room).try_acquire_owned();
-        let is_full = permit.is_err();
+        let permit = Arc::clone(&capacity).try_acquire_owned();
+        let is_overflow = permit.is_err();
         reserve.retain(|connection| !connection.is_finished());
-        if is_full && reserve.len() == RESERVE {
+        if is_overflow && reserve.len() == OVERFLOW_MAX {
             // Close the oldest one, so that idle connections cannot use up the overflow slots too.
             reserve.remove(0).abort();
             shared.metrics.clients_refused.add(1);
         }
         let connection = tokio::spawn(async move {
-            open_connection(shared, stream, from, stop, is_full).await;
+            open_connection(shared, stream, from, stop, is_overflow).await;
             drop(permit);
         });
-        reserve.extend(is_full.then_some(connection));
+        reserve.extend(is_overflow.then_some(connection));
     }
     drop(listener);
-    let _ = timeout(SHUTDOWN_TIME, room.acquire_many(connections_max)).await;
+    let _ = timeout(SHUTDOWN_TIMEOUT, capacity.acquire_many(connections_max)).await;
 }
 
 /// Performs the TLS handshake, if TLS is enabled, and serves the connection.
@@ -98,26 +95,28 @@ async fn open_connection(
     stream: TcpStream,
     from: SocketAddr,
     stop: watch::Receiver<bool>,
-    is_full: bool,
+    is_overflow: bool,
 ) {
     if stream.set_nodelay(true).is_err() {
         return;
     }
     let stream: Stream = match shared.settings.access.tls.clone() {
         None => Box::pin(stream),
-        Some(tls) => match timeout(HANDSHAKE_TIME, TlsAcceptor::from(tls).accept(stream)).await {
-            Ok(Ok(stream)) => Box::pin(stream),
-            Ok(Err(error)) => return note_denial(&shared, from, &error.to_string()),
-            Err(_) => return note_denial(&shared, from, "no handshake in time"),
-        },
+        Some(tls) => {
+            match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await {
+                Ok(Ok(stream)) => Box::pin(stream),
+                Ok(Err(error)) => return record_denial(&shared, from, &error.to_string()),
+                Err(_) => return record_denial(&shared, from, "TLS handshake timed out"),
+            }
+        }
     };
-    serve_connection(shared, stream, from, stop, is_full).await;
+    serve_connection(shared, stream, from, stop, is_overflow).await;
 }
 
 /// Counts and logs a rejected client. `reason` may quote request headers, so it is truncated.
-fn note_denial(shared: &Shared, from: SocketAddr, reason: &str) {
+fn record_denial(shared: &Shared, from: SocketAddr, reason: &str) {
     shared.metrics.clients_denied.add(1);
-    shared.log_stranger(format_args!("a client from {from}: {reason:.200}"));
+    shared.log_rejection(format_args!("a client from {from}: {reason:.200}"));
 }
 
 /// Serves requests on a connection. An overflow connection is closed after one request.
@@ -126,17 +125,17 @@ async fn serve_connection(
     stream: Stream,
     from: SocketAddr,
     mut stop: watch::Receiver<bool>,
-    is_full: bool,
+    is_overflow: bool,
 ) {
     let service = service_fn(move |request| {
         let shared = Arc::clone(&shared);
-        async move { Ok::<_, Infallible>(handle::handle(&shared, request, from, is_full).await) }
+        async move { Ok::<_, Infallible>(handler::handle(&shared, request, from, is_overflow).await) }
     });
-    let stream = TokioIo::new(with_timeout(stream, WRITE_TIME));
+    let stream = TokioIo::new(with_timeout(stream, WRITE_TIMEOUT));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .keep_alive(!is_full)
-        .header_read_timeout(if is_full { RESERVE_TIME } else { HEAD_TIME })
+        .keep_alive(!is_overflow)
+        .header_read_timeout(if is_overflow { OVERFLOW_TIMEOUT } else { HEAD_TIMEOUT })
         .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
         .serve_connection(stream, service);
@@ -163,7 +162,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     #[test]
-    fn a_client_that_reads_nothing_is_cut_off() {
+    fn stalled_write_times_out() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let (near, far) = tokio::io::duplex(8);

@@ -11,78 +11,89 @@
 //! `Raftkv-Index` is the log index at which the request was executed, `Raftkv-Path` is the
 //! mechanism that served it, and `Raftkv-Leader` is the leader's client URL, if known.
 
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
 use bytes::Bytes;
 use http_body_util::{Either, Full};
+use hyper::body::{Body, Frame};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use squall_system::{Output, Refusal, Reply};
 
-use super::list::Lines;
-use super::route::HttpError;
-use crate::shared::Shared;
+use crate::http::route::HttpError;
+use crate::shared::{Shared, StoreScan};
+use crate::url::escaped;
 
-pub(super) type HttpResponse = Response<Either<Full<Bytes>, Lines>>;
+/// The approximate size of each chunk of a listing.
+const CHUNK_BYTES: usize = 128 << 10;
+
+pub(super) type HttpResponse = Response<Either<Full<Bytes>, KeyListing>>;
 
 const OUTCOME: HeaderName = HeaderName::from_static("raftkv-outcome");
+
 const INDEX: HeaderName = HeaderName::from_static("raftkv-index");
+
 const PATH: HeaderName = HeaderName::from_static("raftkv-path");
+
 const LEADER: HeaderName = HeaderName::from_static("raftkv-leader");
 
 /// Creates a response with a body of the given content type.
 pub(super) fn body(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> HttpResponse {
-    let mut answer = Response::new(Either::Left(Full::new(body.into())));
-    *answer.status_mut() = status;
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    answer
+    let mut out = Response::new(Either::Left(Full::new(body.into())));
+    *out.status_mut() = status;
+    out.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    out
 }
 
 /// Creates a response without a body.
 pub(super) fn empty(status: StatusCode) -> HttpResponse {
-    let mut answer = Response::new(Either::Left(Full::default()));
-    *answer.status_mut() = status;
-    answer
+    let mut out = Response::new(Either::Left(Full::default()));
+    *out.status_mut() = status;
+    out
 }
 
 /// Creates a response that streams a key listing.
-pub(super) fn lines(lines: Lines) -> HttpResponse {
-    let mut answer = Response::new(Either::Right(lines));
+pub(super) fn lines(lines: KeyListing) -> HttpResponse {
+    let mut out = Response::new(Either::Right(lines));
     let kind = HeaderValue::from_static("text/plain; charset=utf-8");
-    answer.headers_mut().insert(CONTENT_TYPE, kind);
-    answer
+    out.headers_mut().insert(CONTENT_TYPE, kind);
+    out
 }
 
 fn text(status: StatusCode, reason: &str, outcome: &'static str) -> HttpResponse {
-    let mut answer = body(status, "text/plain; charset=utf-8", format!("{reason}\n"));
-    answer.headers_mut().insert(OUTCOME, HeaderValue::from_static(outcome));
-    answer
+    let mut out = body(status, "text/plain; charset=utf-8", format!("{reason}\n"));
+    out.headers_mut().insert(OUTCOME, HeaderValue::from_static(outcome));
+    out
 }
 
 /// Creates the response for an invalid or forbidden request.
-pub(super) fn problem(problem: &HttpError) -> HttpResponse {
-    let mut answer = text(problem.status, &problem.reason, "failed");
-    if problem.status == StatusCode::UNAUTHORIZED {
-        answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+pub(super) fn error(error: &HttpError) -> HttpResponse {
+    let mut out = text(error.status, &error.reason, "failed");
+    if error.status == StatusCode::UNAUTHORIZED {
+        out.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     }
-    if !problem.allowed.is_empty() {
-        let allowed = HeaderValue::from_str(&problem.allowed).expect("names of methods are ASCII");
-        answer.headers_mut().insert(ALLOW, allowed);
+    if !error.allowed.is_empty() {
+        let allowed = HeaderValue::from_str(&error.allowed).expect("HTTP method names are ASCII");
+        out.headers_mut().insert(ALLOW, allowed);
     }
-    answer
+    out
 }
 
 /// Creates the response for a request that had no effect but may succeed if retried.
 pub(super) fn unavailable(shared: &Shared, reason: &str) -> HttpResponse {
-    again(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "failed"))
+    with_retry_hint(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "failed"))
 }
 
 /// Creates the response for a request whose outcome is unknown.
 pub(super) fn unknown(shared: &Shared, reason: &str) -> HttpResponse {
-    again(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "unknown"))
+    with_retry_hint(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "unknown"))
 }
 
 /// Adds the `Retry-After` header and a leader hint.
-fn again(shared: &Shared, mut answer: HttpResponse) -> HttpResponse {
-    answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+fn with_retry_hint(shared: &Shared, mut out: HttpResponse) -> HttpResponse {
+    out.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
     let leader = shared.view().leader;
     let url = if leader == shared.settings.id {
         Some(shared.settings.client_url.clone())
@@ -90,9 +101,9 @@ fn again(shared: &Shared, mut answer: HttpResponse) -> HttpResponse {
         shared.book(|book| book.client(leader).map(str::to_owned))
     };
     if let Some(url) = url.and_then(|url| HeaderValue::from_str(&url).ok()) {
-        answer.headers_mut().insert(LEADER, url);
+        out.headers_mut().insert(LEADER, url);
     }
-    answer
+    out
 }
 
 /// Converts the node's reply into a response.
@@ -102,7 +113,7 @@ pub(super) fn reply(shared: &Shared, reply: Reply) -> HttpResponse {
         Reply::Failed(refusal) => return refused(shared, refusal),
         Reply::Unknown(reason) => return unknown(shared, reason),
     };
-    let mut answer = match response {
+    let mut out = match response {
         squall_system::Response::Output(Output::Value(Some(value))) => {
             body(StatusCode::OK, "application/octet-stream", value)
         }
@@ -110,7 +121,7 @@ pub(super) fn reply(shared: &Shared, reply: Reply) -> HttpResponse {
             body(StatusCode::NOT_FOUND, "text/plain; charset=utf-8", "no such key\n")
         }
         squall_system::Response::Output(Output::Swapped(false)) => {
-            let reason = "the key does not hold what was expected\n";
+            let reason = "the key does not have the expected value\n";
             body(StatusCode::PRECONDITION_FAILED, "text/plain; charset=utf-8", reason)
         }
         squall_system::Response::Session(session) => {
@@ -120,9 +131,9 @@ pub(super) fn reply(shared: &Shared, reply: Reply) -> HttpResponse {
         squall_system::Response::Output(Output::Done | Output::Swapped(true))
         | squall_system::Response::Changed => empty(StatusCode::NO_CONTENT),
     };
-    answer.headers_mut().insert(INDEX, HeaderValue::from(index));
-    answer.headers_mut().insert(PATH, HeaderValue::from_static(path.name()));
-    answer
+    out.headers_mut().insert(INDEX, HeaderValue::from(index));
+    out.headers_mut().insert(PATH, HeaderValue::from_static(path.name()));
+    out
 }
 
 fn refused(shared: &Shared, refusal: Refusal) -> HttpResponse {
@@ -131,28 +142,91 @@ fn refused(shared: &Shared, refusal: Refusal) -> HttpResponse {
             (StatusCode::SERVICE_UNAVAILABLE, "this node is not the leader")
         }
         Refusal::Dropped => (StatusCode::SERVICE_UNAVAILABLE, "the proposal was dropped"),
-        Refusal::Overloaded => {
-            (StatusCode::SERVICE_UNAVAILABLE, "too many proposals wait for a commit")
+        Refusal::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, "too many uncommitted proposals"),
+        Refusal::ReadTimeout => {
+            (StatusCode::SERVICE_UNAVAILABLE, "the read timed out before a quorum confirmed it")
         }
-        Refusal::ReadTimeout => (StatusCode::SERVICE_UNAVAILABLE, "the read was not confirmed"),
         Refusal::TransferFailed => {
-            (StatusCode::SERVICE_UNAVAILABLE, "the leadership was not transferred")
+            (StatusCode::SERVICE_UNAVAILABLE, "the leadership transfer failed")
         }
-        Refusal::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "the node stops or is not a member"),
+        Refusal::Stopping => {
+            (StatusCode::SERVICE_UNAVAILABLE, "the node is stopping or is not a member")
+        }
         Refusal::ChangePending => {
-            (StatusCode::SERVICE_UNAVAILABLE, "another change of the cluster is under way")
+            (StatusCode::SERVICE_UNAVAILABLE, "another membership change is in progress")
         }
         Refusal::SessionExpired => (StatusCode::GONE, "the session expired or was never opened"),
-        Refusal::Superseded => (StatusCode::CONFLICT, "the session has a newer request"),
-        Refusal::InvalidChange => {
-            (StatusCode::CONFLICT, "the change is not valid for the present members")
+        Refusal::Superseded => {
+            (StatusCode::CONFLICT, "the session has already executed a newer request")
         }
-        Refusal::Unsupported => (StatusCode::NOT_IMPLEMENTED, "the node does not support this"),
-        Refusal::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "the key or the value is too long"),
+        Refusal::InvalidChange => {
+            (StatusCode::CONFLICT, "the change is not valid for the current membership")
+        }
+        Refusal::Unsupported => {
+            (StatusCode::NOT_IMPLEMENTED, "this service does not support the operation")
+        }
+        Refusal::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "the key or value is too large"),
     };
     if status == StatusCode::SERVICE_UNAVAILABLE {
         unavailable(shared, reason)
     } else {
         text(status, reason, "failed")
+    }
+}
+
+/// The response body of `GET /v1/kv`: a consistent listing of all keys with a prefix.
+///
+/// ```text
+/// a%20key its%20value
+/// another value
+/// # 2 keys at entry 17
+/// ```
+///
+/// All bytes except letters, digits and `-._~` are percent-encoded. The trailer shows that the
+/// listing is complete. Lines are generated on demand from a copy-on-write snapshot of the store.
+pub(super) struct KeyListing {
+    copy: StoreScan,
+    prefix: Bytes,
+    count: u64,
+    finished: bool,
+}
+
+impl KeyListing {
+    pub(super) fn new(copy: StoreScan, prefix: Bytes) -> Self {
+        KeyListing { copy, prefix, count: 0, finished: false }
+    }
+
+    fn part(&mut self) -> String {
+        let mut part = String::with_capacity(CHUNK_BYTES);
+        while part.len() < CHUNK_BYTES {
+            let next = self.copy.pairs.next().filter(|(key, _)| key.starts_with(&self.prefix));
+            let Some((key, value)) = next else {
+                self.finished = true;
+                let (count, index) = (self.count, self.copy.index);
+                part.push_str(&format!("# {count} keys at entry {index}\n"));
+                break;
+            };
+            // Keys that start with a zero byte are internal.
+            if key.first() != Some(&0) {
+                self.count += 1;
+                part.push_str(&format!("{} {}\n", escaped(&key), escaped(&value)));
+            }
+        }
+        part
+    }
+}
+
+impl Body for KeyListing {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        if self.finished {
+            return Poll::Ready(None);
+        }
+        Poll::Ready(Some(Ok(Frame::data(self.part().into()))))
     }
 }

@@ -87,7 +87,9 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
         "/v1/status" => only(method, &Method::GET, Route::Status)?,
         "/v1/members" => only(method, &Method::GET, Route::Members)?,
         "/v1/transfer" => {
-            let to = query.take("to").ok_or_else(|| HttpError::bad("expected ?to=ID"))?;
+            let to = query
+                .take("to")
+                .ok_or_else(|| HttpError::bad("missing query parameter: ?to=ID"))?;
             only(method, &Method::POST, Route::Transfer { to: node(&to)? })?
         }
         _ => {
@@ -99,7 +101,7 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
                 let (kind, key) = (OpKind::Call, checked(decode(key)?)?);
                 only(method, &Method::POST, Route::Op { kind, key, expect: None, read: None })?
             } else if path == "/v1" || path.starts_with("/v1/") {
-                return Err(HttpError::new(StatusCode::NOT_FOUND, "no such path below /v1"));
+                return Err(HttpError::new(StatusCode::NOT_FOUND, "no such endpoint under /v1"));
             } else {
                 short(method, path.strip_prefix('/').unwrap_or(path), &mut query)?
             }
@@ -116,7 +118,7 @@ fn only(method: &Method, allowed: &Method, route: Route) -> Result<Route, HttpEr
 fn not_allowed(allowed: &[&Method]) -> HttpError {
     let names: Vec<&str> = allowed.iter().map(|method| method.as_str()).collect();
     let allowed = names.join(", ");
-    let reason = format!("expected {allowed}");
+    let reason = format!("method not allowed; use {allowed}");
     HttpError { status: StatusCode::METHOD_NOT_ALLOWED, reason, allowed }
 }
 
@@ -152,9 +154,9 @@ fn pair(method: &Method, key: &str, query: &mut Query) -> Result<Route, HttpErro
             (None, None) => (plain, None),
             (Some(value), None) => (comparing, Some(value)),
             (None, Some(value)) if value.is_empty() => (comparing, None),
-            (None, Some(_)) => return Err(HttpError::bad("expect-absent: expected no value")),
+            (None, Some(_)) => return Err(HttpError::bad("expect-absent does not take a value")),
             (Some(_), Some(_)) => {
-                return Err(HttpError::bad("expected one of expect and expect-absent"));
+                return Err(HttpError::bad("expect and expect-absent cannot be used together"));
             }
         },
         None => (plain, None),
@@ -166,13 +168,13 @@ fn pair(method: &Method, key: &str, query: &mut Query) -> Result<Route, HttpErro
 
 fn checked(key: Bytes) -> Result<Bytes, HttpError> {
     if key.is_empty() {
-        return Err(HttpError::bad("expected a key after the last /"));
+        return Err(HttpError::bad("missing key in the request path"));
     }
     if key[0] == 0 {
-        return Err(HttpError::bad("keys that begin with a zero byte are reserved"));
+        return Err(HttpError::bad("keys that start with a zero byte are reserved"));
     }
     if key.len() > KEY_BYTES_MAX {
-        let reason = format!("a key of {} bytes; expected at most {KEY_BYTES_MAX}", key.len());
+        let reason = format!("the key is {} bytes long; the limit is {KEY_BYTES_MAX}", key.len());
         return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
     }
     Ok(key)
@@ -181,13 +183,15 @@ fn checked(key: Bytes) -> Result<Bytes, HttpError> {
 fn read_mode(text: &[u8]) -> Result<ReadMode, HttpError> {
     let modes = [ReadMode::ReadIndex, ReadMode::Lease, ReadMode::Log, ReadMode::Local];
     let mode = modes.into_iter().find(|mode| mode.name().as_bytes() == text);
-    mode.ok_or_else(|| HttpError::bad("consistency: expected read-index, lease, log or local"))
+    mode.ok_or_else(|| {
+        HttpError::bad("invalid consistency level: expected read-index, lease, log or local")
+    })
 }
 
 fn node(text: &[u8]) -> Result<NodeId, HttpError> {
     let id = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
     let id = id.filter(|id| (1..=NodeSet::MAX).contains(id));
-    id.ok_or_else(|| HttpError::bad("expected the id of a node, from 1 to 63"))
+    id.ok_or_else(|| HttpError::bad("expected a node id from 1 to 63"))
 }
 
 /// Decodes percent escapes, rejecting malformed ones.
@@ -233,7 +237,7 @@ impl Query {
             None => Ok(()),
             Some((name, _)) => {
                 let name = String::from_utf8_lossy(name);
-                Err(HttpError::bad(format!("the option {name} is not known here")))
+                Err(HttpError::bad(format!("unknown query parameter `{name}`")))
             }
         }
     }
@@ -257,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_named_by_number() {
+    fn member_routes_require_a_valid_id() {
         assert_eq!(of("POST", "/4"), Ok(Route::AddMember { id: 4, learner: false, force: false }));
         assert_eq!(
             of("POST", "/v1/members/4?learner&force"),
@@ -270,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_read_or_refused() {
+    fn query_parameters_are_validated() {
         let key = Bytes::from_static(b"k");
         let route = |kind, expect, read| Ok(Route::Op { kind, key: key.clone(), expect, read });
         let lease = Some(ReadMode::Lease);
@@ -297,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_says_so() {
+    fn bad_path_method_and_key_have_distinct_statuses() {
         assert_eq!(of("GET", "/v1/nothing").unwrap_err().status, StatusCode::NOT_FOUND);
         for (method, target) in [("PUT", "/metrics"), ("PATCH", "/k"), ("GET", "/v1/session")] {
             let error = of(method, target).unwrap_err();

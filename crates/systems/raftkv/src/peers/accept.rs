@@ -9,32 +9,30 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::Stream;
 use super::handshake::{self, HandshakeError};
-use super::stream::{self, ConnectionError, FrameReader};
-use super::tls::Tls;
-use super::wire::Frame;
+use super::wire::{self, ConnectionError, Frame, FrameReader};
+use super::{Stream, Tls};
 use crate::metrics::DropReason;
 use crate::shared::{Event, Shared};
 
 /// The maximum number of incoming peer connections, including unauthenticated ones.
 const CONNECTIONS_MAX: usize = 256;
-const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Accepts peer connections until the future is dropped.
 pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let capacity = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
                 // The process may be out of file descriptors. Wait for other connections to close.
-                slog::warn!(shared.log, "cannot accept a peer's connection: {error}");
+                slog::warn!(shared.log, "failed to accept a peer connection: {error}");
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&capacity).try_acquire_owned() else {
             shared.metrics.peers_refused.add(1);
             continue;
         };
@@ -48,28 +46,28 @@ pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpL
 
 async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream) {
     let from = stream.peer_addr();
-    let place = from.map_or_else(|_| "an unknown place".to_owned(), |from| from.to_string());
+    let address = from.map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
     let (peer, reader, writer) =
-        match timeout(HANDSHAKE_TIME, authenticate(shared, tls, stream)).await {
+        match timeout(HANDSHAKE_TIMEOUT, authenticate(shared, tls, stream)).await {
             Ok(Ok(accepted)) => accepted,
             Ok(Err(failure)) => {
                 if let HandshakeError::Connection(ConnectionError::Bad(why)) = failure {
                     shared.metrics.drop_frame(why);
                 }
-                return refuse(shared, &place, &failure.to_string());
+                return refuse(shared, &address, &failure.to_string());
             }
-            Err(_) => return refuse(shared, &place, "no handshake in time"),
+            Err(_) => return refuse(shared, &address, "handshake timed out"),
         };
     if let Err(ConnectionError::Bad(why)) = receive(shared, peer, reader, writer).await {
         shared.metrics.drop_frame(why);
-        slog::warn!(shared.log, "cut off node {}: bad frame ({})", peer.0, why.name());
+        slog::warn!(shared.log, "disconnected node {}: invalid frame ({})", peer.0, why.name());
     }
 }
 
 /// Counts a rejected connection and logs it, subject to the rate limit.
-fn refuse(shared: &Shared, place: &str, reason: &str) {
+fn refuse(shared: &Shared, address: &str, reason: &str) {
     shared.metrics.peers_refused.add(1);
-    shared.log_stranger(format_args!("a peer from {place}: {reason}"));
+    shared.log_rejection(format_args!("a peer from {address}: {reason}"));
 }
 
 /// An authenticated peer's node id and disk id, and both halves of its connection.
@@ -89,7 +87,7 @@ async fn authenticate(
     let (reader, mut writer) = tokio::io::split(stream);
     let mut reader = FrameReader::new(reader);
     let hello = handshake::accept(shared, &mut reader, &mut writer).await?;
-    shared.update_book(|book| book.take_hello(hello.from, &hello.peer, &hello.client));
+    shared.update_book(|book| book.record_hello(hello.from, &hello.peer, &hello.client));
     Ok(((hello.from, hello.disk), reader, writer))
 }
 
@@ -121,13 +119,13 @@ async fn receive(
                 }
                 let taken = shared.post_message(peer, message);
                 if let Some(token) = report.filter(|_| taken) {
-                    Frame::Taken { token }.encode(&mut out);
+                    Frame::Ack { token }.encode(&mut out);
                 }
             }
             Frame::Admin { id, admin } => {
                 shared.post(Event::ForwardedAdmin { from: peer, id, admin });
             }
-            Frame::AdminAnswer { id, reply } => {
+            Frame::AdminReply { id, reply } => {
                 shared.post(Event::AdminReply { id, reply });
             }
             Frame::Digest { index, digest } => {
@@ -136,12 +134,12 @@ async fn receive(
             Frame::Ping => {
                 Frame::Pong.encode(&mut out);
             }
-            Frame::Pong | Frame::Taken { .. } => {
+            Frame::Pong | Frame::Ack { .. } => {
                 return Err(ConnectionError::Bad(DropReason::Malformed));
             }
         }
         if !out.is_empty() {
-            stream::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
+            wire::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
             out.clear();
         }
     }

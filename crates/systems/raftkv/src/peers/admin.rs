@@ -26,7 +26,7 @@ const REFUSALS: [Refusal; 8] = [
 
 pub(super) fn encode(admin: &Admin, out: &mut Vec<u8>) {
     match admin {
-        Admin::Transfer { to } => out.extend_from_slice(&[TRANSFER, small(*to)]),
+        Admin::Transfer { to } => out.extend_from_slice(&[TRANSFER, node_byte(*to)]),
         Admin::Reconfigure { changes, transition } => {
             out.extend_from_slice(&[RECONFIGURE, u8::from(*transition == Transition::Joint)]);
             for change in changes {
@@ -35,15 +35,15 @@ pub(super) fn encode(admin: &Admin, out: &mut Vec<u8>) {
                     ConfChange::AddLearner(_) => 1,
                     ConfChange::Remove(_) => 2,
                 };
-                out.extend_from_slice(&[kind, small(change.node())]);
+                out.extend_from_slice(&[kind, node_byte(change.node())]);
             }
         }
     }
 }
 
 /// Encodes a node id, which is at most 63, as one byte.
-fn small(id: NodeId) -> u8 {
-    u8::try_from(id).expect("an id that was checked")
+fn node_byte(id: NodeId) -> u8 {
+    u8::try_from(id).expect("node ids are at most 63")
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Admin> {
@@ -81,7 +81,7 @@ pub(super) fn encode_reply(reply: &Reply, out: &mut Vec<u8>) {
             out.extend_from_slice(&index.to_le_bytes());
         }
         Reply::Failed(refusal) => {
-            let hint = if let Refusal::NotLeader { hint } = refusal { small(*hint) } else { 0 };
+            let hint = if let Refusal::NotLeader { hint } = refusal { node_byte(*hint) } else { 0 };
             let same = |known: &Refusal| known.name() == refusal.name();
             match REFUSALS.iter().position(same) {
                 Some(number) => out.extend_from_slice(&[FAILED, number as u8, hint]),
@@ -103,7 +103,7 @@ pub(super) fn decode_reply(bytes: &[u8]) -> Option<Reply> {
             Refusal::NotLeader { .. } => Refusal::NotLeader { hint: NodeId::from(hint) },
             refusal => *refusal,
         })),
-        [UNKNOWN] => Some(Reply::Unknown("the leader cannot tell")),
+        [UNKNOWN] => Some(Reply::Unknown("the leader does not know the outcome")),
         _ => None,
     }
 }
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_come_back() {
+    fn admin_requests_round_trip() {
         let changes =
             vec![ConfChange::AddVoter(4), ConfChange::AddLearner(63), ConfChange::Remove(1)];
         for admin in [
@@ -131,11 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn outcomes_come_back() {
+    fn admin_replies_round_trip() {
         let ok = Reply::Ok { response: Response::Changed, index: 9, path: ReadPath::Log };
         let failed = Reply::Failed(Refusal::NotLeader { hint: 2 });
         let pending = Reply::Failed(Refusal::ChangePending);
-        for reply in [ok, failed, pending, Reply::Unknown("the leader cannot tell")] {
+        for reply in [ok, failed, pending, Reply::Unknown("the leader does not know the outcome")] {
             let mut bytes = Vec::new();
             encode_reply(&reply, &mut bytes);
             assert_eq!(decode_reply(&bytes), Some(reply));

@@ -3,6 +3,8 @@
 //! There is one task for each node in the address book that has not been removed. It connects,
 //! sends queued frames, and reconnects with exponential backoff.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,25 +12,29 @@ use std::time::Duration;
 use squall_system::NodeId;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, sleep, timeout};
 
-use super::Stream;
 use super::handshake::{self, HandshakeError};
-use super::stream::{self, ConnectionError, FrameReader};
-use super::tls::Tls;
-use super::wire::Frame;
+use super::wire::{self, ConnectionError, Frame, FrameReader};
+use super::{Stream, Tls};
 use crate::metrics::DropReason;
-use crate::shared::{Event, QueuedFrame, Shared};
+use crate::shared::{Event, Outbox, QUEUE_BYTES, QueuedFrame, Shared};
 use crate::url::Url;
 
 /// Timeout for connecting and completing the handshake.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
-const PING_TIME: Duration = Duration::from_secs(1);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The initial and maximum delay between connection attempts.
-const BACKOFF_TIMES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+
 /// Frames are coalesced into writes of about this size.
 const BATCH_BYTES: usize = 256 << 10;
+
+/// The capacity of each peer's send queue, in frames.
+const QUEUE_FRAMES: usize = 4_096;
 
 /// The outgoing link to one peer, which lasts as long as its send queue.
 pub(super) struct Link {
@@ -44,23 +50,28 @@ type Connection = (FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
 /// Keeps the link connected until the queue's sender is dropped.
 pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
     let log = link.shared.log.clone();
-    let mut backoff = BACKOFF_TIMES[0];
+    let mut backoff = BACKOFF_RANGE[0];
     let mut logged = false;
     // The node assumes that a peer is connected until told otherwise, and would retain log entries
     // for it.
     link.set_up(false);
     loop {
-        let connected = timeout(HANDSHAKE_TIME, link.connect()).await;
+        let connected = timeout(HANDSHAKE_TIMEOUT, link.connect()).await;
         let failure = match connected {
             Ok(Ok(connection)) => {
-                backoff = BACKOFF_TIMES[0];
+                backoff = BACKOFF_RANGE[0];
                 logged = false;
                 link.set_up(true);
                 slog::info!(log, "connected to node {} at {}", link.peer, link.url);
                 let ended = link.run(connection, &mut frames).await;
                 link.set_up(false);
                 let Err(broken) = ended else { return };
-                slog::info!(log, "lost node {} at {}: {broken}", link.peer, link.url);
+                slog::info!(
+                    log,
+                    "lost the connection to node {} at {}: {broken}",
+                    link.peer,
+                    link.url
+                );
                 None
             }
             Ok(Err(HandshakeError::Expelled(why))) => {
@@ -68,7 +79,7 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
                 Some(HandshakeError::Expelled(why).to_string())
             }
             Ok(Err(failure)) => Some(failure.to_string()),
-            Err(_) => Some("no handshake in time".to_owned()),
+            Err(_) => Some("handshake timed out".to_owned()),
         };
         if let Some(failure) = failure.filter(|_| !logged) {
             // Log once per outage rather than once per attempt.
@@ -79,7 +90,7 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
             return;
         }
         sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_TIMES[1]);
+        backoff = (backoff * 2).min(BACKOFF_RANGE[1]);
     }
 }
 
@@ -95,7 +106,7 @@ impl Link {
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = FrameReader::new(reader);
         let client = handshake::dial(&self.shared, self.peer, &mut reader, &mut writer).await?;
-        self.shared.update_book(|book| book.take_client(self.peer, client));
+        self.shared.update_book(|book| book.record_client_url(self.peer, client));
         Ok((reader, writer))
     }
 
@@ -113,7 +124,7 @@ impl Link {
         (mut reader, mut writer): Connection,
         frames: &mut mpsc::Receiver<QueuedFrame>,
     ) -> Result<(), ConnectionError> {
-        let mut pings = interval(PING_TIME);
+        let mut pings = interval(PING_INTERVAL);
         let mut out = Vec::new();
         loop {
             tokio::select! {
@@ -129,7 +140,7 @@ impl Link {
                     let (kind, content) = answer?;
                     match Frame::decode(kind, &content) {
                         Some(Frame::Pong) => {}
-                        Some(Frame::Taken { token }) => {
+                        Some(Frame::Ack { token }) => {
                             let to = self.peer;
                             self.shared.post(Event::Delivery { to, token, delivered: true });
                         }
@@ -142,8 +153,8 @@ impl Link {
             }
             if !out.is_empty() {
                 let start = Instant::now();
-                stream::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
-                if start.elapsed() > PING_TIME {
+                wire::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
+                if start.elapsed() > PING_INTERVAL {
                     // A slow write that completed shows that the peer is alive, although no pong
                     // was read meanwhile.
                     reader.touch();
@@ -163,7 +174,7 @@ impl Link {
         } else {
             slog::error!(
                 self.shared.log,
-                "a message for node {} is too long to be sent",
+                "dropped a message for node {} because it exceeds the frame size limit",
                 self.peer
             );
             self.shared.metrics.drop_frame(DropReason::Oversized);
@@ -191,4 +202,52 @@ impl Link {
             self.shared.post(Event::Delivery { to: self.peer, token, delivered: false });
         }
     }
+}
+
+/// Maintains a link to every peer in the address book, until the future is dropped.
+pub(crate) async fn maintain_links(shared: Arc<Shared>, tls: Option<Tls>) {
+    let mut book = shared.watch_book();
+    let mut dialed: BTreeMap<NodeId, Url> = BTreeMap::new();
+    loop {
+        book.mark_unchanged();
+        let wanted_links = wanted_links(&shared);
+        // Dropping a link's outbox makes it send its remaining frames and exit.
+        dialed.retain(|id, url| {
+            let stays = wanted_links.get(id) == Some(url);
+            if !stays {
+                shared.outboxes().remove(id);
+            }
+            stays
+        });
+        for (id, url) in wanted_links {
+            if let Entry::Vacant(slot) = dialed.entry(id) {
+                start_link(&shared, tls.as_ref(), id, url.clone());
+                slot.insert(url);
+            }
+        }
+        if book.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn wanted_links(shared: &Shared) -> BTreeMap<NodeId, Url> {
+    shared.book(|book| {
+        let others = book.ids().iter().filter(|&id| id != shared.settings.id);
+        let wanted_links = others.filter(|&id| !book.is_removed(id));
+        wanted_links.filter_map(|id| Some((id, book.url(id)?.clone()))).collect()
+    })
+}
+
+fn start_link(shared: &Arc<Shared>, tls: Option<&Tls>, peer: NodeId, url: Url) {
+    if let Err(reason) = shared.settings.check_dialable(&url) {
+        slog::error!(shared.log, "not connecting to node {peer}: {reason}");
+        return;
+    }
+    let (queue, frames) = mpsc::channel(QUEUE_FRAMES);
+    let up = Arc::new(AtomicBool::new(false));
+    let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));
+    shared.outboxes().insert(peer, Outbox { queue, capacity, up: Arc::clone(&up) });
+    let link = Link { shared: Arc::clone(shared), tls: tls.cloned(), peer, url, up };
+    tokio::spawn(run(link, frames));
 }

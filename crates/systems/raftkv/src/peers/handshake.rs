@@ -21,8 +21,8 @@ use ring::rand::SecureRandom;
 use squall_system::NodeId;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::stream::{ConnectionError, FrameReader};
 use super::wire;
+use crate::peers::wire::{ConnectionError, FrameReader};
 use crate::shared::{Expulsion, Shared};
 use crate::url::Url;
 
@@ -53,12 +53,12 @@ impl std::fmt::Display for HandshakeError {
         match self {
             HandshakeError::Connection(broken) => write!(f, "{broken}"),
             HandshakeError::Rejected(reason) => write!(f, "{reason}"),
-            HandshakeError::Refused(reason) => write!(f, "refused by the peer: {reason}"),
+            HandshakeError::Refused(reason) => write!(f, "rejected by the peer: {reason}"),
             HandshakeError::Expelled(Expulsion::Removed) => {
-                write!(f, "refused by the peer: this node was removed")
+                write!(f, "rejected by the peer: this node was removed from the cluster")
             }
             HandshakeError::Expelled(Expulsion::LostDisk) => {
-                write!(f, "refused by the peer: it knows this node with another disk")
+                write!(f, "rejected by the peer: it recorded a different disk id for this node")
             }
         }
     }
@@ -126,14 +126,20 @@ where
 {
     let settings = &shared.settings;
     let (kind, challenge) = reader.next().await?;
-    let malformed = || HandshakeError::Rejected("no node of this version listens there".into());
+    let malformed = || {
+        HandshakeError::Rejected(
+            "invalid handshake; the peer is not a compatible raftkv node".into(),
+        )
+    };
     let (theirs, version) = match *challenge {
         [version, ref nonce @ ..] if kind == wire::CHALLENGE => (Nonce::try_from(nonce), version),
         _ => return Err(malformed()),
     };
     let theirs = theirs.map_err(|_| malformed())?;
     if version != VERSION {
-        let reason = format!("the peer speaks version {version}, this node {VERSION}");
+        let reason = format!(
+            "the peer uses protocol version {version}, but this node uses version {VERSION}"
+        );
         return Err(HandshakeError::Rejected(reason));
     }
     let hello = Hello {
@@ -156,7 +162,9 @@ where
                 return Err(malformed());
             };
             if !proofs.verify(b"accept", content, proof) {
-                return Err(HandshakeError::Rejected("the peer has another token, or none".into()));
+                return Err(HandshakeError::Rejected(
+                    "the peer's token is wrong or missing".into(),
+                ));
             }
             let (disk, client) = content.split_first_chunk::<8>().ok_or_else(malformed)?;
             if shared.book(|book| book.has_lost_disk(to, u64::from_le_bytes(*disk))) {
@@ -198,21 +206,23 @@ where
     let (kind, message) = reader.next().await?;
     let (content, proof) = match message.split_last_chunk::<PROOF_BYTES>() {
         Some(parts) if kind == wire::HELLO => parts,
-        _ => return Err(refuse(writer, "no hello of this version".into()).await),
+        _ => return Err(refuse(writer, "invalid or incompatible handshake".into()).await),
     };
     let Some((hello, theirs)) = Hello::parse(content) else {
-        return Err(refuse(writer, "no hello of this version".into()).await);
+        return Err(refuse(writer, "invalid or incompatible handshake".into()).await);
     };
     let proofs = Proofs::new(&settings.token, ours, theirs);
     if !proofs.verify(b"dial", content, proof) {
-        return Err(refuse(writer, "another token, or none".into()).await);
+        return Err(refuse(writer, "wrong or missing token".into()).await);
     }
     if let Some(reason) = refusal(shared, &hello) {
         return Err(refuse(writer, reason).await);
     }
     if let Some(why) = shared.expulsion(hello.from, hello.disk) {
-        let (code, _, role) =
-            EXPULSIONS.iter().find(|known| known.1 == why).expect("each has a code");
+        let (code, _, role) = EXPULSIONS
+            .iter()
+            .find(|known| known.1 == why)
+            .expect("every expulsion has a wire code");
         let mut proof = Vec::new();
         proofs.sign(role, &mut proof);
         let content = [&[*code][..], &proof].concat();
@@ -247,7 +257,7 @@ fn refusal(shared: &Shared, hello: &Hello) -> Option<String> {
 }
 
 fn lost_disk(id: NodeId) -> String {
-    format!("node {id} has another disk than before; what it had promised is lost")
+    format!("node {id} has a different disk id than before, so it has lost its vote and log")
 }
 
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut W, reason: String) -> HandshakeError {
@@ -274,7 +284,7 @@ where
 fn nonce() -> Nonce {
     let mut nonce = [0; NONCE_BYTES];
     let filled = ring::rand::SystemRandom::new().fill(&mut nonce);
-    filled.expect("the system gives random bytes");
+    filled.expect("the operating system's RNG is available");
     nonce
 }
 
@@ -307,7 +317,7 @@ impl Proofs {
 }
 
 fn put_text(out: &mut Vec<u8>, text: &str) {
-    assert!(text.len() <= TEXT_BYTES_MAX, "texts of a handshake were checked at the start");
+    assert!(text.len() <= TEXT_BYTES_MAX, "handshake strings are validated at startup");
     out.extend_from_slice(&(text.len() as u16).to_le_bytes());
     out.extend_from_slice(text.as_bytes());
 }

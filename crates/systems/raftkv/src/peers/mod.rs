@@ -10,20 +10,68 @@
 
 pub(crate) mod accept;
 mod admin;
-mod dial;
+pub(crate) mod dial;
 mod handshake;
-pub(crate) mod links;
-mod stream;
-pub(crate) mod tls;
 mod wire;
 
+use std::path::PathBuf;
 use std::pin::Pin;
 
+use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::credentials;
 
 pub(crate) use wire::Frame;
 
 /// A bidirectional byte stream, with or without TLS.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send {}
+
 impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
+
 pub(crate) type Stream = Pin<Box<dyn Io>>;
+
+/// The PEM files given by `--tls-cert`, `--tls-key` and `--tls-ca`.
+#[derive(Clone, Debug)]
+pub(crate) struct TlsFiles {
+    pub(crate) certificate: PathBuf,
+    pub(crate) key: PathBuf,
+    pub(crate) authority: PathBuf,
+}
+
+/// A node's mutual TLS configuration for incoming and outgoing connections.
+///
+/// Both sides present a certificate signed by the cluster's CA, and the dialer checks that the
+/// certificate is valid for the host in the peer's URL. Node ids are established by the handshake,
+/// not by certificates.
+#[derive(Clone)]
+pub(crate) struct Tls {
+    acceptor: TlsAcceptor,
+    connector: TlsConnector,
+}
+
+impl Tls {
+    /// Loads the certificates and the private key.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a file is unreadable or invalid.
+    pub(crate) fn read(files: &TlsFiles) -> Result<Tls, String> {
+        let TlsFiles { certificate, key, authority } = files;
+        Ok(Tls {
+            acceptor: credentials::server((certificate, key), Some(authority))?.into(),
+            connector: credentials::client(authority, Some((certificate, key)))?.into(),
+        })
+    }
+
+    async fn accept(&self, stream: TcpStream) -> std::io::Result<Stream> {
+        Ok(Box::pin(self.acceptor.accept(stream).await?))
+    }
+
+    async fn connect(&self, host: &str, stream: TcpStream) -> std::io::Result<Stream> {
+        let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
+        Ok(Box::pin(self.connector.connect(name, stream).await?))
+    }
+}

@@ -11,11 +11,18 @@
 //! Integers are little-endian. An invalid frame closes the connection, because there is no way to
 //! resynchronize after a corrupt length.
 
-use bytes::Buf;
+use std::io;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
 use squall_node::RaftNode;
 use squall_system::{Admin, Reply, System};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::admin;
+use crate::metrics::DropReason;
 use crate::shared::Message;
 
 /// The maximum frame size after the handshake. This exceeds the largest snapshot chunk and the
@@ -25,18 +32,39 @@ pub(crate) const FRAME_BYTES_MAX: usize = 8 << 20;
 pub(super) const HEAD_BYTES: usize = 8;
 
 const MESSAGE: u8 = 1;
+
 const REPORTED: u8 = 2;
+
 const ADMIN: u8 = 3;
-const ADMIN_ANSWER: u8 = 4;
+
+const ADMIN_REPLY: u8 = 4;
+
 const PING: u8 = 5;
+
 const PONG: u8 = 6;
-const TAKEN: u8 = 7;
+
+const ACK: u8 = 7;
+
 const DIGEST: u8 = 8;
+
 /// The first of the frame kinds that are used only during the handshake.
 pub(super) const CHALLENGE: u8 = 16;
+
 pub(super) const HELLO: u8 = 17;
+
 pub(super) const WELCOME: u8 = 18;
+
 pub(super) const REFUSAL: u8 = 19;
+
+/// The maximum frame size before the handshake has completed.
+pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
+
+/// A connection that transfers nothing for this long is considered dead. Pings keep an idle
+/// connection alive.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Writes are split into chunks of this size, each with its own timeout.
+const WRITE_BYTES: usize = 128 << 10;
 
 /// A frame exchanged after the handshake.
 #[derive(Debug)]
@@ -46,7 +74,7 @@ pub(crate) enum Frame {
     /// An administrative request, forwarded to the leader.
     Admin { id: u64, admin: Admin },
     /// The reply to a forwarded request.
-    AdminAnswer { id: u64, reply: Reply },
+    AdminReply { id: u64, reply: Reply },
     /// The sender's state digest after applying the entry at `index`.
     Digest { index: u64, digest: u64 },
     /// A liveness probe.
@@ -54,7 +82,7 @@ pub(crate) enum Frame {
     /// The response to [`Frame::Ping`], sent back on the same connection.
     Pong,
     /// Confirms, on the same connection, that a message reached the receiver's mailbox.
-    Taken { token: u64 },
+    Ack { token: u64 },
 }
 
 impl Frame {
@@ -66,10 +94,10 @@ impl Frame {
             Frame::Message { report: None, .. } => MESSAGE,
             Frame::Message { report: Some(_), .. } => REPORTED,
             Frame::Admin { .. } => ADMIN,
-            Frame::AdminAnswer { .. } => ADMIN_ANSWER,
+            Frame::AdminReply { .. } => ADMIN_REPLY,
             Frame::Ping => PING,
             Frame::Pong => PONG,
-            Frame::Taken { .. } => TAKEN,
+            Frame::Ack { .. } => ACK,
             Frame::Digest { .. } => DIGEST,
         };
         begin(out, kind);
@@ -84,11 +112,11 @@ impl Frame {
                 out.extend_from_slice(&id.to_le_bytes());
                 admin::encode(admin, out);
             }
-            Frame::AdminAnswer { id, reply } => {
+            Frame::AdminReply { id, reply } => {
                 out.extend_from_slice(&id.to_le_bytes());
                 admin::encode_reply(reply, out);
             }
-            Frame::Taken { token } => out.extend_from_slice(&token.to_le_bytes()),
+            Frame::Ack { token } => out.extend_from_slice(&token.to_le_bytes()),
             Frame::Digest { index, digest } => {
                 out.extend_from_slice(&index.to_le_bytes());
                 out.extend_from_slice(&digest.to_le_bytes());
@@ -113,12 +141,12 @@ impl Frame {
                 Frame::Message { message: RaftNode::decode(content).ok()?, report }
             }
             ADMIN => Frame::Admin { id: number()?, admin: admin::decode(content)? },
-            ADMIN_ANSWER => {
-                Frame::AdminAnswer { id: number()?, reply: admin::decode_reply(content)? }
+            ADMIN_REPLY => {
+                Frame::AdminReply { id: number()?, reply: admin::decode_reply(content)? }
             }
             PING => Frame::Ping,
             PONG => Frame::Pong,
-            TAKEN => Frame::Taken { token: number()? },
+            ACK => Frame::Ack { token: number()? },
             DIGEST => Frame::Digest { index: number()?, digest: number()? },
             _ => return None,
         };
@@ -134,7 +162,8 @@ pub(super) fn begin(out: &mut Vec<u8>, kind: u8) {
 
 /// Fills in the length and checksum of the frame that extends from `start` to the end of `out`.
 pub(super) fn seal(out: &mut [u8], start: usize) {
-    let length = u32::try_from(out.len() - start - HEAD_BYTES).expect("a frame is below 4 GiB");
+    let length =
+        u32::try_from(out.len() - start - HEAD_BYTES).expect("frames are smaller than 4 GiB");
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());
     let crc = checksum(&length.to_le_bytes(), &out[start + HEAD_BYTES..]);
     out[start + 4..start + HEAD_BYTES].copy_from_slice(&crc.to_le_bytes());
@@ -147,17 +176,174 @@ pub(super) fn checksum(length: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
+/// The reason that a connection ended.
+#[derive(Debug)]
+pub(super) enum ConnectionError {
+    /// The connection was closed, timed out or failed.
+    Closed(io::Error),
+    /// The peer sent an invalid frame.
+    Bad(DropReason),
+}
+
+impl std::fmt::Display for ConnectionError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            ConnectionError::Closed(error) => write!(f, "{error}"),
+            ConnectionError::Bad(why) => write!(f, "invalid frame ({})", why.name()),
+        }
+    }
+}
+
+/// Reads frames from a stream. Partial frames stay buffered, so reading is cancellation safe.
+pub(super) struct FrameReader<R> {
+    stream: R,
+    buffer: BytesMut,
+    frame_bytes_max: usize,
+    /// When the peer was last known to be alive.
+    last_seen: Instant,
+}
+
+impl<R: AsyncRead + Unpin> FrameReader<R> {
+    pub(super) fn new(stream: R) -> Self {
+        let (buffer, last_seen) = (BytesMut::new(), Instant::now());
+        FrameReader { stream, buffer, frame_bytes_max: HANDSHAKE_BYTES_MAX, last_seen }
+    }
+
+    /// Resets the idle timeout.
+    pub(super) fn touch(&mut self) {
+        self.last_seen = Instant::now();
+    }
+
+    /// Raises the frame size limit, once the peer has been authenticated.
+    pub(super) fn trust(&mut self) {
+        self.frame_bytes_max = FRAME_BYTES_MAX;
+    }
+
+    /// Reads the next frame and returns its kind and payload.
+    pub(super) async fn next(&mut self) -> Result<(u8, BytesMut), ConnectionError> {
+        loop {
+            if let Some(frame) = self.take()? {
+                return Ok(frame);
+            }
+            // Grow the buffer as data arrives, instead of trusting the length in the header.
+            self.buffer.reserve(16 << 10);
+            let deadline = self.last_seen + IDLE_TIMEOUT;
+            let read = timeout_at(deadline, self.stream.read_buf(&mut self.buffer)).await;
+            let count =
+                read.unwrap_or_else(|_| Err(timed_out())).map_err(ConnectionError::Closed)?;
+            self.last_seen = Instant::now();
+            if count == 0 {
+                let closed = ErrorKind::UnexpectedEof;
+                return Err(ConnectionError::Closed(io::Error::new(
+                    closed,
+                    "the peer closed the connection",
+                )));
+            }
+        }
+    }
+
+    fn take(&mut self) -> Result<Option<(u8, BytesMut)>, ConnectionError> {
+        let Some(head) = self.buffer.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
+        let word = |at: usize| {
+            u32::from_le_bytes(head[at..at + 4].try_into().expect("the slice has 4 bytes"))
+        };
+        let (length, crc) = (word(0), word(4));
+        let body_bytes = length as usize;
+        if body_bytes > self.frame_bytes_max {
+            return Err(ConnectionError::Bad(DropReason::Oversized));
+        }
+        if body_bytes == 0 {
+            return Err(ConnectionError::Bad(DropReason::Malformed));
+        }
+        if self.buffer.len() < HEAD_BYTES + body_bytes {
+            return Ok(None);
+        }
+        self.buffer.advance(HEAD_BYTES);
+        let mut body = self.buffer.split_to(body_bytes);
+        if checksum(&length.to_le_bytes(), &body) != crc {
+            return Err(ConnectionError::Bad(DropReason::Checksum));
+        }
+        let kind = body.get_u8();
+        Ok(Some((kind, body)))
+    }
+}
+
+/// Writes and flushes encoded frames.
+///
+/// # Errors
+///
+/// Fails if the connection breaks, or a write stalls for [`IDLE_TIMEOUT`].
+pub(super) async fn write<W: AsyncWrite + Unpin>(writer: &mut W, out: &[u8]) -> io::Result<()> {
+    for part in out.chunks(WRITE_BYTES) {
+        timeout(IDLE_TIMEOUT, writer.write_all(part)).await.map_err(|_| timed_out())??;
+    }
+    timeout(IDLE_TIMEOUT, writer.flush()).await.map_err(|_| timed_out())?
+}
+
+fn timed_out() -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, "the peer is not responding")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peers::wire::Frame;
+    use squall_system::Admin;
 
     #[test]
-    fn no_bytes_make_it_panic() {
+    fn decoding_garbage_does_not_panic() {
         for kind in 0..=255 {
             for len in 0..40 {
                 let _ = Frame::decode(kind, &vec![0xff; len]);
                 let _ = Frame::decode(kind, &vec![0x08; len]);
             }
         }
+    }
+
+    async fn read(bytes: &[u8]) -> Result<(u8, BytesMut), ConnectionError> {
+        FrameReader::new(bytes).next().await
+    }
+
+    fn run<F: Future>(future: F) -> F::Output {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()
+            .unwrap()
+            .block_on(future)
+    }
+
+    #[test]
+    fn frames_round_trip() {
+        let admin = Admin::Transfer { to: 3 };
+        let mut bytes = Vec::new();
+        assert!(Frame::Admin { id: 7, admin: admin.clone() }.encode(&mut bytes));
+        assert!(Frame::Ack { token: 9 }.encode(&mut bytes));
+        let mut reader = FrameReader::new(&bytes[..]);
+        run(async {
+            let (kind, content) = reader.next().await.unwrap();
+            let frame = Frame::decode(kind, &content).unwrap();
+            assert!(matches!(frame, Frame::Admin { id: 7, admin: read } if read == admin));
+            let (kind, content) = reader.next().await.unwrap();
+            assert!(matches!(Frame::decode(kind, &content), Some(Frame::Ack { token: 9 })));
+            assert!(matches!(reader.next().await, Err(ConnectionError::Closed(_))));
+        });
+    }
+
+    #[test]
+    fn every_bit_flip_is_detected() {
+        let mut bytes = Vec::new();
+        Frame::Ack { token: 9 }.encode(&mut bytes);
+        for bit in 0..bytes.len() * 8 {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(run(read(&damaged)).is_err(), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn large_frame_is_rejected_before_handshake() {
+        let head = u32::try_from(HANDSHAKE_BYTES_MAX + 1).unwrap().to_le_bytes();
+        let bytes = [&head[..], &[0; 5]].concat();
+        assert!(matches!(run(read(&bytes)), Err(ConnectionError::Bad(DropReason::Oversized))));
     }
 }

@@ -18,7 +18,7 @@ fn pairs(node: &Node) -> String {
 }
 
 #[test]
-fn a_backup_goes_into_another_cluster() {
+fn backup_restores_into_another_cluster() {
     let cluster = Cluster::started(3, &[]);
     let node = cluster.node(2);
     node.wait_for_leader();
@@ -26,7 +26,7 @@ fn a_backup_goes_into_another_cluster() {
     {
         assert_eq!(node.put(key, value).status, 204, "{key}");
     }
-    let long = cluster.place.file("long", vec![b'l'; 700_000]);
+    let long = cluster.dir.file("long", vec![b'l'; 700_000]);
     for _ in 0..2 {
         let body = format!("@{long}");
         let appended = curl(&[&node.url("/v1/kv/long"), "-XPOST", "--data-binary", &body]);
@@ -38,20 +38,20 @@ fn a_backup_goes_into_another_cluster() {
     let (code, printed) = run(node, &["list", "user/"]);
     assert_eq!((code, printed.split(" at ").next()), (Some(0), listed.split(" at ").next()));
 
-    let file = cluster.place.file("backup", "");
+    let file = cluster.dir.file("backup", "");
     assert_eq!(run(node, &["backup", &file]), (Some(0), "5 keys\n".to_owned()));
     let other = Cluster::started(1, &[]);
     let text = fs::read_to_string(&file).unwrap();
-    let cut = cluster.place.file("cut", &text[..text.len() - 20]);
+    let cut = cluster.dir.file("cut", &text[..text.len() - 20]);
     let (code, reason) = run(other.node(1), &["restore", &cut]);
     assert_eq!(code, Some(2), "{reason}");
-    assert_eq!(pairs(other.node(1)), "# 0 keys", "nothing of a damaged one is written");
+    assert_eq!(pairs(other.node(1)), "# 0 keys", "keys were restored from a truncated backup");
     assert_eq!(run(other.node(1), &["restore", &file]), (Some(0), "5 keys\n".to_owned()));
-    assert!(pairs(other.node(1)) == pairs(node), "all keys have their values");
+    assert!(pairs(other.node(1)) == pairs(node), "the restored keys differ");
 }
 
 #[test]
-fn the_dashboard_shows_metrics_that_there_are() {
+fn dashboard_uses_only_existing_metrics() {
     let board = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/grafana.json");
     let board = fs::read_to_string(board).unwrap();
     let metrics = Cluster::started(1, &[]).node(1).get("/metrics").text();

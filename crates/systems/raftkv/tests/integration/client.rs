@@ -1,181 +1,108 @@
 //! The command-line client: leader discovery, retries and exit codes.
 
-// These tests spawn processes and read the clock.
-#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
-
-use std::fs;
 use std::net::TcpListener;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::Value as Json;
 
-const RAFTKV: &str = env!("CARGO_BIN_EXE_raftkv");
+use crate::support::{Cluster, Node, eventually, free_port, raftkv};
 
-struct Cluster {
-    directory: PathBuf,
-    peers: Vec<String>,
-    servers: Vec<String>,
-    nodes: Vec<Option<Child>>,
+/// Runs the client and returns its exit code, standard output and standard error.
+fn run(servers: &str, arguments: &[&str]) -> (i32, String, String) {
+    let output = raftkv(&[arguments, &["--servers", servers]].concat());
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-impl Cluster {
-    fn start(name: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("raftkv-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&directory);
-        fs::create_dir_all(&directory).expect("a directory");
-        let held: Vec<TcpListener> =
-            (0..8).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-        let address = |held: &TcpListener| held.local_addr().expect("bound");
-        let mut peers: Vec<String> =
-            held.iter().map(|held| format!("http://{}", address(held))).collect();
-        let servers = peers.split_off(4);
-        drop(held);
-        let nodes = (0..4).map(|_| None).collect();
-        let mut cluster = Cluster { directory, peers, servers, nodes };
-        (1..=3).for_each(|id| cluster.start_node(id));
-        cluster
-    }
-
-    fn start_node(&mut self, id: usize) {
-        let (_, port) = self.servers[id - 1].rsplit_once(':').expect("a port");
-        let mut command = Command::new(RAFTKV);
-        command.args(["--id", &id.to_string(), "--port", port, "--stop-with-stdin", "--quiet"]);
-        command.arg("--data-dir").arg(self.directory.join(format!("n{id}")));
-        command.arg("--cluster").arg(self.peers[..id.max(3)].join(","));
-        command.args(["--election-millis", "300", "--heartbeat-millis", "60"]);
-        if id > 3 {
-            command.arg("--join");
-        }
-        let child = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
-        self.nodes[id - 1] = Some(child.expect("raftkv starts"));
-    }
-
-    fn kill(&mut self, id: usize) {
-        if let Some(mut node) = self.nodes[id - 1].take() {
-            let _ = node.kill();
-            let _ = node.wait();
-        }
-    }
-
-    fn ask(&self, arguments: &[&str]) -> (i32, String, String) {
-        ask(&self.servers[..3].join(","), arguments)
-    }
-
-    fn leader(&self) -> usize {
-        let until = Instant::now() + Duration::from_secs(10);
-        while Instant::now() < until {
-            let (_, text, _) = self.ask(&["status", "--json"]);
-            let rows = text.lines().map(|line| serde_json::from_str::<Json>(line).expect("JSON"));
-            let mut leaders = rows.filter(|row| row["status"]["role"] == "leader");
-            if let Some(leader) = leaders.next() {
-                return leader["status"]["id"].as_u64().expect("an id") as usize;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        panic!("nobody leads");
-    }
+fn servers(cluster: &Cluster) -> String {
+    cluster.nodes.iter().map(|node| node.url("")).collect::<Vec<_>>().join(",")
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        (1..=self.nodes.len()).for_each(|id| self.kill(id));
-        let _ = fs::remove_dir_all(&self.directory);
-    }
-}
-
-fn ask(servers: &str, arguments: &[&str]) -> (i32, String, String) {
-    let output = Command::new(RAFTKV)
-        .args(arguments)
-        .args(["--servers", servers])
-        .output()
-        .expect("raftkv starts");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    let code = output.status.code().expect("no signal");
-    (code, text(output.stdout), text(output.stderr))
+/// Waits until `raftkv status` shows a leader, and returns its id.
+fn leader(servers: &str) -> u64 {
+    let mut leader = None;
+    eventually("a node reports that it is the leader", || {
+        let (_, text, _) = run(servers, &["status", "--json"]);
+        let mut rows = text.lines().map(|line| serde_json::from_str::<Json>(line).unwrap());
+        let row = rows.find(|row| row["status"]["role"] == "leader");
+        leader = row.and_then(|row| row["status"]["id"].as_u64());
+        leader.is_some()
+    });
+    leader.unwrap()
 }
 
 #[test]
-fn keys_are_written_once_read_and_compared_whoever_leads() {
-    let mut cluster = Cluster::start("client-keys");
-    let ok = |cluster: &Cluster, arguments: &[&str], out: &str| {
-        let (code, stdout, stderr) = cluster.ask(arguments);
+fn key_commands_work_across_a_failover() {
+    let mut cluster = Cluster::started(3, &[]);
+    let servers = &servers(&cluster);
+    let ok = |arguments: &[&str], out: &str| {
+        let (code, stdout, stderr) = run(servers, arguments);
         assert_eq!((code, stdout.as_str()), (0, out), "{arguments:?}: {stderr}");
     };
-    ok(&cluster, &["put", "a key/1", "v1"], "");
-    ok(&cluster, &["append", "a key/1", ";v2"], "");
-    ok(&cluster, &["get", "a key/1"], "v1;v2");
-    ok(&cluster, &["cas", "a key/1", "v3", "--expect", "v1;v2"], "");
-    ok(&cluster, &["cas", "new", "n", "--expect-absent"], "");
-    let (code, _, stderr) = cluster.ask(&["cas", "new", "m", "--expect-absent"]);
-    assert!(code == 1 && stderr.contains("does not hold"), "{code} {stderr}");
-    let leader = cluster.leader();
-    cluster.kill(leader);
+    ok(&["put", "a key/1", "v1"], "");
+    ok(&["append", "a key/1", ";v2"], "");
+    ok(&["get", "a key/1"], "v1;v2");
+    ok(&["cas", "a key/1", "v3", "--expect", "v1;v2"], "");
+    ok(&["cas", "new", "n", "--expect-absent"], "");
+    let (code, _, stderr) = run(servers, &["cas", "new", "m", "--expect-absent"]);
+    assert!(code == 1 && stderr.contains("expected value"), "{code} {stderr}");
+    cluster.node_mut(leader(servers)).kill();
     // The remaining nodes elect a new leader, which the client must find.
-    ok(&cluster, &["put", "after", "x"], "");
-    ok(&cluster, &["get", "a key/1"], "v3");
-    ok(&cluster, &["delete", "a key/1"], "");
-    let (code, stdout, stderr) = cluster.ask(&["get", "a key/1"]);
+    ok(&["put", "after", "x"], "");
+    ok(&["get", "a key/1"], "v3");
+    ok(&["delete", "a key/1"], "");
+    let (code, stdout, stderr) = run(servers, &["get", "a key/1"]);
     assert_eq!((code, stdout.as_str(), stderr.trim()), (1, "", "error: no such key"));
-    let (_, table, _) = cluster.ask(&["status"]);
+    let (_, table, _) = run(servers, &["status"]);
     assert_eq!(table.lines().count(), 4, "{table}");
-    assert!(table.contains("no server listens there") && table.contains("leader"), "{table}");
+    assert!(table.contains("connection refused") && table.contains("leader"), "{table}");
 }
 
 #[test]
-fn members_come_and_go_and_hand_over() {
-    let mut cluster = Cluster::start("client-members");
-    let leader = cluster.leader();
-    let next = 1 + leader % 3;
-    let (code, _, stderr) = cluster.ask(&["transfer", &next.to_string()]);
+fn membership_and_transfer_commands_work() {
+    let cluster = Cluster::started(3, &[]);
+    let servers = &servers(&cluster);
+    let next = 1 + leader(servers) % 3;
+    let (code, _, stderr) = run(servers, &["transfer", &next.to_string()]);
     assert_eq!(code, 0, "{stderr}");
-    let until = Instant::now() + Duration::from_secs(20);
-    while cluster.leader() != next {
-        assert!(Instant::now() < until, "n{next} does not lead");
-    }
-    let address = cluster.peers[3].clone();
-    let (code, _, stderr) = cluster.ask(&["conf", "add", "4", &address]);
+    eventually("leadership is transferred", || leader(servers) == next);
+
+    let address = format!("http://127.0.0.1:{}", free_port());
+    let (code, _, stderr) = run(servers, &["conf", "add", "4", &address]);
     assert_eq!(code, 0, "{stderr}");
-    cluster.start_node(4);
-    let (_, members, _) = cluster.ask(&["conf", "get"]);
+    let addresses = format!("{},{address}", cluster.addresses);
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
+    fourth.start();
+    let (_, members, _) = run(servers, &["conf", "get"]);
     assert!(members.contains(&format!("4    voter    {address}")), "{members}");
-    let (code, _, stderr) = cluster.ask(&["conf", "del", "4"]);
+    let (code, _, stderr) = run(servers, &["conf", "del", "4"]);
     assert_eq!(code, 0, "{stderr}");
     // Removing a node that is not a member fails.
-    let (code, _, stderr) = cluster.ask(&["conf", "del", "9"]);
+    let (code, _, stderr) = run(servers, &["conf", "del", "9"]);
     assert_eq!(code, 3, "{stderr}");
-    let mut removed = cluster.nodes[3].take().expect("it was started");
-    while removed.try_wait().expect("asked").is_none() {
-        if Instant::now() > until {
-            let _ = removed.kill();
-            panic!("n4 does not end by itself");
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    assert!(fourth.wait().success());
 }
 
 #[test]
-fn what_cannot_be_done_is_said_with_a_code() {
+fn failures_have_distinct_exit_codes() {
     let address = {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        listener.local_addr().expect("bound")
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.local_addr().unwrap()
     };
     let nobody = format!("http://{address}");
-    let (code, _, stderr) = ask(&nobody, &["put", "k", "v", "--within-millis", "300"]);
-    assert!(code == 3 && stderr.contains("no server listens there"), "{code} {stderr}");
+    let (code, _, stderr) = run(&nobody, &["put", "k", "v", "--within-millis", "300"]);
+    assert!(code == 3 && stderr.contains("connection refused"), "{code} {stderr}");
     // This server accepts the connection but never responds.
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let silent = format!("http://{}", listener.local_addr().expect("bound"));
-    let (code, _, stderr) = ask(&silent, &["conf", "del", "3", "--within-millis", "300"]);
-    assert!(code == 4 && stderr.contains("it is not known whether"), "{code} {stderr}");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = format!("http://{}", listener.local_addr().unwrap());
+    let (code, _, stderr) = run(&silent, &["conf", "del", "3", "--within-millis", "300"]);
+    assert!(code == 4 && stderr.contains("outcome of the request is unknown"), "{code} {stderr}");
     for (arguments, expected) in [
         (&["get", "k"][..], "expected http://HOST:PORT"),
         (&["cas", "k", "v"][..], "--expect"),
         (&["cas", "k", "v", "--expect", "a", "--expect-absent"][..], "cannot be used"),
         (&["get", "k", "--consistency", "sometimes"][..], "read-index"),
     ] {
-        let (code, _, stderr) = ask("nonsense", arguments);
+        let (code, _, stderr) = run("nonsense", arguments);
         assert!(code == 2 && stderr.contains(expected), "{code} {stderr}");
     }
 }

@@ -2,38 +2,42 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, Node, PROGRAM, curl, eventually};
+use crate::support::{Cluster, Node, RAFTKV_BIN, curl, eventually};
 
 /// Takes the next ticket number. The session makes retries safe.
 fn ticket(node: &Node, session: &str, number: u64) -> String {
     let headers = [format!("Raftkv-Session: {session}"), format!("Raftkv-Sequence: {number}")];
     let url = node.url("/v1/call/tickets");
-    let ask = || curl(&[&url, "-d", "counter.next", "-H", &headers[0], "-H", &headers[1]]);
+    let request = || curl(&[&url, "-d", "counter.next", "-H", &headers[0], "-H", &headers[1]]);
     let mut ticket = String::new();
-    eventually("it is answered", || {
-        let answer = ask();
-        ticket = answer.text();
-        answer.status == 200
+    eventually("the call succeeds", || {
+        let response = request();
+        ticket = response.text();
+        response.status == 200
     });
     ticket
 }
 
 #[test]
-fn counters_survive_a_snapshot_in_pieces_and_a_kill_of_all() {
-    let example = Path::new(PROGRAM).with_file_name("examples/counters");
-    assert!(example.is_file(), "cargo build --example counters makes {}", example.display());
+fn counters_survive_chunked_snapshot_and_full_restart() {
+    let example = Path::new(RAFTKV_BIN).with_file_name("examples/counters");
+    assert!(
+        example.is_file(),
+        "{} is missing; run `cargo build --example counters`",
+        example.display()
+    );
     let flags = ["--snapshot-every=10", "--catch-up-entries=2", "--snapshot-piece-bytes=64"];
     let mut cluster = Cluster::new(3, "http", &flags);
     cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(&example));
     cluster.nodes[..2].iter_mut().for_each(Node::start);
     let (first, mut session) = (cluster.node(1), String::new());
     eventually("a session opens", || {
-        let answer = first.post("/v1/session", "");
-        session = answer.text().matches(char::is_numeric).collect();
-        answer.status == 201
+        let response = first.post("/v1/session", "");
+        session = response.text().matches(char::is_numeric).collect();
+        response.status == 201
     });
     assert_eq!([1, 2].map(|number| ticket(first, &session, number)), ["1", "2"]);
-    eventually("the log is cut", || {
+    eventually("the log is compacted", || {
         first.post("/v1/call/other-[1-30]", "counter.add 5");
         cluster.nodes[..2].iter().all(|node| node.status("first_index") > Some(20))
     });
@@ -41,7 +45,7 @@ fn counters_survive_a_snapshot_in_pieces_and_a_kill_of_all() {
     assert!(first.post("/v1/call/k", "counter.nxt").text().contains("counter.next"));
 
     cluster.node_mut(3).start();
-    eventually("it has the state", || cluster.node(3).get("/tickets").text() == "2");
+    eventually("node 3 catches up", || cluster.node(3).get("/tickets").text() == "2");
     assert!(cluster.node(3).metric("raftkv_snapshots_installed_total") > 0);
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes.iter_mut().for_each(Node::start);
@@ -49,7 +53,11 @@ fn counters_survive_a_snapshot_in_pieces_and_a_kill_of_all() {
 
     let node = cluster.node_mut(1);
     node.kill();
-    node.program = PROGRAM.into();
+    node.program = RAFTKV_BIN.into();
     node.start();
-    assert_eq!(node.wait().code(), Some(2), "the store does not start on these files");
+    assert_eq!(
+        node.wait().code(),
+        Some(2),
+        "raftkv must reject the data directory of another service"
+    );
 }

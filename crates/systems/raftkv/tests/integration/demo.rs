@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Child, Command, Stdio};
 
-use crate::support::{PROGRAM, Place, curl, eventually, kill_command};
+use crate::support::{RAFTKV_BIN, TempDir, curl, eventually, kill_command};
 
 const CLUSTER: &str = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
 
@@ -31,14 +31,14 @@ fn get(id: u64) -> String {
 
 /// Finds a demo node by its command line and kills it with SIGKILL.
 #[cfg(target_os = "linux")]
-fn kill_node(place: &Place, id: u64) {
-    let directory = place.path().join(format!("raftexample-{id}"));
+fn kill_node(dir: &TempDir, id: u64) {
+    let directory = dir.path().join(format!("raftexample-{id}"));
     let processes = fs::read_dir("/proc").unwrap().flatten();
     let node = processes.map(|entry| entry.path()).find(|path| {
         let arguments = fs::read(path.join("cmdline")).unwrap_or_default();
         String::from_utf8_lossy(&arguments).contains(directory.to_str().unwrap())
     });
-    let process = node.expect("the node runs");
+    let process = node.expect("the node is running");
     let process = process.file_name().unwrap().to_str().unwrap().to_owned();
     assert!(kill_command().args(["-9", &process]).status().unwrap().success());
 }
@@ -46,17 +46,17 @@ fn kill_node(place: &Place, id: u64) {
 /// This is a single test because the demo's ports are fixed.
 #[test]
 fn three_nodes_run_until_the_demo_ends() {
-    let place = Place::new();
+    let dir = TempDir::new();
     let demo = || {
-        let mut command = Command::new(PROGRAM);
-        command.args(["demo", "--data-dir", place.path().to_str().unwrap()]);
+        let mut command = Command::new(RAFTKV_BIN);
+        command.args(["demo", "--data-dir", dir.path().to_str().unwrap()]);
         command.stdin(Stdio::null()).stderr(Stdio::null());
         command
     };
     let running = Running(demo().stdout(Stdio::null()).spawn().unwrap());
-    eventually("a node takes a write", || put(1, "hello") == 204);
-    eventually("another one has it", || get(2) == "hello");
-    eventually("and the third", || get(3) == "hello");
+    eventually("node 1 accepts a write", || put(1, "hello") == 204);
+    eventually("node 2 returns the value", || get(2) == "hello");
+    eventually("node 3 returns the value", || get(3) == "hello");
 
     // A second demo fails, because the ports and directories are in use.
     assert_eq!(demo().output().unwrap().status.code(), Some(1));
@@ -64,19 +64,19 @@ fn three_nodes_run_until_the_demo_ends() {
 
     #[cfg(target_os = "linux")]
     {
-        kill_node(&place, 2);
-        eventually("two go on", || put(1, "foo") == 204);
+        kill_node(&dir, 2);
+        eventually("the remaining nodes accept a write", || put(1, "foo") == 204);
         assert_eq!(curl(&[&url(2, "/my-key")]).status, 0);
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(RAFTKV_BIN);
         command.args(["--id", "2", "--cluster", CLUSTER, "--port", "22380", "--data-dir"]);
-        command.arg(place.path().join("raftexample-2"));
+        command.arg(dir.path().join("raftexample-2"));
         let _second = Running(command.stderr(Stdio::null()).spawn().unwrap());
-        eventually("it is back", || get(2) == "foo");
+        eventually("node 2 catches up", || get(2) == "foo");
     }
 
     // The nodes exit even if the demo is killed.
     drop(running);
     for id in 1..=3 {
-        eventually("no node is left", || curl(&[&url(id, "/my-key")]).status == 0);
+        eventually("the node exits", || curl(&[&url(id, "/my-key")]).status == 0);
     }
 }

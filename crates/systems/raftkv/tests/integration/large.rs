@@ -30,7 +30,7 @@ impl Writers {
                 let mut times = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
                     let start = Instant::now();
-                    agent.put(&url).send("short").expect("it is written");
+                    agent.put(&url).send("short").expect("the write succeeds");
                     times.push((start, start.elapsed()));
                 }
                 times
@@ -56,12 +56,12 @@ fn rate(times: &[(Instant, Duration)], (from, to): (Instant, Instant)) -> (u64, 
 }
 
 /// Waits for `condition`, and returns the start and end of the wait.
-fn span(what: &str, mut is_so: impl FnMut() -> bool) -> (Instant, Instant) {
+fn span(what: &str, mut condition: impl FnMut() -> bool) -> (Instant, Instant) {
     let start = Instant::now();
     eventually_within(LONG, what, || {
         // Poll slowly: each check spawns `curl`, which competes with the nodes for CPU.
         sleep(Duration::from_millis(250));
-        is_so()
+        condition()
     });
     eprintln!("{what}: after {:?}", start.elapsed());
     (start, Instant::now())
@@ -76,23 +76,23 @@ fn lose_follower(leader: &Node, mut node: Node) -> u64 {
 }
 
 #[test]
-#[ignore = "it takes some minutes and 12 GB of disk"]
-fn snapshots_of_a_large_state_stop_nobody() {
+#[ignore = "takes several minutes and 12 GB of disk space"]
+fn large_snapshots_do_not_stall_writers() {
     let mut cluster = Cluster::started(3, &[]);
     let leader_id = cluster.node(1).wait_for_leader();
     let leader = &cluster.nodes.remove(leader_id as usize - 1);
-    let value = cluster.place.file("value", vec![b'v'; VALUE_BYTES]);
+    let value = cluster.dir.file("value", vec![b'v'; VALUE_BYTES]);
     let body = format!("@{value}");
     let write = |keys: &str| {
-        let answer = curl(&[&leader.url(keys), "-XPUT", "--data-binary", &body]);
-        assert_eq!(answer.status, 204, "{answer:?}");
+        let response = curl(&[&leader.url(keys), "-XPUT", "--data-binary", &body]);
+        assert_eq!(response.status, 204, "{response:?}");
     };
     (0..VALUES / 16).for_each(|part| write(&format!("/large-{part}-[1-16]")));
     let pieces = || leader.metric("raftkv_fsync_seconds_count{kind=\"snapshot\"}");
     let taken = || leader.metric("raftkv_snapshots_taken_total");
     let term = leader.status("term");
 
-    eventually_within(LONG, "no snapshot is under way", || {
+    eventually_within(LONG, "no snapshot is in progress", || {
         let before = pieces();
         sleep(Duration::from_secs(5));
         pieces() == before
@@ -111,10 +111,10 @@ fn snapshots_of_a_large_state_stop_nobody() {
     let mut peaks = vec![lose_follower(leader, cluster.nodes.remove(0))];
     let address = format!("http://127.0.0.1:{}", free_port());
     let addresses = format!("{},{address}", cluster.addresses);
-    let mut fourth = Node::new(&cluster.place, 4, &addresses, &["--join"]);
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
     fourth.start();
     assert_eq!(leader.post("/v1/members/4", &address).status, 204);
-    let sending = span("a new member has the state", || {
+    let sending = span("the new member catches up", || {
         let commit = leader.status("commit");
         fourth.status("applied") >= commit
     });
@@ -125,7 +125,7 @@ fn snapshots_of_a_large_state_stop_nobody() {
     (0..VALUES / 40).for_each(|part| write(&format!("/large-{part}-[1-16]")));
     fourth.kill();
     fourth.start();
-    span("it has restarted", || fourth.status("applied") == leader.status("applied"));
+    span("the restarted node catches up", || fourth.status("applied") == leader.status("applied"));
     peaks.push(fourth.memory_peak_bytes());
 
     let [quiet, writing, sending] = [quiet, writing, sending].map(|span| rate(&times, span));
@@ -136,7 +136,7 @@ fn snapshots_of_a_large_state_stop_nobody() {
     let percents: Vec<u64> = peaks.iter().map(|peak| peak * 100 / state).collect();
     eprintln!("memory in % of the state (lost, leader, follower, new, restarted): {percents:?}");
     assert!(writing.1 < 10 * quiet.1 && sending.1 < 10 * quiet.1);
-    assert!(2 * sending.0 > quiet.0, "writes go on at more than half of their rate");
-    assert_eq!(last_term, term, "the leader stays");
+    assert!(2 * sending.0 > quiet.0, "the write rate dropped by more than half");
+    assert_eq!(last_term, term, "the leader changed");
     assert!(percents.iter().all(|&percent| percent < 220));
 }

@@ -6,42 +6,44 @@ use std::os::unix::fs::PermissionsExt;
 use crate::support::{Cluster, Node, eventually, free_port};
 
 /// Starts three nodes and waits until each has durably recorded the disk ids of all of them.
-fn acquainted() -> Cluster {
+fn cluster_with_known_disks() -> Cluster {
     let cluster = Cluster::started(3, &[]);
-    eventually("the disks are known", || {
+    eventually("all disk ids are recorded", || {
         let members = cluster.nodes.iter().map(|node| node.get("/v1/members").text());
         members.into_iter().all(|members| members.contains("disk") && !members.contains("null"))
     });
     // The commit index that covers those records becomes durable with a later entry.
     for value in ["u", "v", "v"] {
-        eventually("it is written", || cluster.node(1).put("/k", value).status == 204);
-        eventually("all have it", || {
+        eventually("the write succeeds", || cluster.node(1).put("/k", value).status == 204);
+        eventually("all nodes return the value", || {
             cluster.nodes.iter().all(|node| node.get("/k").text() == value)
         });
     }
     cluster
 }
 
-fn lose_disk(cluster: &mut Cluster, id: u64) {
+fn wipe(cluster: &mut Cluster, id: u64) {
     cluster.node_mut(id).kill();
     fs::remove_dir_all(&cluster.node(id).directory).unwrap();
 }
 
 #[test]
-fn a_member_without_its_disk_is_refused() {
-    let mut cluster = acquainted();
-    lose_disk(&mut cluster, 2);
+fn wiped_member_is_rejected() {
+    let mut cluster = cluster_with_known_disks();
+    wipe(&mut cluster, 2);
     cluster.node_mut(2).start();
     assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
     let log = cluster.node(2).log();
     assert!(log.contains("add it under a new id"), "{log}");
     // The wiped member may have been the leader.
-    eventually("the rest goes on", || cluster.node(1).put("/k", "w").status == 204);
+    eventually("the remaining nodes accept a write", || {
+        cluster.node(1).put("/k", "w").status == 204
+    });
     let address = cluster.addresses.split(',').nth(1).unwrap();
-    eventually("it is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
-    eventually("it is added", || cluster.node(1).post("/2", address).status == 204);
-    lose_disk(&mut cluster, 2);
-    eventually("the old id is still refused", || {
+    eventually("node 2 is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
+    eventually("node 2 is added again", || cluster.node(1).post("/2", address).status == 204);
+    wipe(&mut cluster, 2);
+    eventually("the reused id is rejected", || {
         cluster.node_mut(2).start_with(&["--join"]);
         cluster.node_mut(2).wait().code() == Some(1)
     });
@@ -50,11 +52,11 @@ fn a_member_without_its_disk_is_refused() {
 /// Two wiped nodes unknowingly bootstrap a new cluster. They halt when the third node returns, and
 /// its data is recovered with `--force-new-cluster`.
 #[test]
-fn a_majority_without_its_disks_does_not_take_over_the_rest() {
-    let mut cluster = acquainted();
+fn wiped_majority_cannot_overwrite_the_survivor() {
+    let mut cluster = cluster_with_known_disks();
     cluster.node_mut(3).kill();
-    lose_disk(&mut cluster, 1);
-    lose_disk(&mut cluster, 2);
+    wipe(&mut cluster, 1);
+    wipe(&mut cluster, 2);
     cluster.node_mut(1).start();
     cluster.node_mut(2).start();
     cluster.node(1).wait_for_leader();
@@ -75,26 +77,28 @@ fn force(node: &mut Node) {
     node.start_with(&["--force-new-cluster"]);
     assert!(node.wait().success());
     node.start();
-    eventually("it serves alone", || node.get("/k").text() == "v");
+    eventually("the node serves reads on its own", || node.get("/k").text() == "v");
 }
 
 #[test]
-fn a_forced_cluster_refuses_old_members_and_takes_new_ones() {
-    let mut cluster = acquainted();
+fn forced_cluster_rejects_old_members_and_accepts_new_ones() {
+    let mut cluster = cluster_with_known_disks();
     cluster.nodes.iter_mut().for_each(Node::kill);
     force(cluster.node_mut(1));
     cluster.node_mut(2).start();
-    eventually("it is refused", || cluster.node(2).log().contains("this node was removed"));
+    eventually("the old member is rejected", || {
+        cluster.node(2).log().contains("this node was removed")
+    });
     let address = format!("http://127.0.0.1:{}", free_port());
     let addresses = format!("{},{address}", cluster.addresses);
-    let mut fourth = Node::new(&cluster.place, 4, &addresses, &["--join"]);
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
     assert_eq!(cluster.node(1).post("/4", &address).status, 204);
     fourth.start();
-    eventually("it has the data", || fourth.get("/k").text() == "v");
+    eventually("the new member catches up", || fourth.get("/k").text() == "v");
 }
 
 #[test]
-fn founding_is_asked_for_once() {
+fn require_bootstrap_needs_exactly_one_bootstrap() {
     let mut cluster = Cluster::new(1, "http", &["--require-bootstrap"]);
     let exit = |node: &mut Node, flags: &[&str]| {
         node.start_with(flags);
@@ -107,6 +111,6 @@ fn founding_is_asked_for_once() {
     assert_eq!(fs::metadata(&node.directory).unwrap().permissions().mode() & 0o777, 0o700);
     node.start();
     node.wait_for_leader();
-    lose_disk(&mut cluster, 1);
+    wipe(&mut cluster, 1);
     assert_eq!(exit(cluster.node_mut(1), &[]), 2);
 }

@@ -4,18 +4,18 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod access;
-mod answers;
 mod backup;
 mod client;
 mod counters;
+mod data_dir;
 mod demo;
-mod files;
+mod divergence;
+mod http_api;
+mod invalid_input;
 mod large;
 mod lost_disks;
 mod operations;
-mod other_states;
 mod peers;
-mod refusals;
 mod sizes;
 mod support;
-mod walkthrough;
+mod tutorial;

@@ -5,11 +5,11 @@ use serde_json::Value as Json;
 use crate::support::{Cluster, eventually, raftkv};
 
 #[test]
-fn a_leader_hands_over_before_it_stops() {
+fn leader_transfers_leadership_before_stopping() {
     let mut cluster = Cluster::started(3, &["--log-format", "json"]);
     for _ in 0..3 {
         let mut leader = 0;
-        eventually("all take writes, and are connected to the leader", || {
+        eventually("all nodes accept writes", || {
             leader = cluster.node(1).wait_for_leader();
             cluster.nodes.iter().all(|node| node.put("/k", "v").status == 204)
         });
@@ -19,14 +19,18 @@ fn a_leader_hands_over_before_it_stops() {
         let lines = log.lines().map(|line| serde_json::from_str(line).expect(line));
         let lines: Vec<Json> = lines.collect();
         assert!(lines.iter().all(|line| line["node"] == leader && line["ts"].is_string()));
-        let last = lines.iter().rfind(|line| line["msg"] == "new role").unwrap();
-        assert_ne!(last["role"].as_str().unwrap(), "leader", "it still led when it stopped");
+        let last = lines.iter().rfind(|line| line["msg"] == "role changed").unwrap();
+        assert_ne!(
+            last["role"].as_str().unwrap(),
+            "leader",
+            "the node was still the leader when it stopped"
+        );
         node.start();
     }
 }
 
 #[test]
-fn the_unit_and_the_container_name_flags_that_there_are() {
+fn deploy_files_use_only_existing_flags() {
     let help = String::from_utf8(raftkv(&["--help"]).stdout).unwrap();
     for (file, start) in [
         (include_str!("../../deploy/raftkv@.service"), "ExecStart="),

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
-use crate::support::{Cluster, Node, Place, eventually};
+use crate::support::{Cluster, Node, TempDir, eventually};
 
 /// Starts two of three nodes, and checks that the third is rejected with each set of `wrong`
 /// arguments and accepted with the `right` ones.
-fn third_is_refused_until(cluster: &mut Cluster, wrong: &[&[&str]], right: &[&str]) {
+fn assert_third_node_needs_credentials(cluster: &mut Cluster, wrong: &[&[&str]], right: &[&str]) {
     for id in 1..=2 {
         cluster.node_mut(id).start_with(right);
     }
@@ -19,9 +19,13 @@ fn third_is_refused_until(cluster: &mut Cluster, wrong: &[&[&str]], right: &[&st
     for arguments in wrong {
         let before = refused(cluster);
         cluster.node_mut(3).start_with(arguments);
-        eventually("it is refused", || refused(cluster) > before + 1);
+        eventually("node 3 is rejected", || refused(cluster) > before + 1);
         assert_eq!(cluster.node(3).get("/health").status, 503);
-        assert_eq!(cluster.node(3).status("term"), Some(0), "it has heard of nothing");
+        assert_eq!(
+            cluster.node(3).status("term"),
+            Some(0),
+            "node 3 must not have received any message"
+        );
         cluster.node_mut(3).kill();
         let _ = std::fs::remove_dir_all(&cluster.node(3).directory);
     }
@@ -32,17 +36,21 @@ fn third_is_refused_until(cluster: &mut Cluster, wrong: &[&[&str]], right: &[&st
 }
 
 #[test]
-fn a_token_is_shared_by_all_or_nothing_is() {
-    let place = Place::new();
-    let ours = place.file("ours", "0123456789abcdef\n");
-    let theirs = place.file("theirs", "0123456789abcdeF\n");
+fn peers_need_the_same_token_and_cluster_name() {
+    let dir = TempDir::new();
+    let ours = dir.file("ours", "0123456789abcdef\n");
+    let theirs = dir.file("theirs", "0123456789abcdeF\n");
     let right = ["--token-file", &ours];
     let name = ["--token-file", &ours, "--cluster-name", "another"];
     let mut cluster = Cluster::new(3, "http", &[]);
-    third_is_refused_until(&mut cluster, &[&[], &["--token-file", &theirs], &name], &right);
+    assert_third_node_needs_credentials(
+        &mut cluster,
+        &[&[], &["--token-file", &theirs], &name],
+        &right,
+    );
     let log = cluster.node(1).log();
-    for words in ["another token, or none", "this is cluster \"raftkv\", not \"another\""] {
-        assert!(log.contains(words), "{words}");
+    for expected in ["wrong or missing token", "this is cluster \"raftkv\", not \"another\""] {
+        assert!(log.contains(expected), "{expected}");
     }
 }
 
@@ -63,12 +71,12 @@ impl Authority {
 
     /// Issues a certificate for `host`, and returns the TLS flags for a node that presents it and
     /// trusts `trusted`.
-    pub(crate) fn arguments(&self, place: &Place, host: &str, trusted: &Authority) -> [String; 6] {
+    pub(crate) fn arguments(&self, dir: &TempDir, host: &str, trusted: &Authority) -> [String; 6] {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([host.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         let file = |kind: &str, content: String| {
-            place.file(&format!("{}-{host}-{}-{kind}", self.name, trusted.name), content)
+            dir.file(&format!("{}-{host}-{}-{kind}", self.name, trusted.name), content)
         };
         [
             "--tls-cert".to_owned(),
@@ -82,27 +90,27 @@ impl Authority {
 }
 
 #[test]
-fn certificates_are_of_one_authority_on_both_ends() {
-    let place = Place::new();
+fn peers_need_a_certificate_from_the_same_ca() {
+    let dir = TempDir::new();
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    let right = ours.arguments(&place, "127.0.0.1", &ours);
+    let right = ours.arguments(&dir, "127.0.0.1", &ours);
     // This node trusts the cluster's CA, but its own certificate comes from another CA.
-    let wrong = theirs.arguments(&place, "127.0.0.1", &ours);
+    let wrong = theirs.arguments(&dir, "127.0.0.1", &ours);
     let right = right.each_ref().map(String::as_str);
     let wrong = wrong.each_ref().map(String::as_str);
     let mut cluster = Cluster::new(3, "https", &[]);
-    third_is_refused_until(&mut cluster, &[&wrong], &right);
+    assert_third_node_needs_credentials(&mut cluster, &[&wrong], &right);
 }
 
 #[test]
-fn a_peer_is_who_its_certificate_says() {
-    let place = Place::new();
+fn peer_certificate_must_match_its_host() {
+    let dir = TempDir::new();
     let ours = Authority::new("ours");
-    let elsewhere = ours.arguments(&place, "elsewhere.example", &ours);
+    let elsewhere = ours.arguments(&dir, "elsewhere.example", &ours);
     let elsewhere = elsewhere.each_ref().map(String::as_str);
     let mut cluster = Cluster::new(2, "https", &elsewhere);
     cluster.nodes.iter_mut().for_each(Node::start);
-    eventually("they do not believe each other", || {
+    eventually("the certificate is rejected", || {
         let logs = cluster.nodes.iter().map(Node::log);
         logs.into_iter().any(|log| log.contains("certificate not valid for name"))
     });

@@ -19,12 +19,12 @@ fn bytes_below(directory: &Path) -> u64 {
 }
 
 #[test]
-fn many_writes_to_one_key_leave_little() {
+fn overwrites_keep_disk_and_log_bounded() {
     let options = ["--snapshot-bytes", "1000000", "--catch-up-bytes", "500000"];
     let segments = ["--segment-bytes", "100000"];
     let cluster = Cluster::started(1, &[&options[..], &segments].concat());
     let node = cluster.node(1);
-    let value = cluster.place.file("value", vec![b'v'; 50_000]);
+    let value = cluster.dir.file("value", vec![b'v'; 50_000]);
     let body = format!("@{value}");
     let urls: Vec<String> = vec![node.url("/key"); 200];
     let mut arguments = vec!["-XPUT", "--data-binary", &body];
@@ -45,47 +45,52 @@ fn a_full_store_refuses_writes_until_something_is_deleted() {
     let value = "v".repeat(3_000);
     assert_eq!(node.put("/a", &value).status, 204);
     assert_eq!(node.put("/b", &value).status, 204);
-    eventually("it is full", || node.put("/c", "v").status == 507);
+    eventually("the store is full", || node.put("/c", "v").status == 507);
     let refused = node.post("/v1/kv/a", "v");
     assert_eq!((refused.status, refused.header("raftkv-outcome")), (507, Some("failed")));
-    assert!(refused.text().contains("of at most 5000"), "{}", refused.text());
+    assert!(refused.text().contains("limit 5000"), "{}", refused.text());
     assert_eq!(node.get("/a").text(), value);
     assert_eq!(node.delete("/v1/kv/a").status, 204);
-    eventually("there is room", || node.put("/c", "v").status == 204);
+    eventually("writes are accepted again", || node.put("/c", "v").status == 204);
 }
 
 /// The chunks are so small that the transfer takes hundreds of them.
 #[test]
-fn a_new_member_gets_a_state_above_any_frame_while_writes_go_on() {
+fn new_member_receives_chunked_snapshot_during_writes() {
     let options = ["--snapshot-piece-bytes", "10000", "--snapshot-bytes", "500000"];
     let options = [&options[..], &["--catch-up-bytes", "100000"]].concat();
     let cluster = Cluster::started(3, &options);
     let leader = cluster.node(cluster.node(1).wait_for_leader());
-    let value = cluster.place.file("value", vec![b'v'; 50_000]);
+    let value = cluster.dir.file("value", vec![b'v'; 50_000]);
     let body = format!("@{value}");
     let many = leader.url("/key-[1-100]");
     assert_eq!(curl(&[&many, "-XPUT", "--data-binary", &body]).status, 204);
-    eventually("the log lacks the first entries", || leader.metric("raftkv_first_index") > 1);
+    eventually("the log is compacted", || leader.metric("raftkv_first_index") > 1);
     let term = leader.status("term");
 
     let address = format!("http://127.0.0.1:{}", free_port());
     let addresses = format!("{},{address}", cluster.addresses);
     let (began, join) = (Instant::now(), ["--join", "--snapshot-receive-rate", "1500000"]);
-    let mut fourth = Node::new(&cluster.place, 4, &addresses, &[&options[..], &join].concat());
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &[&options[..], &join].concat());
     fourth.start();
     assert_eq!(leader.post("/4", &address).status, 204);
     let mut written = 0;
-    eventually("it has the state", || {
+    eventually("the snapshot is installed", || {
         written += 1;
         assert_eq!(leader.put("/counter", &written.to_string()).status, 204);
         fourth.metric("raftkv_snapshots_installed_total") > 0
     });
-    assert!(began.elapsed() > Duration::from_secs(3), "5 MB came faster than the rate allows");
-    eventually("it has the rest", || fourth.status("applied") == leader.status("applied"));
+    assert!(
+        began.elapsed() > Duration::from_secs(3),
+        "5 MB arrived faster than the rate limit allows"
+    );
+    eventually("the new member catches up", || {
+        fourth.status("applied") == leader.status("applied")
+    });
     assert_eq!(fourth.get("/counter?consistency=local").text(), written.to_string());
     assert_eq!(fourth.get("/key-100?consistency=local").body.len(), 50_000);
     assert_eq!(leader.metric("raftkv_snapshots_sent_total"), 1);
-    assert_eq!(leader.status("term"), term, "nobody missed a heartbeat");
+    assert_eq!(leader.status("term"), term, "the transfer caused an election");
     // The node can restart from the snapshot that it received in chunks.
     fourth.kill();
     fourth.start();

@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_raftkv");
+pub(crate) const RAFTKV_BIN: &str = env!("CARGO_BIN_EXE_raftkv");
 
 /// The default timeout for [`eventually`].
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A temporary directory that is deleted on drop.
-pub(crate) struct Place(PathBuf);
+pub(crate) struct TempDir(PathBuf);
 
-impl Place {
+impl TempDir {
     pub(crate) fn new() -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -25,7 +25,7 @@ impl Place {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).unwrap();
-        Place(path)
+        TempDir(path)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -40,7 +40,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -72,11 +72,11 @@ pub(crate) struct Node {
 
 impl Node {
     /// Configures a node without starting it. `arguments` are added to the default flags.
-    pub(crate) fn new(place: &Place, id: u64, cluster: &str, arguments: &[&str]) -> Node {
+    pub(crate) fn new(dir: &TempDir, id: u64, cluster: &str, arguments: &[&str]) -> Node {
         let port = free_port();
-        let directory = place.path().join(format!("node-{id}"));
+        let directory = dir.path().join(format!("node-{id}"));
         let mut all: Vec<String> = Vec::new();
-        let mut add = |words: &[&str]| all.extend(words.iter().map(|&word| word.to_owned()));
+        let mut add = |args: &[&str]| all.extend(args.iter().map(|&arg| arg.to_owned()));
         add(&["--id", &id.to_string(), "--cluster", cluster, "--port", &port.to_string()]);
         add(&["--data-dir", directory.to_str().unwrap(), "--stop-with-stdin"]);
         add(&["--heartbeat-millis", "40"]);
@@ -84,8 +84,8 @@ impl Node {
             add(&["--election-millis", "400"]);
         }
         add(arguments);
-        let log = place.path().join(format!("log-{id}"));
-        Node { port, directory, program: PROGRAM.into(), log, arguments: all, process: None }
+        let log = dir.path().join(format!("log-{id}"));
+        Node { port, directory, program: RAFTKV_BIN.into(), log, arguments: all, process: None }
     }
 
     pub(crate) fn start(&mut self) {
@@ -98,7 +98,7 @@ impl Node {
     /// Starts the node with additional arguments, which apply to this start only.
     pub(crate) fn start_with(&mut self, arguments: &[&str]) {
         let own = self.arguments.len();
-        self.arguments.extend(arguments.iter().map(|&word| word.to_owned()));
+        self.arguments.extend(arguments.iter().map(|&arg| arg.to_owned()));
         self.start();
         self.arguments.truncate(own);
     }
@@ -109,7 +109,7 @@ impl Node {
         let log = fs::File::options().create(true).append(true).open(&self.log).unwrap();
         let script = format!("trap '' XFSZ; ulimit -f {blocks}; exec \"$@\"");
         let mut command = Command::new("sh");
-        command.args(["-c", &script, "sh", PROGRAM]).args(&self.arguments);
+        command.args(["-c", &script, "sh", RAFTKV_BIN]).args(&self.arguments);
         self.process = Some(command.stdin(Stdio::piped()).stderr(log).spawn().unwrap());
     }
 
@@ -138,7 +138,7 @@ impl Node {
     pub(crate) fn wait(&mut self) -> ExitStatus {
         let process = self.process.as_mut().unwrap();
         let mut status = None;
-        eventually("the node ends", || {
+        eventually("the node exits", || {
             status = process.try_wait().unwrap();
             status.is_some()
         });
@@ -155,19 +155,19 @@ impl Node {
         format!("http://127.0.0.1:{}{path}", self.port)
     }
 
-    pub(crate) fn get(&self, path: &str) -> Answer {
+    pub(crate) fn get(&self, path: &str) -> HttpResponse {
         curl(&[&self.url(path)])
     }
 
-    pub(crate) fn put(&self, path: &str, value: &str) -> Answer {
+    pub(crate) fn put(&self, path: &str, value: &str) -> HttpResponse {
         curl(&[&self.url(path), "-XPUT", "-d", value])
     }
 
-    pub(crate) fn post(&self, path: &str, body: &str) -> Answer {
+    pub(crate) fn post(&self, path: &str, body: &str) -> HttpResponse {
         curl(&[&self.url(path), "-XPOST", "-d", body])
     }
 
-    pub(crate) fn delete(&self, path: &str) -> Answer {
+    pub(crate) fn delete(&self, path: &str) -> HttpResponse {
         curl(&[&self.url(path), "-XDELETE"])
     }
 
@@ -191,7 +191,7 @@ impl Node {
     /// Waits until the node knows a leader, and returns the leader's id.
     pub(crate) fn wait_for_leader(&self) -> u64 {
         let mut leader = 0;
-        eventually("there is a leader", || {
+        eventually("a leader is known", || {
             leader = self.status("leader").unwrap_or(0);
             leader != 0
         });
@@ -219,18 +219,18 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     /// The value of `--cluster`.
     pub(crate) addresses: String,
-    pub(crate) place: Place,
+    pub(crate) dir: TempDir,
 }
 
 impl Cluster {
     /// Configures a cluster without starting it.
     pub(crate) fn new(count: u64, scheme: &str, arguments: &[&str]) -> Cluster {
-        let place = Place::new();
+        let dir = TempDir::new();
         let address = |_| format!("{scheme}://127.0.0.1:{}", free_port());
         let addresses = (0..count).map(address).collect::<Vec<_>>().join(",");
-        let node = |id| Node::new(&place, id, &addresses, arguments);
+        let node = |id| Node::new(&dir, id, &addresses, arguments);
         let nodes = (1..=count).map(node).collect();
-        Cluster { nodes, addresses, place }
+        Cluster { nodes, addresses, dir }
     }
 
     /// Starts a cluster and waits until every node knows a leader.
@@ -254,13 +254,13 @@ impl Cluster {
 
 /// An HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     head: String,
     pub(crate) body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -273,40 +273,40 @@ impl Answer {
 }
 
 /// Runs `curl` and parses the first final response. The status is 0 if there was none.
-pub(crate) fn curl(arguments: &[&str]) -> Answer {
+pub(crate) fn curl(arguments: &[&str]) -> HttpResponse {
     let mut command = Command::new("curl");
     command.args(["-sSLi", "--max-time", "15"]).args(arguments);
     let output = command.output().expect("curl is installed");
     let mut rest = &output.stdout[..];
     loop {
         let Some(end) = rest.windows(4).position(|window| window == b"\r\n\r\n") else {
-            return Answer { status: 0, head: String::new(), body: output.stderr };
+            return HttpResponse { status: 0, head: String::new(), body: output.stderr };
         };
         let head = String::from_utf8_lossy(&rest[..end]).into_owned();
         rest = &rest[end + 4..];
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap();
         if status >= 200 {
-            return Answer { status, head, body: rest.to_vec() };
+            return HttpResponse { status, head, body: rest.to_vec() };
         }
     }
 }
 
 /// Runs `raftkv` to completion.
 pub(crate) fn raftkv(arguments: &[&str]) -> Output {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(RAFTKV_BIN);
     command.args(arguments).stdin(Stdio::null()).output().unwrap()
 }
 
 /// Polls `condition` until it holds, and panics after [`TIMEOUT`].
-pub(crate) fn eventually(what: &str, is_so: impl FnMut() -> bool) {
-    eventually_within(TIMEOUT, what, is_so);
+pub(crate) fn eventually(what: &str, condition: impl FnMut() -> bool) {
+    eventually_within(TIMEOUT, what, condition);
 }
 
 /// Polls `condition` until it holds, and panics after `limit`.
-pub(crate) fn eventually_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn eventually_within(limit: Duration, what: &str, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < limit, "in time: {what}");
+    while !condition() {
+        assert!(start.elapsed() < limit, "timed out waiting until {what}");
         sleep(Duration::from_millis(30));
     }
 }

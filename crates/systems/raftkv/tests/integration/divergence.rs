@@ -25,35 +25,41 @@ fn change_snapshots(directory: &Path, from: &[u8], to: &[u8]) -> usize {
 }
 
 #[test]
-fn a_member_with_another_state_ends_and_says_so() {
+fn diverged_member_halts_and_reports_it() {
     let mut cluster = Cluster::started(3, &["--snapshot-every", "5", "--snapshot-bytes", "1000"]);
     assert_eq!(cluster.node(1).put("/k", "the truth").status, 204);
     for number in 0..20 {
         assert_eq!(cluster.node(1).put("/other", &number.to_string()).status, 204);
     }
-    eventually("it has snapshots", || cluster.node(3).metric("raftkv_snapshots_taken_total") > 1);
+    eventually("node 3 takes snapshots", || {
+        cluster.node(3).metric("raftkv_snapshots_taken_total") > 1
+    });
     let node = cluster.node_mut(3);
     node.kill();
     assert!(change_snapshots(&node.directory, b"the truth", b"a rumour.") > 0);
     node.start();
-    eventually("it notices", || node.get("/health").text().starts_with("inconsistent"));
+    eventually("node 3 detects the divergence", || {
+        node.get("/health").text().starts_with("inconsistent")
+    });
     assert_eq!(node.get("/health").status, 503);
     assert_eq!(node.metric("raftkv_inconsistent"), 1);
-    eventually("it serves nobody", || node.get("/k?consistency=local").status == 503);
+    eventually("node 3 stops serving reads", || node.get("/k?consistency=local").status == 503);
     assert!(node.log().contains("remove node 3 from the cluster"), "{}", node.log());
 
     let differs = "raftkv_peer_state_differs{peer=\"3\"}";
-    eventually("another member notices", || cluster.node(1).metric(differs) == 1);
+    eventually("node 1 detects the divergence", || cluster.node(1).metric(differs) == 1);
     let metrics = cluster.node(1).get("/metrics").text();
     assert!(metrics.contains("raftkv_peer_state_differs{peer=\"2\"} 0"), "{metrics}");
     // The halted member may have been the leader.
-    eventually("the others are healthy", || cluster.node(1).get("/health").status == 200);
-    eventually("they serve", || cluster.node(2).get("/k").text() == "the truth");
+    eventually("node 1 is healthy", || cluster.node(1).get("/health").status == 200);
+    eventually("node 2 returns the correct value", || {
+        cluster.node(2).get("/k").text() == "the truth"
+    });
 
     // The node refuses to restart on the same directory.
     let node = cluster.node_mut(3);
     assert_eq!(node.terminate().code(), Some(1));
     node.start();
     assert_eq!(node.wait().code(), Some(2));
-    assert!(node.log().contains("its state differed"), "{}", node.log());
+    assert!(node.log().contains("state diverged from the other members"), "{}", node.log());
 }

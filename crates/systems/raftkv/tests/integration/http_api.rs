@@ -12,14 +12,14 @@ fn compare_append_and_delete() {
     assert_eq!(node.put(&format!("{key}?expect-absent"), "two").status, 412);
     assert_eq!(node.put(&format!("{key}?expect=one"), "two").status, 204);
     assert_eq!(node.post(key, "+").status, 204);
-    let answer = node.get("/a/b");
-    assert_eq!((answer.status, answer.text()), (200, "two+".to_owned()));
-    assert_eq!(answer.header("raftkv-path"), Some("read-index"));
+    let response = node.get("/a/b");
+    assert_eq!((response.status, response.text()), (200, "two+".to_owned()));
+    assert_eq!(response.header("raftkv-path"), Some("read-index"));
     for (mode, path) in [("lease", "lease"), ("log", "log"), ("local", "local")] {
-        let answer = node.get(&format!("/a/b?consistency={mode}"));
-        assert_eq!(answer.text(), "two+", "{mode}");
+        let response = node.get(&format!("/a/b?consistency={mode}"));
+        assert_eq!(response.text(), "two+", "{mode}");
         // Until a heartbeat round has established the lease, the read falls back to ReadIndex.
-        let served = answer.header("raftkv-path").unwrap();
+        let served = response.header("raftkv-path").unwrap();
         assert!(served == path || (mode == "lease" && served == "read-index"), "{served}");
     }
     assert_eq!(node.delete(key).status, 204);
@@ -59,7 +59,7 @@ fn a_retry_in_a_session_takes_effect_once() {
 }
 
 #[test]
-fn without_a_quorum_nothing_is_claimed() {
+fn requests_without_quorum_fail_or_are_unknown() {
     let mut cluster =
         Cluster::started(3, &["--request-millis", "1500", "--election-millis", "1000"]);
     let leader = cluster.node(1).wait_for_leader();
@@ -75,18 +75,18 @@ fn without_a_quorum_nothing_is_claimed() {
     let read = node.get("/k");
     assert_eq!((read.status, read.header("raftkv-outcome")), (503, Some("failed")));
     assert_eq!(node.get("/k?consistency=local").text(), "v");
-    eventually("it steps down", || node.get("/health").status == 503);
+    eventually("the leader steps down", || node.get("/health").status == 503);
     let write = node.put("/k", "x");
     assert_eq!((write.status, write.header("raftkv-outcome")), (503, Some("failed")));
 }
 
 #[test]
-fn compat_answers_before_it_knows() {
+fn compat_mode_acknowledges_uncommitted_writes() {
     let mut cluster =
         Cluster::started(3, &["--compat", "raftexample", "--election-millis", "1500"]);
     let leader = cluster.node(1).wait_for_leader();
     assert_eq!(cluster.node(leader).put("/k", "v").status, 204);
-    eventually("it is applied", || cluster.node(leader).get("/k").text() == "v");
+    eventually("the write is applied", || cluster.node(leader).get("/k").text() == "v");
     for id in (1..=3).filter(|&id| id != leader) {
         cluster.node_mut(id).kill();
     }
@@ -99,13 +99,13 @@ fn compat_answers_before_it_knows() {
 }
 
 #[test]
-fn leadership_can_be_handed_over_by_anybody() {
+fn any_node_accepts_a_leadership_transfer() {
     let cluster = Cluster::started(3, &[]);
     let leader = cluster.node(1).wait_for_leader();
     let (next, asked) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.node(asked).wait_for_leader();
     // On a busy machine the transfer may time out.
-    eventually("it is handed over", || {
+    eventually("leadership is transferred", || {
         cluster.node(asked).post(&format!("/v1/transfer?to={next}"), "").status == 204
     });
     assert_eq!(cluster.node(next).status("leader"), Some(next));
@@ -115,7 +115,7 @@ fn leadership_can_be_handed_over_by_anybody() {
 }
 
 #[test]
-fn learners_come_without_a_vote_and_members_may_move() {
+fn learner_can_be_added_readdressed_and_removed() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
     assert_eq!(node.post("/v1/members/2?learner", "http://127.0.0.1:9").status, 204);
@@ -124,7 +124,7 @@ fn learners_come_without_a_vote_and_members_may_move() {
     assert_eq!(node.put("/k", "one vote is enough").status, 204);
     // Adding the same member with another URL changes only its address.
     assert_eq!(node.post("/v1/members/2?learner", "http://127.0.0.1:10").status, 204);
-    eventually("the address is known", || {
+    eventually("the new address is listed", || {
         node.get("/v1/members").text().contains("http://127.0.0.1:10\"")
     });
     assert_eq!(node.delete("/v1/members/2").status, 204);

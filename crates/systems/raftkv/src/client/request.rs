@@ -5,21 +5,33 @@
 //! a session, or an idempotent change.
 
 use std::io;
+use std::io::{Read, Write};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rustls_pki_types::ServerName;
 use serde_json::Value as Json;
-use ureq::http::{Method, Request, Response, StatusCode};
-use ureq::{Agent, Body, BodyReader, Error};
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+use ureq::http::header::AUTHORIZATION;
+use ureq::http::{HeaderValue, Method, Request, Response, StatusCode};
+use ureq::middleware::MiddlewareNext;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
+    TransportAdapter,
+};
+use ureq::{Agent, Body, BodyReader, Error, SendBody};
 
-use super::args::Servers;
 use super::{BAD_ARGUMENT, Failure};
+use crate::client::args::Servers;
+use crate::credentials;
 use crate::url::Url;
 
 /// Timeout for one attempt. This is longer than the server's default request timeout.
-const ANSWER_TIME: Duration = Duration::from_secs(6);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The delay after every server has been tried once.
-const PAUSE_TIME: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An HTTP request that can be sent to any server.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +52,7 @@ pub(super) enum Outcome {
     Answered { status: u16, body: Vec<u8> },
     /// The last attempt was rejected. If `maybe_applied` is set, an earlier attempt may have taken
     /// effect.
-    Refused { status: u16, reason: String, was_open: bool },
+    Refused { status: u16, reason: String, maybe_applied: bool },
     /// No server accepted the request before the deadline, so it had no effect.
     Unreachable(String),
     /// The request may have taken effect, or may do so later.
@@ -61,7 +73,7 @@ pub(super) struct Client {
 enum Attempt {
     Final(Outcome),
     /// The request had no effect, and another server may accept it.
-    Elsewhere {
+    TryNext {
         reason: String,
         leader: Option<String>,
     },
@@ -77,21 +89,22 @@ impl Client {
     /// Fails if a server URL or a credential file is invalid.
     pub(super) fn new(args: &Servers) -> Result<Self, Failure> {
         let parse = |text: &String| match Url::parse(text) {
-            Ok(url) if url.tls != args.tls_ca.is_some() => {
-                Err(format!("--servers {text}: expected https:// with --tls-ca, else http://"))
-            }
+            Ok(url) if url.tls != args.tls_ca.is_some() => Err(format!(
+                "--servers {text}: use https:// URLs with --tls-ca, and http:// URLs \
+                     without it"
+            )),
             Ok(url) => Ok(url.to_string()),
             Err(error) => Err(format!("--servers {error}")),
         };
         let servers = args.servers.iter().map(parse).collect::<Result<Vec<_>, _>>();
         let servers = servers.map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
         let within = Duration::from_millis(args.within_millis);
-        let agent = super::agent::agent(args).map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
+        let agent = agent(args).map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
         Ok(Client { agent, servers, at: 0, within, until: Instant::now() + within })
     }
 
     /// Restarts the deadline, so that the next request gets the full timeout.
-    pub(super) fn renew(&mut self) {
+    pub(super) fn reset_deadline(&mut self) {
         self.until = Instant::now() + self.within;
     }
 
@@ -101,26 +114,26 @@ impl Client {
     ///
     /// Returns the last error if no server responds successfully before the deadline.
     pub(super) fn open(&mut self, target: &str) -> Result<BodyReader<'static>, String> {
-        let mut last = "no time to ask".to_owned();
+        let mut last = "timed out before the first attempt".to_owned();
         while Instant::now() < self.until {
             for server in &self.servers {
                 let request = Request::get(format!("{server}{target}")).body(());
-                let request = request.expect("a server and a target make an address");
+                let request = request.expect("the server URL and path form a valid URI");
                 let request = self.agent.configure_request(request);
-                let request = request.timeout_connect(Some(ANSWER_TIME));
-                let request = request.timeout_recv_response(Some(ANSWER_TIME)).build();
+                let request = request.timeout_connect(Some(ATTEMPT_TIMEOUT));
+                let request = request.timeout_recv_response(Some(ATTEMPT_TIMEOUT)).build();
                 last = match self.agent.run(request) {
                     Ok(response) if response.status().is_success() => {
                         return Ok(response.into_body().into_reader());
                     }
                     Ok(response) if matches!(response.status().as_u16(), 401 | 403 | 501) => {
-                        return Err(format!("{server}: it answers {}", response.status()));
+                        return Err(format!("{server}: HTTP {}", response.status()));
                     }
-                    Ok(response) => format!("{server}: it answers {}", response.status()),
-                    Err(error) => format!("{server}: {}", in_words(&error)),
+                    Ok(response) => format!("{server}: HTTP {}", response.status()),
+                    Err(error) => format!("{server}: {}", describe_error(&error)),
                 };
             }
-            std::thread::sleep(PAUSE_TIME);
+            std::thread::sleep(RETRY_DELAY);
         }
         Err(last)
     }
@@ -133,7 +146,7 @@ impl Client {
     /// Sends the request until its outcome is known or the deadline passes.
     pub(super) fn call(&mut self, call: &Call) -> Outcome {
         let mut unknown: Option<String> = None;
-        let mut last = "no time to ask".to_owned();
+        let mut last = "timed out before the first attempt".to_owned();
         let mut asked = 0;
         loop {
             let left = self.until.saturating_duration_since(Instant::now());
@@ -144,14 +157,14 @@ impl Client {
                 };
             }
             let server = self.servers[self.at].clone();
-            match self.attempt(&server, call, left.min(ANSWER_TIME)) {
+            match self.attempt(&server, call, left.min(ATTEMPT_TIMEOUT)) {
                 Attempt::Final(Outcome::Refused { status, reason, .. }) => {
-                    return Outcome::Refused { status, reason, was_open: unknown.is_some() };
+                    return Outcome::Refused { status, reason, maybe_applied: unknown.is_some() };
                 }
                 Attempt::Final(outcome) => return outcome,
-                Attempt::Elsewhere { reason, leader } => {
+                Attempt::TryNext { reason, leader } => {
                     last = format!("{server}: {reason}");
-                    if leader.is_some_and(|leader| self.turn_to(&leader, &server)) {
+                    if leader.is_some_and(|leader| self.follow_hint(&leader, &server)) {
                         continue;
                     }
                 }
@@ -161,7 +174,7 @@ impl Client {
             asked += 1;
             if asked % self.servers.len() == 0 {
                 std::thread::sleep(
-                    PAUSE_TIME.min(self.until.saturating_duration_since(Instant::now())),
+                    RETRY_DELAY.min(self.until.saturating_duration_since(Instant::now())),
                 );
             }
         }
@@ -177,24 +190,24 @@ impl Client {
         let call = Call { target: path.to_owned(), ..Call::default() };
         let mut response = self
             .send(server, &call, left.min(Duration::from_secs(2)))
-            .map_err(|error| in_words(&error))?;
+            .map_err(|error| describe_error(&error))?;
         let status = response.status();
         if !status.is_success() {
-            return Err(format!("it answers {status}"));
+            return Err(format!("HTTP {status}"));
         }
-        let text = response.body_mut().read_to_string().map_err(|error| in_words(&error))?;
-        serde_json::from_str(&text).map_err(|_| "its answer is not JSON".to_owned())
+        let text = response.body_mut().read_to_string().map_err(|error| describe_error(&error))?;
+        serde_json::from_str(&text).map_err(|_| "the response is not valid JSON".to_owned())
     }
 
     /// Makes `leader` the next server to try. Returns false if the hint is invalid or points back
     /// to `from`.
-    fn turn_to(&mut self, leader: &str, from: &str) -> bool {
+    fn follow_hint(&mut self, leader: &str, from: &str) -> bool {
         let Ok(leader) = Url::parse(leader).map(|url| url.to_string()) else { return false };
         if leader == from {
             return false;
         }
         self.at = match self.servers.iter().position(|server| *server == leader) {
-            Some(place) => place,
+            Some(index) => index,
             None => {
                 self.servers.push(leader);
                 self.servers.len() - 1
@@ -206,29 +219,29 @@ impl Client {
     fn attempt(&self, server: &str, call: &Call, within: Duration) -> Attempt {
         let mut response = match self.send(server, call, within) {
             Ok(response) => response,
-            Err(error) if never_arrived(&error) => {
-                return Attempt::Elsewhere { reason: in_words(&error), leader: None };
+            Err(error) if was_never_sent(&error) => {
+                return Attempt::TryNext { reason: describe_error(&error), leader: None };
             }
-            Err(error) => return Attempt::Unknown(in_words(&error)),
+            Err(error) => return Attempt::Unknown(describe_error(&error)),
         };
         let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
         let (outcome, leader) = (header("Raftkv-Outcome"), header("Raftkv-Leader"));
         let status = response.status();
         let body = match response.body_mut().read_to_vec() {
             Ok(body) => body,
-            Err(error) => return Attempt::Unknown(in_words(&error)),
+            Err(error) => return Attempt::Unknown(describe_error(&error)),
         };
         let reason = || String::from_utf8_lossy(&body).trim().to_owned();
         match outcome.as_deref() {
-            None if status.is_server_error() => Attempt::Unknown(format!("it answers {status}")),
+            None if status.is_server_error() => Attempt::Unknown(format!("HTTP {status}")),
             None => Attempt::Final(Outcome::Answered { status: status.as_u16(), body }),
             Some("failed") if status == StatusCode::SERVICE_UNAVAILABLE => {
-                Attempt::Elsewhere { reason: reason(), leader }
+                Attempt::TryNext { reason: reason(), leader }
             }
             Some("failed") => Attempt::Final(Outcome::Refused {
                 status: status.as_u16(),
                 reason: reason(),
-                was_open: false,
+                maybe_applied: false,
             }),
             Some(_) => Attempt::Unknown(reason()),
         }
@@ -252,7 +265,7 @@ impl Client {
 }
 
 /// Returns whether `error` proves that the request never reached a server.
-fn never_arrived(error: &Error) -> bool {
+fn was_never_sent(error: &Error) -> bool {
     match error {
         Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,
         Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => true,
@@ -262,12 +275,101 @@ fn never_arrived(error: &Error) -> bool {
     }
 }
 
-fn in_words(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     match error {
         Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            "no server listens there".to_owned()
+            "connection refused".to_owned()
         }
-        Error::Timeout(_) => "no answer in time".to_owned(),
+        Error::Timeout(_) => "timed out".to_owned(),
         other => other.to_string(),
+    }
+}
+
+/// Creates an agent that uses the credentials in `args`. With TLS, the agent rejects `http://`
+/// URLs, including those in leader hints.
+///
+/// # Errors
+///
+/// Fails if a token, certificate or key file is invalid.
+pub(super) fn agent(args: &Servers) -> Result<Agent, String> {
+    let config = Agent::config_builder().http_status_as_error(false).max_redirects(0);
+    let mut config = config.proxy(None).user_agent("raftkv");
+    if let Some(path) = &args.token_file {
+        let token = credentials::bearer_token("--token-file", path)?;
+        let header =
+            HeaderValue::try_from(format!("Bearer {token}")).expect("the token is printable ASCII");
+        config = config.middleware(move |mut request: Request<SendBody>, next: MiddlewareNext| {
+            request.headers_mut().insert(AUTHORIZATION, header.clone());
+            next.handle(request)
+        });
+    }
+    let Some(authority) = &args.tls_ca else { return Ok(config.build().new_agent()) };
+    args.tls_key.iter().try_for_each(|path| credentials::check_private("--tls-key", path))?;
+    let own = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
+    let tls = TlsConnector(credentials::client(authority, own)?);
+    let connector = ().chain(TcpConnector::default()).chain(tls);
+    Ok(Agent::with_parts(config.https_only(true).build(), connector, DefaultResolver::default()))
+}
+
+#[derive(Debug)]
+struct TlsConnector(Arc<ClientConfig>);
+
+struct TlsTransport {
+    buffers: LazyBuffers,
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+}
+
+impl<Plain: Transport> Connector<Plain> for TlsConnector {
+    type Out = TlsTransport;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails,
+        plain: Option<Plain>,
+    ) -> Result<Option<TlsTransport>, Error> {
+        let Some(plain) = plain else { return Ok(None) };
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
+        let connection = ClientConnection::new(Arc::clone(&self.0), name);
+        let mut connection = connection.map_err(std::io::Error::other)?;
+        let mut socket = TransportAdapter::new(plain.boxed(), Arc::clone(&details.current_time));
+        socket.set_timeout(details.timeout);
+        connection.complete_io(&mut socket)?;
+        let config = details.config;
+        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
+        Ok(Some(TlsTransport { buffers, stream: StreamOwned::new(connection, socket) }))
+    }
+}
+
+impl Transport for TlsTransport {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, bytes: usize, timeout: NextTimeout) -> Result<(), Error> {
+        self.stream.sock.set_timeout(timeout);
+        self.stream.write_all(&self.buffers.output()[..bytes])?;
+        Ok(self.stream.flush()?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        self.stream.sock.set_timeout(timeout);
+        let bytes = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(bytes);
+        Ok(bytes > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.stream.sock.get_mut().is_open()
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}
+
+impl std::fmt::Debug for TlsTransport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TlsTransport").finish_non_exhaustive()
     }
 }

@@ -27,7 +27,7 @@ fn inspect(directory: &Path) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_directory_has_one_user_and_one_owner() {
+fn directory_is_locked_and_bound_to_its_node() {
     let mut cluster = Cluster::started(1, &[]);
     let node = cluster.node_mut(1);
     let directory = node.directory.to_str().unwrap().to_owned();
@@ -37,16 +37,16 @@ fn a_directory_has_one_user_and_one_owner() {
         assert_eq!(output.status.code(), Some(2), "{stderr}");
         stderr
     };
-    assert!(open(&[]).contains("another process uses this directory"));
+    assert!(open(&[]).contains("another process is using this data directory"));
     assert_eq!(node.put("/k", "v").status, 204);
     assert_eq!(node.stop().code(), Some(0));
     assert!(open(&["--cluster-name", "other"]).contains("belongs to cluster \"raftkv\""));
     let two = "http://127.0.0.1:1,http://127.0.0.1:2";
-    assert!(open(&["--id", "2", "--cluster", two]).contains("is the directory of node 1, not 2"));
+    assert!(open(&["--id", "2", "--cluster", two]).contains("belongs to node 1, not node 2"));
 }
 
 #[test]
-fn a_log_that_is_gone_is_not_taken_for_a_new_one() {
+fn missing_log_is_not_mistaken_for_a_new_node() {
     let mut cluster = Cluster::started(1, &[]);
     let node = cluster.node_mut(1);
     assert_eq!(node.put("/k", "v").status, 204);
@@ -58,7 +58,7 @@ fn a_log_that_is_gone_is_not_taken_for_a_new_one() {
 }
 
 #[test]
-fn damage_is_shown_and_refused() {
+fn corruption_is_reported_and_prevents_startup() {
     let mut cluster = Cluster::started(1, &[]);
     let node = cluster.node_mut(1);
     for value in ["one", "two", "three"] {
@@ -67,8 +67,8 @@ fn damage_is_shown_and_refused() {
     node.kill();
     let (code, text) = inspect(&node.directory);
     assert_eq!(code, Some(0), "{text}");
-    for words in ["node 1 of cluster \"raftkv\"", "put \"k\" \"two\"", "a node would start"] {
-        assert!(text.contains(words), "{text}");
+    for expected in ["node 1 of cluster \"raftkv\"", "put \"k\" \"two\"", "a node would start"] {
+        assert!(text.contains(expected), "{text}");
     }
 
     let segment = segments(&node.directory).remove(0);
@@ -78,8 +78,8 @@ fn damage_is_shown_and_refused() {
     file.write_all_at(b"TWO", offset + 60).unwrap();
     let (code, text) = inspect(&node.directory);
     assert_eq!(code, Some(1), "{text}");
-    for words in ["DAMAGED: damage to what was durable", "three", "would not start (corrupt)"] {
-        assert!(text.contains(words), "{text}");
+    for expected in ["DAMAGED: damage to what was durable", "three", "would not start (corrupt)"] {
+        assert!(text.contains(expected), "{text}");
     }
     node.start();
     assert_eq!(node.wait().code(), Some(1));
@@ -87,7 +87,7 @@ fn damage_is_shown_and_refused() {
 }
 
 #[test]
-fn a_disk_that_takes_no_more_ends_the_node_and_loses_nothing() {
+fn full_disk_halts_node_without_losing_writes() {
     let mut cluster = Cluster::new(1, "http", &[]);
     let node = cluster.node_mut(1);
     // The file size limit also applies to the node's captured standard error.
@@ -96,12 +96,12 @@ fn a_disk_that_takes_no_more_ends_the_node_and_loses_nothing() {
     let value = "v".repeat(3_000);
     let mut done = 0;
     let refused = loop {
-        let answer = node.put(&format!("/key-{done}"), &value);
-        if answer.status != 204 {
-            break answer;
+        let response = node.put(&format!("/key-{done}"), &value);
+        if response.status != 204 {
+            break response;
         }
         done += 1;
-        assert!(done < 100, "the limit is reached");
+        assert!(done < 100, "the file size limit was never reached");
     };
     assert!(done > 5, "{done} writes");
     assert_eq!(refused.header("raftkv-outcome").unwrap_or("unknown"), "unknown");
@@ -115,9 +115,9 @@ fn a_disk_that_takes_no_more_ends_the_node_and_loses_nothing() {
 }
 
 /// A constant RNG, which is enough for a single node.
-struct Fixed;
+struct ConstantRng;
 
-impl Random for Fixed {
+impl Random for ConstantRng {
     fn next_u64(&mut self) -> u64 {
         1 << 60
     }
@@ -147,19 +147,19 @@ impl Simulated {
             now: 0,
             start: Start::Found { voters, learners: NodeSet::EMPTY },
             has_lived: false,
-            random: Box::new(Fixed),
+            random: Box::new(ConstantRng),
         };
         let node = RaftNode::boot(&Config::default(), boot, &effects).unwrap();
         let mut simulated = Simulated { disk, effects, node, replies: Vec::new(), now: 0 };
         simulated.perform();
         while simulated.node.view().role != Role::Leader {
-            simulated.give(Input::Timer(squall_system::Timer("tick")));
-            assert!(simulated.now < 10_000, "a node without others elects itself");
+            simulated.deliver(Input::Timer(squall_system::Timer("tick")));
+            assert!(simulated.now < 10_000, "the node never elected itself");
         }
         simulated
     }
 
-    fn give(&mut self, input: Input<<RaftNode as System>::Message>) {
+    fn deliver(&mut self, input: Input<<RaftNode as System>::Message>) {
         self.now += 1;
         self.node.handle(self.now, input, &self.effects);
         self.node.flush(self.now, &self.effects);
@@ -176,13 +176,13 @@ impl Simulated {
         }
     }
 
-    fn ask(&mut self, op: Op, read: ReadMode) -> Reply {
-        self.give(Input::Request { id: 1, request: Request::Op { op, read, session: None } });
-        self.replies.pop().expect("it answers at once")
+    fn request(&mut self, op: Op, read: ReadMode) -> Reply {
+        self.deliver(Input::Request { id: 1, request: Request::Op { op, read, session: None } });
+        self.replies.pop().expect("a single node replies immediately")
     }
 
     fn get(&mut self, key: &'static str) -> Option<String> {
-        match self.ask(Op::Get { key: key.into() }, ReadMode::Local) {
+        match self.request(Op::Get { key: key.into() }, ReadMode::Local) {
             Reply::Ok { response: Response::Output(Output::Value(value)), .. } => {
                 value.map(|value| String::from_utf8(value.to_vec()).unwrap())
             }
@@ -203,7 +203,7 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn the_simulators_node_goes_on_where_this_one_ended_and_back() {
+fn files_are_interchangeable_with_the_simulator() {
     let options = ["--segment-bytes", "2048", "--snapshot-every", "25", "--catch-up-entries", "3"];
     let mut cluster = Cluster::started(1, &options);
     let node = cluster.node_mut(1);
@@ -224,7 +224,7 @@ fn the_simulators_node_goes_on_where_this_one_ended_and_back() {
         assert_eq!(simulated.get(key).as_deref(), Some("from the machine"));
     }
     let put = Op::Put { key: "key-1".into(), value: "from the simulator".into() };
-    assert!(matches!(simulated.ask(put, ReadMode::Log), Reply::Ok { .. }));
+    assert!(matches!(simulated.request(put, ReadMode::Log), Reply::Ok { .. }));
     let term = simulated.node.view().term;
 
     for part in ["wal", "snap"] {

@@ -8,15 +8,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::support::{Cluster, Place, curl, eventually, free_port, raftkv};
+use crate::support::{Cluster, TempDir, curl, eventually, free_port, raftkv};
 
 #[test]
-fn sizes_have_limits() {
+fn oversized_requests_are_rejected() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
-    let place = Place::new();
-    let fits = format!("@{}", place.file("fits", vec![b'v'; 1 << 20]));
-    let large = format!("@{}", place.file("large", vec![b'v'; (1 << 20) + 1]));
+    let dir = TempDir::new();
+    let fits = format!("@{}", dir.file("fits", vec![b'v'; 1 << 20]));
+    let large = format!("@{}", dir.file("large", vec![b'v'; (1 << 20) + 1]));
     let put = |path: &str, body: &str, header: &str| {
         curl(&[&node.url(path), "-XPUT", "--data-binary", body, "-H", header]).status
     };
@@ -32,23 +32,23 @@ fn sizes_have_limits() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_answered_in_words() {
+fn invalid_requests_get_an_explanation() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
     let with = |header: &str| curl(&[&node.url("/k"), "-XPUT", "-dv", "-H", header]);
     let bad = [
-        (node.get("/k?consistency=eventual"), "consistency: expected"),
-        (node.get("/v1/kv/"), "expected a key"),
+        (node.get("/k?consistency=eventual"), "invalid consistency level"),
+        (node.get("/v1/kv/"), "missing key"),
         (node.get("/%00raftkv/peer/1"), "reserved"),
-        (node.post("/my-key", "x"), "expected the id of a node"),
+        (node.post("/my-key", "x"), "expected a node id"),
         (node.post("/2", "nonsense"), "expected http://HOST:PORT"),
-        (node.post("/2", "http://10.0.0.1:80"), "beyond this machine"),
-        (with("Raftkv-Session: 1"), "expected both"),
-        (with("Raftkv-Session: x"), "expected a number"),
+        (node.post("/2", "http://10.0.0.1:80"), "not a loopback address"),
+        (with("Raftkv-Session: 1"), "must be sent together"),
+        (with("Raftkv-Session: x"), "expected a positive number"),
     ];
-    for (answer, words) in bad {
-        assert_eq!((answer.status, answer.header("raftkv-outcome")), (400, Some("failed")));
-        assert!(answer.text().contains(words), "{words}: {}", answer.text());
+    for (response, expected) in bad {
+        assert_eq!((response.status, response.header("raftkv-outcome")), (400, Some("failed")));
+        assert!(response.text().contains(expected), "{expected}: {}", response.text());
     }
     let headers = ["-H", "Raftkv-Session: 77", "-H", "Raftkv-Sequence: 1"];
     let expired = curl(&[&[&*node.url("/k"), "-XPUT", "-dv"], &headers[..]].concat());
@@ -65,15 +65,15 @@ fn web_pages_cannot_use_the_store() {
         ("Host: evil.example", 403),
         ("Host: kv.example", 204),
     ] {
-        let answer = put(header);
-        assert_eq!(answer.status, status, "{header}: {}", answer.text());
+        let response = put(header);
+        assert_eq!(response.status, status, "{header}: {}", response.text());
     }
     let wrong = curl(&[&node.url("/health"), "-XPUT"]);
     assert_eq!((wrong.status, wrong.header("allow")), (405, Some("GET")));
 }
 
 #[test]
-fn a_change_that_would_stop_the_cluster_is_refused() {
+fn change_that_would_lose_quorum_is_rejected() {
     let mut cluster = Cluster::started(3, &[]);
     let leader = cluster.node(1).wait_for_leader();
     let other = leader % 3 + 1;
@@ -102,16 +102,16 @@ fn slow_and_many_clients_do_not_keep_others_out() {
     // The monitoring endpoints still respond.
     assert_eq!((node.get("/health").status, node.get("/metrics").status), (200, 200));
     drop(idle);
-    eventually("there is room again", || node.get("/k").status == 404);
-    let mut answer = String::new();
+    eventually("connections are accepted again", || node.get("/k").status == 404);
+    let mut response = String::new();
     slow.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
-    slow.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
+    slow.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
     assert!(node.metric("raftkv_http_connections_refused_total") > 0);
 }
 
 #[test]
-fn garbage_at_the_peer_port_is_counted_and_cut_off() {
+fn garbage_on_peer_port_is_counted_and_disconnected() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
     let port: u16 = cluster.addresses.rsplit_once(':').unwrap().1.parse().unwrap();
@@ -145,7 +145,7 @@ fn garbage_at_the_peer_port_is_counted_and_cut_off() {
         // The server sends its challenge and possibly a refusal, then closes the connection.
         let ended = stranger.read_to_end(&mut Vec::new());
         assert!(!matches!(ended, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock));
-        eventually("it is counted", || {
+        eventually("the rejection is counted", || {
             node.metric("raftkv_peer_connections_refused_total") == expected
         });
         assert_eq!(dropped() - before, u64::from(!reason.is_empty()), "{reason}");
@@ -154,34 +154,31 @@ fn garbage_at_the_peer_port_is_counted_and_cut_off() {
 }
 
 #[test]
-fn arguments_that_make_no_sense_end_with_2() {
+fn invalid_arguments_exit_with_code_2() {
     let port = free_port();
     let used = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
     let used_address = format!("http://127.0.0.1:{port}");
-    let place = Place::new();
-    let short = place.file("token", "short");
-    let open = place.file("open", "a token of more than 16 bytes");
+    let dir = TempDir::new();
+    let short = dir.file("token", "short");
+    let open = dir.file("open", "a token of more than 16 bytes");
     std::fs::set_permissions(&open, Permissions::from_mode(0o644)).unwrap();
-    let directory = place.path().join("node");
+    let directory = dir.path().join("node");
     let directory = directory.to_str().unwrap();
     let bad: [(&[&str], &str); 8] = [
-        (&["--id", "2"], "expected one of them"),
-        (
-            &["--cluster", "http://10.1.2.3:80"],
-            "expected --token-file, --tls-cert or --insecure-peers",
-        ),
-        (&["--host", "0.0.0.0"], "expected a loopback address"),
-        (&["--token-file", &short], "expected at least 16"),
-        (&["--token-file", &open], "expected mode 0600"),
+        (&["--id", "2"], "out of range"),
+        (&["--cluster", "http://10.1.2.3:80"], "pass --token-file, --tls-cert or --insecure-peers"),
+        (&["--host", "0.0.0.0"], "not a loopback address"),
+        (&["--token-file", &short], "at least 16 are required"),
+        (&["--token-file", &open], "change its mode to 0600"),
         (&["--no-such-option"], "unexpected argument"),
         (&["--cluster", &used_address, "--data-dir", directory], "cannot listen for peers"),
-        (&["inspect-wal", directory], "expected the segments of a log"),
+        (&["inspect-wal", directory], "no log segments found"),
     ];
-    for (arguments, words) in bad {
+    for (arguments, expected) in bad {
         let output = raftkv(arguments);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {stderr}");
-        assert!(stderr.contains(words), "{arguments:?}: {stderr}");
+        assert!(stderr.contains(expected), "{arguments:?}: {stderr}");
     }
     drop(used);
 }

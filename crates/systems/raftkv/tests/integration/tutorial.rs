@@ -3,7 +3,7 @@
 use crate::support::{Cluster, Node, eventually, free_port};
 
 #[test]
-fn a_single_node_keeps_what_it_is_given() {
+fn single_node_keeps_data_across_restart() {
     let mut cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
     assert_eq!(node.put("/my-key", "hello").status, 204);
@@ -17,7 +17,7 @@ fn a_single_node_keeps_what_it_is_given() {
 }
 
 #[test]
-fn three_nodes_bear_a_loss_and_a_change_of_members() {
+fn three_nodes_survive_crash_and_membership_changes() {
     let mut cluster = Cluster::started(3, &[]);
     // Every node accepts writes, and all nodes return the latest value.
     for id in 1..=3 {
@@ -33,7 +33,9 @@ fn three_nodes_bear_a_loss_and_a_change_of_members() {
     let leader = cluster.node(1).wait_for_leader();
     let other = leader % 3 + 1;
     cluster.node_mut(leader).kill();
-    eventually("another one leads", || cluster.node(other).put("/my-key", "foo").status == 204);
+    eventually("a new leader accepts a write", || {
+        cluster.node(other).put("/my-key", "foo").status == 204
+    });
     assert_eq!(cluster.node(other).get("/my-key").text(), "foo");
     assert_eq!(cluster.node(leader).get("/my-key").status, 0);
     cluster.node_mut(leader).start();
@@ -46,7 +48,7 @@ fn three_nodes_bear_a_loss_and_a_change_of_members() {
     let asked = leader % 3 + 1;
     assert_eq!(cluster.node(asked).post("/4", &address).status, 204);
     let addresses = format!("{},{address}", cluster.addresses);
-    let mut fourth = Node::new(&cluster.place, 4, &addresses, &["--join"]);
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
     fourth.start();
     fourth.wait_for_leader();
     assert_eq!(fourth.get("/my-key").text(), "foo");
@@ -55,7 +57,7 @@ fn three_nodes_bear_a_loss_and_a_change_of_members() {
     // Remove a member, which then exits.
     assert_eq!(fourth.delete(&format!("/{asked}")).status, 204);
     assert!(cluster.node_mut(asked).wait().success());
-    assert!(cluster.node(asked).log().contains("the cluster has removed this node"));
+    assert!(cluster.node(asked).log().contains("this node was removed from the cluster"));
     let remaining = asked % 3 + 1;
     assert_eq!(cluster.node(remaining).get("/my-key").text(), "four");
 
@@ -74,14 +76,20 @@ fn three_nodes_bear_a_loss_and_a_change_of_members() {
 }
 
 #[test]
-fn a_node_that_was_removed_while_it_was_down_is_told() {
+fn node_removed_while_down_exits_on_restart() {
     let mut cluster = Cluster::started(3, &[]);
     cluster.node_mut(3).kill();
-    eventually("the rest goes on", || cluster.node(1).put("/k", "v").status == 204);
-    eventually("it is removed", || matches!(cluster.node(2).delete("/3").status, 204 | 409));
+    eventually("the remaining nodes accept a write", || {
+        cluster.node(1).put("/k", "v").status == 204
+    });
+    eventually("node 3 is removed", || matches!(cluster.node(2).delete("/3").status, 204 | 409));
     cluster.node_mut(3).start();
     assert!(cluster.node_mut(3).wait().success());
-    assert!(cluster.node(3).log().contains("removed this node"), "{}", cluster.node(3).log());
+    assert!(
+        cluster.node(3).log().contains("this node was removed from the cluster"),
+        "{}",
+        cluster.node(3).log()
+    );
     assert_eq!(cluster.node(1).get("/k").text(), "v");
 
     // A removed node can be added again if it still has its data directory.
@@ -94,18 +102,20 @@ fn a_node_that_was_removed_while_it_was_down_is_told() {
 }
 
 #[test]
-fn a_slow_member_is_given_a_snapshot() {
+fn lagging_member_receives_a_snapshot() {
     let options = ["--snapshot-every", "20", "--catch-up-entries", "5", "--segment-bytes", "1024"];
     let mut cluster = Cluster::started(3, &options);
     cluster.node_mut(3).kill();
     for number in 0..60 {
         // The killed node may have been the leader.
         let node = cluster.node(1 + number % 2);
-        eventually("it is written", || node.put("/k", &format!("value-{number}")).status == 204);
+        eventually("the write succeeds", || {
+            node.put("/k", &format!("value-{number}")).status == 204
+        });
     }
     cluster.node_mut(3).start();
     let third = cluster.node(3);
-    eventually("it has caught up", || third.get("/k?consistency=local").text() == "value-59");
+    eventually("node 3 catches up", || third.get("/k?consistency=local").text() == "value-59");
     assert!(third.metric("raftkv_snapshots_installed_total") > 0);
     assert_eq!(third.get("/k").text(), "value-59");
 }

@@ -1,0 +1,442 @@
+//! Request handlers.
+//!
+//! Besides passing operations to the node, the handlers serve the status and health endpoints, and
+//! reject membership changes that would leave the cluster without a connected majority.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::{Body, Incoming};
+use hyper::header::HeaderMap;
+use hyper::{Request as HttpRequest, StatusCode};
+use serde_json::{Value, json};
+use squall_system::{
+    Admin, ConfChange, NodeId, NodeSet, Op, OpKind, ReadMode, Refusal, Reply, Request, SessionSeq,
+    Transition, View,
+};
+use tokio::sync::{SemaphorePermit, oneshot};
+use tokio::time::timeout;
+
+use super::{HEAD_BYTES_MAX, browser, metrics, response, route};
+use crate::address_book;
+use crate::address_book::MemberRecord;
+use crate::args::Compat;
+use crate::http::response::HttpResponse;
+use crate::http::response::KeyListing;
+use crate::http::route::{HttpError, Route};
+use crate::shared::{Event, Shared, StateComparison};
+use crate::url::Url;
+
+/// The maximum size of a request body, which equals the node's limit for values.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// Timeout for receiving a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Handles one request. If `is_overflow` is set, the connection limit has been reached and only
+/// `/health` and `/metrics` are served.
+pub(super) async fn handle(
+    shared: &Arc<Shared>,
+    request: HttpRequest<Incoming>,
+    from: SocketAddr,
+    is_overflow: bool,
+) -> HttpResponse {
+    let response = match attempt(shared, request, is_overflow).await {
+        Ok(response) => response,
+        Err(error) => {
+            if matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+                super::record_denial(shared, from, &error.reason);
+            }
+            response::error(&error)
+        }
+    };
+    let class = usize::from(response.status().as_u16() / 100);
+    shared.metrics.responses[class].add(1);
+    response
+}
+
+async fn attempt(
+    shared: &Arc<Shared>,
+    request: HttpRequest<Incoming>,
+    is_overflow: bool,
+) -> Result<HttpResponse, HttpError> {
+    check_head(&request)?;
+    browser::check(request.uri(), request.headers(), &shared.settings.client_names)?;
+    let route = route::route(request.method(), request.uri())?;
+    let is_probe = matches!(route, Route::Health | Route::Metrics);
+    if !is_probe && !shared.settings.access.admits(request.headers()) {
+        let reason = "missing or invalid token; send it as `Authorization: Bearer TOKEN`";
+        return Err(HttpError::new(StatusCode::UNAUTHORIZED, reason));
+    }
+    if is_overflow && !is_probe {
+        shared.metrics.clients_refused.add(1);
+        return Ok(response::unavailable(shared, "too many connections"));
+    }
+    let session = session(request.headers())?;
+    let service = &shared.settings.service;
+    let unsupported = || response::reply(shared, Reply::Failed(Refusal::Unsupported));
+    Ok(match route {
+        Route::Op { kind, .. } if !service.offers(kind) => unsupported(),
+        Route::List { .. } if service.custom.is_some() => unsupported(),
+        Route::Op { kind, key, expect, read } => {
+            let mut value = Bytes::new();
+            let mut capacity = None;
+            if kind.takes_value() {
+                check_store_size(shared)?;
+                capacity = reserve_capacity(shared, &request);
+                if capacity.is_none() {
+                    return Ok(response::unavailable(shared, "too much request data is in flight"));
+                }
+                value = body(request).await?;
+            }
+            if kind == OpKind::Call {
+                service.check_call(&value).map_err(HttpError::bad)?;
+            }
+            let op = kind.op(key, expect, value);
+            let read = read.unwrap_or(default_read(shared));
+            let session = session.filter(|_| !op.is_read());
+            let response = respond(shared, Request::Op { op, read, session }).await;
+            drop(capacity);
+            response
+        }
+        Route::List { prefix } => list(shared, prefix).await,
+        Route::OpenSession => respond(shared, Request::OpenSession).await,
+        Route::AddMember { id, learner, force } => {
+            let url = peer_address(shared, &body(request).await?)?;
+            let change =
+                if learner { ConfChange::AddLearner(id) } else { ConfChange::AddVoter(id) };
+            change_members(shared, change, Some(url), force).await
+        }
+        Route::RemoveMember { id, force } => {
+            change_members(shared, ConfChange::Remove(id), None, force).await
+        }
+        Route::Transfer { to } => respond(shared, Request::Admin(Admin::Transfer { to })).await,
+        Route::Status => status(shared),
+        Route::Members => members(shared),
+        Route::Health => health(shared),
+        Route::Metrics => metrics::metrics(shared),
+    })
+}
+
+/// Enforces [`HEAD_BYTES_MAX`], which hyper's read buffer can overshoot in a single read.
+fn check_head(request: &HttpRequest<Incoming>) -> Result<(), HttpError> {
+    let headers = request.headers().iter();
+    let headers = headers.map(|(name, value)| name.as_str().len() + value.len()).sum::<usize>();
+    let target = request.uri().path().len() + request.uri().query().map_or(0, str::len);
+    if headers + target <= HEAD_BYTES_MAX {
+        return Ok(());
+    }
+    let reason = format!("the request target and headers exceed {HEAD_BYTES_MAX} bytes");
+    Err(HttpError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, reason))
+}
+
+/// Rejects a write if the store has reached its size limit.
+fn check_store_size(shared: &Shared) -> Result<(), HttpError> {
+    let (bytes, max) = (shared.state_bytes.load(Relaxed), shared.settings.state_bytes_max);
+    if bytes < max {
+        return Ok(());
+    }
+    let reason = format!(
+        "the store is full ({bytes} bytes, limit {max}); delete keys, or raise \
+             --state-bytes-max on every node"
+    );
+    Err(HttpError::new(StatusCode::INSUFFICIENT_STORAGE, reason))
+}
+
+/// Reserves memory for a request's body. The caller holds the permit until it has responded.
+fn reserve_capacity<'a>(
+    shared: &'a Shared,
+    request: &HttpRequest<Incoming>,
+) -> Option<SemaphorePermit<'a>> {
+    let hint = request.body().size_hint();
+    let bytes = hint.upper().unwrap_or(u64::MAX).min(BODY_BYTES_MAX as u64);
+    shared.request_capacity.try_acquire_many(bytes as u32).ok()
+}
+
+fn default_read(shared: &Shared) -> ReadMode {
+    match shared.settings.compat {
+        Some(Compat::Raftexample) => ReadMode::Local,
+        None => ReadMode::ReadIndex,
+    }
+}
+
+/// Submits a request to the node and converts the reply into a response.
+async fn respond(shared: &Shared, request: Request) -> HttpResponse {
+    match submit(shared, request).await {
+        Ok(reply) => response::reply(shared, reply),
+        Err(response) => *response,
+    }
+}
+
+/// Streams all keys that start with `prefix`. A linearizable read goes first, so that the listing
+/// includes every write that completed before the request.
+async fn list(shared: &Shared, prefix: Bytes) -> HttpResponse {
+    let op = Op::Get { key: prefix.clone() };
+    match submit(shared, Request::Op { op, read: default_read(shared), session: None }).await {
+        Ok(Reply::Ok { .. }) => {}
+        Ok(failed) => return response::reply(shared, failed),
+        Err(response) => return *response,
+    }
+    let (reply_to, receiver) = oneshot::channel();
+    let is_taken = shared.post(Event::Pairs { from: prefix.clone(), reply_to });
+    match receiver.await {
+        Ok(copy) if is_taken => response::lines(KeyListing::new(copy, prefix)),
+        _ => response::unavailable(shared, "the node is overloaded or has stopped"),
+    }
+}
+
+/// Submits a request to the node and returns its reply, or an error response if there is none
+/// before the timeout.
+async fn submit(shared: &Shared, request: Request) -> Result<Reply, Box<HttpResponse>> {
+    let is_read = matches!(&request, Request::Op { op, .. } if op.is_read());
+    let (sender, receiver) = oneshot::channel();
+    if !shared.post(Event::Request { request, reply_to: sender }) {
+        return Err(Box::new(response::unavailable(
+            shared,
+            "the node is overloaded or has stopped",
+        )));
+    }
+    let reason = match timeout(shared.settings.request_timeout, receiver).await {
+        Ok(Ok(reply)) => return Ok(reply),
+        Ok(Err(_)) => "the node has stopped",
+        Err(_) => "the request timed out",
+    };
+    // A read has no side effects, so its outcome is never unknown.
+    let response = if is_read {
+        response::unavailable(shared, reason)
+    } else {
+        response::unknown(shared, reason)
+    };
+    Err(Box::new(response))
+}
+
+/// Adds or removes a member. Its record is written to the store first, so that every member knows
+/// the address by the time it applies the change (see [`address_book`]).
+async fn change_members(
+    shared: &Arc<Shared>,
+    change: ConfChange,
+    url: Option<Url>,
+    force: bool,
+) -> HttpResponse {
+    if shared.settings.compat == Some(Compat::Raftexample) {
+        // Like raftexample, respond without waiting for the change.
+        let shared = Arc::clone(shared);
+        tokio::spawn(async move { propose_change(&shared, change, url).await });
+        return response::empty(StatusCode::NO_CONTENT);
+    }
+    match check_quorum(shared, change) {
+        Err(error) if !force => response::error(&error),
+        _ => propose_change(shared, change, url).await,
+    }
+}
+
+async fn propose_change(shared: &Shared, change: ConfChange, url: Option<Url>) -> HttpResponse {
+    let id = change.node();
+    let leaving = url.is_none();
+    if let Some(url) = url.or_else(|| shared.book(|book| book.url(id).cloned())) {
+        let op =
+            Op::Put { key: address_book::key(id), value: MemberRecord { url, leaving }.encode() };
+        let read = ReadMode::ReadIndex;
+        match submit(shared, Request::Op { op, read, session: None }).await {
+            Ok(Reply::Ok { .. }) => {}
+            // Only the record's outcome is unknown. The membership change was never proposed.
+            Ok(Reply::Unknown(reason)) => return response::unavailable(shared, reason),
+            Ok(failed) => return response::reply(shared, failed),
+            Err(response) => return *response,
+        }
+    }
+    if is_already_applied(&shared.view(), change) {
+        return response::empty(StatusCode::NO_CONTENT);
+    }
+    let (changes, transition) = (vec![change], Transition::Auto);
+    respond(shared, Request::Admin(Admin::Reconfigure { changes, transition })).await
+}
+
+/// Returns whether the node already has the requested role, in which case only its address changes.
+fn is_already_applied(view: &View, change: ConfChange) -> bool {
+    match change {
+        ConfChange::AddVoter(id) => view.voters.contains(id),
+        ConfChange::AddLearner(id) => view.learners.contains(id),
+        ConfChange::Remove(_) => false,
+    }
+}
+
+/// Parses the peer URL in a request body, and checks that this node may connect to it.
+fn peer_address(shared: &Shared, body: &[u8]) -> Result<Url, HttpError> {
+    let text = std::str::from_utf8(body.trim_ascii());
+    let text = text.map_err(|_| HttpError::bad("the request body must be a peer URL"))?;
+    let url = Url::parse(text).map_err(HttpError::bad)?;
+    shared.settings.check_dialable(&url).map_err(HttpError::bad)?;
+    Ok(url)
+}
+
+/// Parses the session id and sequence number from the request headers.
+fn session(headers: &HeaderMap) -> Result<Option<SessionSeq>, HttpError> {
+    let number = |name: &str| {
+        let Some(value) = headers.get(name) else { return Ok(None) };
+        let number = value.to_str().ok().and_then(|text| text.parse::<u64>().ok());
+        let number = number.filter(|&number| number > 0);
+        let number = number.ok_or_else(|| {
+            HttpError::bad(format!("invalid {name} header: expected a positive number"))
+        })?;
+        Ok(Some(number))
+    };
+    match (number("raftkv-session")?, number("raftkv-sequence")?) {
+        (Some(session), Some(seq)) => Ok(Some(SessionSeq { session, seq })),
+        (None, None) => Ok(None),
+        _ => Err(HttpError::bad("Raftkv-Session and Raftkv-Sequence must be sent together")),
+    }
+}
+
+/// Reads the request body, enforcing the size limit and timeout.
+async fn body(request: HttpRequest<Incoming>) -> Result<Bytes, HttpError> {
+    let too_large = || {
+        let reason = format!("the request body exceeds {BODY_BYTES_MAX} bytes");
+        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
+    };
+    let body = request.into_body();
+    if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
+        return Err(too_large());
+    }
+    let Ok(collected) = timeout(BODY_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await
+    else {
+        return Err(HttpError::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "timed out reading the request body",
+        ));
+    };
+    match collected {
+        Ok(body) => Ok(body.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => Err(too_large()),
+        Err(_) => Err(HttpError::bad("failed to read the request body")),
+    }
+}
+
+/// Handles `GET /v1/status`.
+pub(super) fn status(shared: &Shared) -> HttpResponse {
+    let view = shared.view();
+    let settings = &shared.settings;
+    let status = json!({
+        "id": settings.id,
+        "cluster": settings.cluster_name,
+        "version": crate::VERSION,
+        "role": view.role.name(),
+        "term": view.term,
+        "vote": view.vote,
+        "leader": view.leader,
+        "commit": view.commit,
+        "applied": view.applied,
+        "first_index": view.first_index,
+        "last_index": view.last_index,
+        "digest": format!("{:016x}", view.digest),
+        "members": member_list(shared, &view),
+    });
+    json(&status)
+}
+
+/// Handles `GET /v1/members`.
+pub(super) fn members(shared: &Shared) -> HttpResponse {
+    let view = shared.view();
+    json(&json!({ "leader": view.leader, "members": member_list(shared, &view) }))
+}
+
+/// Handles `GET /health`. A node is healthy if it knows a leader and its state matches a majority
+/// of the voters.
+pub(super) fn health(shared: &Shared) -> HttpResponse {
+    let StateComparison { differing, lacks_majority } = shared.comparison();
+    if lacks_majority {
+        let reason = format!("inconsistent: this node's state differs from {differing}");
+        return response::unavailable(shared, &reason);
+    }
+    if shared.view().leader == 0 {
+        return response::unavailable(shared, "no known leader");
+    }
+    response::body(StatusCode::OK, "text/plain; charset=utf-8", "ok\n")
+}
+
+fn member_list(shared: &Shared, view: &View) -> Vec<Value> {
+    let members = view.voters.union(view.outgoing).union(view.learners);
+    members.iter().map(|id| member(shared, view, id)).collect()
+}
+
+fn member(shared: &Shared, view: &View, id: NodeId) -> Value {
+    let is_self = id == shared.settings.id;
+    let (address, client) = shared
+        .book(|book| (book.url(id).map(ToString::to_string), book.client(id).map(str::to_owned)));
+    let own = |url: &str| is_self.then(|| url.to_owned());
+    json!({
+        "id": id,
+        "voter": view.voters.contains(id) || view.outgoing.contains(id),
+        "address": address,
+        "client": client.or_else(|| own(&shared.settings.client_url)),
+        "reachable": is_self || shared.is_up(id),
+        "disk": shared.book(|book| book.disk(id)).map(|disk| format!("{disk:016x}")),
+    })
+}
+
+fn json(value: &Value) -> HttpResponse {
+    response::body(StatusCode::OK, "application/json", format!("{value:#}\n"))
+}
+
+/// Rejects a membership change that would leave less than a majority of the voters connected, like
+/// etcd's `strict-reconfig-check`.
+///
+/// A new voter has not been started yet, so it counts as disconnected. Growing from one voter to
+/// two is exempt, because a single node could otherwise never add a voter.
+///
+/// # Errors
+///
+/// Returns 409, with the number of voters that would be connected.
+pub(super) fn check_quorum(shared: &Shared, change: ConfChange) -> Result<(), HttpError> {
+    let view = shared.view();
+    let connected = |id: u64| id == shared.settings.id || shared.is_up(id);
+    let connected = view.voters.iter().filter(|&id| connected(id)).collect();
+    let reason = quorum_loss(view.voters, connected, change);
+    reason.map_or(Ok(()), |reason| Err(HttpError::new(StatusCode::CONFLICT, reason)))
+}
+
+fn quorum_loss(voters: NodeSet, connected: NodeSet, change: ConfChange) -> Option<String> {
+    let id = change.node();
+    let after = match change {
+        ConfChange::AddVoter(_) => voters.union([id].into_iter().collect()),
+        ConfChange::AddLearner(_) | ConfChange::Remove(_) => {
+            voters.iter().filter(|&voter| voter != id).collect()
+        }
+    };
+    let grows_from_one = voters.len() == 1 && after.len() == 2;
+    let is_safe = grows_from_one || after.has_majority_in(connected);
+    if after == voters || after.is_empty() || is_safe {
+        return None;
+    }
+    let (remaining, all) = (after.intersection(connected).len(), after.len());
+    Some(format!(
+        "only {remaining} of {all} voters would be connected, so the cluster would lose its \
+             quorum; use ?force or --force to proceed anyway"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn change_must_leave_a_connected_majority() {
+        let three = NodeSet::first(3);
+        let is_refused = |voters, connected: &[u64], change| {
+            quorum_loss(voters, connected.iter().copied().collect(), change).is_some()
+        };
+        assert!(!is_refused(three, &[1, 2, 3], ConfChange::AddVoter(4)));
+        assert!(is_refused(three, &[1, 2], ConfChange::AddVoter(4)));
+        assert!(!is_refused(three, &[1, 2], ConfChange::AddLearner(4)));
+        assert!(!is_refused(three, &[1, 2], ConfChange::Remove(3)));
+        assert!(is_refused(three, &[1, 2], ConfChange::Remove(2)));
+        // These changes leave the set of voters as it is.
+        assert!(!is_refused(three, &[1], ConfChange::AddVoter(3)));
+        assert!(!is_refused(three, &[1], ConfChange::Remove(9)));
+        assert!(!is_refused(NodeSet::first(1), &[1], ConfChange::AddVoter(2)));
+    }
+}
