@@ -23,10 +23,10 @@ pub(crate) enum ClientCommand {
     Cas(CasArgs),
     /// Print a consistent snapshot of all keys with a given prefix, and their values
     List(ListArgs),
-    /// Save a consistent snapshot of all keys and values to a file
+    /// Save a consistent snapshot of all keys and values to a private, checksummed file
     Backup(BackupArgs),
-    /// Write the keys from a backup into any cluster, leaving other keys unchanged
-    Restore(BackupArgs),
+    /// Validate a backup and write its keys into any cluster, leaving other keys unchanged
+    Restore(RestoreArgs),
     /// List, add or remove members
     Conf(ConfArgs),
     /// Transfer leadership to another node
@@ -135,11 +135,23 @@ pub(crate) struct ListArgs {
     pub(crate) servers: Servers,
 }
 
-/// Options for `raftkv backup` and `raftkv restore`.
+/// Options for `raftkv backup`.
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
     /// Path of the backup file
     pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) servers: Servers,
+}
+
+/// Options for `raftkv restore`.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// Path of the backup file
+    pub(crate) file: PathBuf,
+    /// Accept a backup from an older raftkv, which has no checksum to detect corruption
+    #[arg(long)]
+    pub(crate) allow_unverified: bool,
     #[command(flatten)]
     pub(crate) servers: Servers,
 }

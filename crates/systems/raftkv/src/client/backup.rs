@@ -1,119 +1,240 @@
-//! Lists, backs up and restores all keys, or all keys with a given prefix.
+//! Lists, backs up and restores keys.
 //!
-//! A backup is the response to `GET /v1/kv`: one line per key, followed by a trailer that marks the
-//! end. It contains no membership or session data, so it can be restored into any cluster.
+//! A backup is the response to `GET /v1/kv`, preceded by a header and followed by the SHA-256 of
+//! everything before the last line:
+//!
+//! ```text
+//! # raftkv backup v2
+//! alice 100
+//! bob 20%25
+//! # 2 keys at entry 17
+//! # sha256 5f1c...
+//! ```
+//!
+//! It contains no membership or session data, so it can be restored into any cluster. Version 1 had
+//! neither header nor checksum, and is restored only with `--allow-unverified`.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode;
+use ring::digest::{Context, SHA256};
 use ureq::http::Method;
 
-use super::args::{BackupArgs, ListArgs};
-use super::open_session;
-use super::request::{Call, Client, Outcome};
-use super::{BAD_ARGUMENT, FAILED, Failure};
+use super::args::{BackupArgs, ListArgs, RestoreArgs};
+use super::request::{Call, Client};
+use super::{BAD_ARGUMENT, FAILED, Failure, expect_success, open_session};
+use crate::http::KEY_BYTES_MAX;
 use crate::url::escaped;
 
+/// The first line of a backup.
+const HEADER: &[u8] = b"# raftkv backup v2\n";
 /// The server's limit on request bodies. Longer values are restored in several requests.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Prints all keys with the given prefix, and their values.
 pub(super) fn list(args: &ListArgs) -> Result<(), Failure> {
-    let mut lines = open(&mut Client::new(&args.servers)?, &args.prefix)?;
+    let mut lines = request_listing(&mut Client::new(&args.servers)?, &args.prefix)?;
     match io::copy(&mut lines, &mut io::stdout().lock()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(broken(&error)),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(read_failure(&error)),
         _ => Ok(()),
     }
 }
 
-/// Writes all keys to a temporary file, and renames it once it is complete.
+/// Writes all keys to a temporary file, and renames it once it is complete and durable.
 pub(super) fn backup(args: &BackupArgs) -> Result<(), Failure> {
-    let temporary = PathBuf::from(format!("{}.part", args.file.display()));
-    let result = write(args, &temporary);
+    let mut temporary = args.file.clone().into_os_string();
+    temporary.push(".part");
+    let temporary = PathBuf::from(temporary);
+    // A leftover file would keep its permissions, or might be a symbolic link.
+    let _ = fs::remove_file(&temporary);
+    let result = write_backup(args, &temporary);
     if result.is_err() {
         let _ = fs::remove_file(&temporary);
     }
     result
 }
 
-fn write(args: &BackupArgs, temporary: &Path) -> Result<(), Failure> {
+fn write_backup(args: &BackupArgs, temporary: &Path) -> Result<(), Failure> {
     let failed = |error| Failure::new(BAD_ARGUMENT, format!("{}: {error}", args.file.display()));
-    let mut lines = BufReader::new(open(&mut Client::new(&args.servers)?, "")?);
-    let file = File::create(temporary).map_err(failed)?;
-    let mut out = BufWriter::new(&file);
-    let (mut line, mut count) = (Vec::new(), 0);
-    while !line.starts_with(b"#") {
-        line.clear();
-        if lines.read_until(b'\n', &mut line).map_err(|error| broken(&error))? == 0 {
-            return Err(Failure::new(FAILED, "the server's response was truncated"));
-        }
+    let mut listing = BufReader::new(request_listing(&mut Client::new(&args.servers)?, "")?);
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(temporary);
+    let mut file = file.map_err(failed)?;
+    let (mut out, mut hasher) = (BufWriter::new(&file), Context::new(&SHA256));
+    let mut line = HEADER.to_vec();
+    while !line.is_empty() {
+        hasher.update(&line);
         out.write_all(&line).map_err(failed)?;
-        count += 1;
+        line.clear();
+        listing.read_until(b'\n', &mut line).map_err(|error| read_failure(&error))?;
     }
-    out.flush().map_err(failed)?;
+    out.write_all(checksum_line(hasher).as_bytes()).and_then(|()| out.flush()).map_err(failed)?;
     drop(out);
-    file.sync_all().map_err(failed)?;
+    file.sync_all().and_then(|()| file.rewind()).map_err(failed)?;
+    // Never replace an older backup with one that cannot be restored.
+    let records = validate(BufReader::new(&file), false);
+    let records =
+        records.map_err(|reason| Failure::new(FAILED, format!("bad listing: {reason}")))?;
     fs::rename(temporary, &args.file).map_err(failed)?;
-    eprintln!("{} keys", count - 1);
+    crate::disk::sync_parent(&args.file).map_err(failed)?;
+    eprintln!("{} keys", records.len());
     Ok(())
 }
 
-/// Writes the keys from a backup, leaving other keys unchanged.
-pub(super) fn restore(args: &BackupArgs) -> Result<(), Failure> {
-    let bad =
-        |reason: String| Failure::new(BAD_ARGUMENT, format!("{}: {reason}", args.file.display()));
-    let open = || File::open(&args.file).map(BufReader::new).map_err(|e| bad(e.to_string()));
-    // Scan the file first, so that nothing is restored from a truncated backup.
-    let (mut count, mut end) = (0, None);
-    for line in open()?.split(b'\n') {
-        let line = line.map_err(|error| bad(error.to_string()))?;
-        if let Some(rest) = line.strip_prefix(b"# ") {
-            end = String::from_utf8_lossy(rest).split(' ').next().and_then(|n| n.parse().ok());
-        } else if !line.contains(&b' ') {
-            return Err(bad(format!("line {} is not a valid backup record", count + 1)));
-        } else {
-            count += 1;
-        }
-    }
-    if end != Some(count) {
-        return Err(bad(format!(
-            "the backup is incomplete: found {count} keys but no matching trailer"
-        )));
-    }
+/// Validates a backup, then writes its keys. Other keys are left unchanged.
+pub(super) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
+    let path = args.file.display();
+    let invalid = |reason| Failure::new(BAD_ARGUMENT, format!("{path}: {reason}"));
+    let mut file = File::open(&args.file).map_err(|error| invalid(error.to_string()))?;
+    let records = validate(BufReader::new(&file), args.allow_unverified).map_err(invalid)?;
+    file.rewind().map_err(|error| invalid(format!("cannot read the file twice: {error}")))?;
+
     let mut client = Client::new(&args.servers)?;
-    let session = open_session(&mut client)?;
-    let mut sequence = 0;
-    for line in open()?.split(b'\n').take(count as usize) {
-        let line = line.map_err(|error| bad(error.to_string()))?;
-        let space = line.iter().position(|&byte| byte == b' ').expect("the line was validated");
-        let key: Vec<u8> = percent_decode(&line[..space]).collect();
-        let value: Vec<u8> = percent_decode(&line[space + 1..]).collect();
-        let target = format!("/v1/kv/{}", escaped(&key));
-        let (first, rest) = value.split_at(value.len().min(CHUNK_BYTES));
-        let parts = std::iter::once((Method::PUT, first));
-        for (method, part) in parts.chain(rest.chunks(CHUNK_BYTES).map(|part| (Method::POST, part)))
-        {
-            sequence += 1;
-            let (target, session) = (target.clone(), Some((session, sequence)));
-            client.reset_deadline();
-            match client.call(&Call { method, target, body: part.to_vec(), session }) {
-                Outcome::Answered { status: 200..=299, .. } => {}
-                outcome => return Err(outcome.into()),
-            }
-        }
+    let mut session = (open_session(&mut client)?, 0);
+    let lines = BufReader::new(&file).split(b'\n').map_while(Result::ok);
+    let mut lines = lines.filter(|line| !line.starts_with(b"#"));
+    for (restored, &crc) in records.iter().enumerate() {
+        let line = lines.next().filter(|line| crc32fast::hash(line) == crc);
+        let result = match line.as_deref().and_then(parse_record) {
+            Some((key, value)) => restore_key(&mut client, &mut session, &key, &value),
+            None => Err(invalid("the file changed after it was validated".to_owned())),
+        };
+        result.map_err(|Failure { code, reason }| {
+            let progress = format!("restored only {restored} of {} keys", records.len());
+            Failure::new(code, format!("{reason}; {progress}, so run the restore again"))
+        })?;
     }
-    eprintln!("{count} keys");
+    eprintln!("{} keys", records.len());
     Ok(())
+}
+
+/// Writes one key, advancing the sequence number in `session` for each request.
+fn restore_key(
+    client: &mut Client,
+    session: &mut (u64, u64),
+    key: &[u8],
+    value: &[u8],
+) -> Result<(), Failure> {
+    let (first, rest) = value.split_at(value.len().min(CHUNK_BYTES));
+    let appends = rest.chunks(CHUNK_BYTES).map(|chunk| (Method::POST, chunk));
+    for (method, chunk) in std::iter::once((Method::PUT, first)).chain(appends) {
+        session.1 += 1;
+        let (target, session) = (format!("/v1/kv/{}", escaped(key)), Some(*session));
+        client.reset_deadline();
+        expect_success(client.call(&Call { method, target, body: chunk.to_vec(), session }))?;
+    }
+    Ok(())
+}
+
+/// Checks every line of a backup, and its checksum.
+///
+/// Returns the CRC-32 of each record, with which a second pass can confirm that it reads the same
+/// data without the whole backup being held in memory.
+fn validate(mut reader: impl BufRead, allow_unverified: bool) -> Result<Vec<u32>, String> {
+    let mut next_line = || {
+        let mut line = Vec::new();
+        reader.read_until(b'\n', &mut line).map(|_| line).map_err(|error| error.to_string())
+    };
+    let mut hasher = Context::new(&SHA256);
+    let mut line = next_line()?;
+    let has_checksum = line == HEADER;
+    if has_checksum {
+        hasher.update(&line);
+        line = next_line()?;
+    }
+    let (mut records, mut previous_key) = (Vec::new(), Vec::new());
+    while !line.starts_with(b"#") {
+        let record = line.strip_suffix(b"\n").ok_or("the backup is truncated")?;
+        let key = parse_record(record).map(|(key, _)| key).filter(|key| *key > previous_key);
+        previous_key = key.ok_or_else(|| {
+            let number = records.len() + 1 + usize::from(has_checksum);
+            format!("line {number} is malformed or out of order")
+        })?;
+        records.push(crc32fast::hash(record));
+        hasher.update(&line);
+        line = next_line()?;
+    }
+    let trailer = format!("# {} keys at entry ", records.len());
+    if !line.starts_with(trailer.as_bytes()) || !line.ends_with(b"\n") {
+        return Err(format!(
+            "the backup is corrupt or of an unknown version: expected `{trailer}N`"
+        ));
+    }
+    hasher.update(&line);
+    if has_checksum && next_line()? != checksum_line(hasher).as_bytes() {
+        return Err("the backup is corrupt: its checksum is wrong or missing".to_owned());
+    }
+    if !next_line()?.is_empty() {
+        return Err("the backup is corrupt: there is data after its end".to_owned());
+    }
+    if !has_checksum && !allow_unverified {
+        return Err("the backup was written by an older raftkv and has no checksum; pass \
+                    --allow-unverified to restore it anyway"
+            .to_owned());
+    }
+    Ok(records)
+}
+
+/// Decodes a key and value. Returns `None` unless a server could have written this line.
+fn parse_record(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let decode = |text: &[u8]| {
+        let bytes: Vec<u8> = percent_decode(text).collect();
+        escaped(&bytes).flat_map(str::bytes).eq(text.iter().copied()).then_some(bytes)
+    };
+    let space = line.iter().position(|&byte| byte == b' ')?;
+    let (key, value) = (decode(&line[..space])?, decode(&line[space + 1..])?);
+    ((1..=KEY_BYTES_MAX).contains(&key.len()) && key[0] != 0).then_some((key, value))
+}
+
+fn checksum_line(hasher: Context) -> String {
+    let hex: String = hasher.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("# sha256 {hex}\n")
 }
 
 /// Requests all keys that start with `prefix`, and returns a reader for the response body.
-fn open(client: &mut Client, prefix: &str) -> Result<impl Read + use<>, Failure> {
+fn request_listing(client: &mut Client, prefix: &str) -> Result<impl Read + use<>, Failure> {
     let target = format!("/v1/kv?prefix={}", escaped(prefix.as_bytes()));
     client.open(&target).map_err(|reason| Failure::new(FAILED, reason))
 }
 
-fn broken(error: &io::Error) -> Failure {
+fn read_failure(error: &io::Error) -> Failure {
     Failure::new(FAILED, format!("failed to read the server's response: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LISTING: &[u8] = b"alice 100\nbob%2F 20%25\n# 2 keys at entry 17\n";
+
+    #[test]
+    fn every_bit_flip_truncation_and_extension_is_detected() {
+        let mut backup = [HEADER, LISTING].concat();
+        let mut hasher = Context::new(&SHA256);
+        hasher.update(&backup);
+        backup.extend(checksum_line(hasher).bytes());
+        assert_eq!(validate(&backup[..], false).map(|records| records.len()), Ok(2));
+        // Allowing old backups must not weaken the checks on new ones.
+        let is_rejected = |bytes: &[u8]| validate(bytes, true).is_err();
+        for bit in 0..backup.len() * 8 {
+            let mut damaged = backup.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(is_rejected(&damaged), "bit {bit}");
+        }
+        assert!((0..backup.len()).all(|len| is_rejected(&backup[..len])));
+        assert!(is_rejected(&backup[HEADER.len()..]) && is_rejected(&backup.repeat(2)));
+    }
+
+    #[test]
+    fn old_backups_need_the_flag_and_valid_records() {
+        assert!(validate(LISTING, true).is_ok());
+        assert!(validate(LISTING, false).unwrap_err().contains("--allow-unverified"));
+        let long_key = format!("{} v", "k".repeat(KEY_BYTES_MAX + 1));
+        for record in ["b", "b %4", "b c d", " v", "%00b v", "a again", &long_key] {
+            let backup = format!("a 1\n{record}\n# 2 keys at entry 3\n");
+            assert!(validate(backup.as_bytes(), true).unwrap_err().contains("line 2"), "{record}");
+        }
+    }
 }

@@ -156,8 +156,8 @@ fn lock(path: &Path) -> Result<File, String> {
     }
 }
 
-/// Syncs the parent of `path`, so that a newly created directory survives a power failure.
-fn sync_parent(path: &Path) -> std::io::Result<()> {
+/// Syncs the parent of `path`, so that a newly created name survives a power failure.
+pub(crate) fn sync_parent(path: &Path) -> std::io::Result<()> {
     let parent = path.canonicalize()?;
     match parent.parent() {
         Some(parent) => File::open(parent)?.sync_all(),

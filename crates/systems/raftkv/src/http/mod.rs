@@ -31,6 +31,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::peers::Stream;
 use crate::shared::Shared;
+pub(crate) use route::KEY_BYTES_MAX;
 
 /// Timeout for receiving a request's headers, which is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

@@ -32,7 +32,7 @@ use percent_encoding::percent_decode_str;
 use squall_system::{NodeId, NodeSet, OpKind, ReadMode};
 
 /// The maximum key length, which equals the node's limit.
-pub(super) const KEY_BYTES_MAX: usize = 4 << 10;
+pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 
 /// A parsed request, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]

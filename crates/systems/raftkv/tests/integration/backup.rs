@@ -1,6 +1,7 @@
 //! Listing, backup and restore.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use crate::support::{Cluster, Node, curl, raftkv};
 
@@ -61,4 +62,41 @@ fn dashboard_uses_only_existing_metrics() {
     assert!(words.len() > 15, "{words:?}");
     let unknown: Vec<_> = words.iter().filter(|word| !metrics.contains(**word)).collect();
     assert!(unknown.is_empty(), "{unknown:?}");
+}
+
+#[test]
+fn corrupt_backup_is_rejected_before_any_write() {
+    let cluster = Cluster::started(1, &[]);
+    let node = cluster.node(1);
+    let put_all = |value| ["/alice", "/bob"].map(|key| node.put(key, value).status);
+    assert_eq!(put_all("100"), [204, 204]);
+    let file = cluster.dir.file("backup", "");
+    assert_eq!(run(node, &["backup", &file]).0, Some(0));
+    assert_eq!(put_all("5"), [204, 204]);
+
+    let text = fs::read_to_string(&file).unwrap();
+    let corrupt = cluster.dir.file("corrupt", text.replace("bob 100", "bob 900"));
+    let (code, message) = run(node, &["restore", &corrupt]);
+    assert!(code == Some(2) && message.contains("checksum"), "{code:?}: {message}");
+    assert_eq!(pairs(node), "alice 5\nbob 5\n# 2 keys");
+}
+
+#[test]
+fn backup_without_checksum_needs_a_flag() {
+    let cluster = Cluster::started(1, &[]);
+    let node = cluster.node(1);
+    let old = cluster.dir.file("old", "alice 100\n# 1 keys at entry 2\n");
+    assert_eq!(run(node, &["restore", &old]).0, Some(2));
+    assert_eq!(run(node, &["restore", &old, "--allow-unverified"]).0, Some(0));
+    assert_eq!(node.get("/alice").text(), "100");
+}
+
+#[test]
+fn backup_is_private_even_over_a_leftover_temporary_file() {
+    let cluster = Cluster::started(1, &[]);
+    let leftover = cluster.dir.file("backup.part", "");
+    fs::set_permissions(&leftover, fs::Permissions::from_mode(0o666)).unwrap();
+    let file = leftover.strip_suffix(".part").unwrap();
+    assert_eq!(run(cluster.node(1), &["backup", file]).0, Some(0));
+    assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
 }
