@@ -155,7 +155,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, default_value_t = 4 << 20, value_name = "BYTES")]
     #[arg(value_parser = clap::value_parser!(u64).range(512..=1 << 30))]
     pub(crate) segment_bytes: u64,
-    /// Maximum number of concurrent client connections
+    /// Maximum number of concurrent client connections; at the limit, idle connections are closed to make
+    /// room for new ones
     #[arg(long, default_value_t = 1_024, value_name = "N")]
     pub(crate) connections_max: usize,
     /// Stop when standard input is closed, for example because the parent process exited

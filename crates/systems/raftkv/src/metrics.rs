@@ -139,6 +139,8 @@ metrics! {
     peers_connected: "raftkv_peer_connections_total",
     /// Client connections rejected because of the connection limit.
     clients_refused: "raftkv_http_connections_refused_total",
+    /// Idle client connections closed to make room for new ones.
+    clients_evicted: "raftkv_http_connections_evicted_total",
     /// Clients rejected because of their token, certificate, Host or Origin.
     clients_denied: "raftkv_http_denied_total",
 }

@@ -15,15 +15,16 @@ mod route;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
+use http_body_util::BodyExt;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWrite;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutWriter;
@@ -48,16 +49,57 @@ const OVERFLOW_MAX: usize = 32;
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long in-flight requests may take to finish during shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a connection must have been idle before a new client may take its slot. Without this
+/// delay, a burst of clients would evict each other before their requests were read.
+const EVICTION_DELAY: Duration = Duration::from_millis(250);
+
+/// The state that a connection's task shares with the listener.
+struct ConnectionState {
+    /// When the connection was accepted or finished its last response, or `None` during a request.
+    idle_since: Mutex<Option<Instant>>,
+    /// Asks the connection to close after its current response.
+    close: Notify,
+}
+
+impl ConnectionState {
+    fn idle_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.idle_since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Marks a connection as busy until the guard is dropped.
+struct BusyGuard(Arc<ConnectionState>);
+
+impl BusyGuard {
+    fn new(state: &Arc<ConnectionState>) -> Self {
+        *state.idle_since() = None;
+        BusyGuard(Arc::clone(state))
+    }
+}
+
+impl Drop for BusyGuard {
+    fn drop(&mut self) {
+        *self.0.idle_since() = Some(Instant::now());
+    }
+}
+
+struct Connection {
+    task: JoinHandle<()>,
+    state: Arc<ConnectionState>,
+}
 
 /// Serves clients until `stop` becomes true, then waits briefly for in-flight requests.
+///
+/// At the connection limit, a new client takes the slot of the connection that has been idle
+/// longest. If none is idle, the client gets an overflow slot. Evicted connections also move to the
+/// overflow slots while they close, which keeps the total number of sockets bounded.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     listener: TcpListener,
     mut stop: watch::Receiver<bool>,
 ) {
-    let connections_max = u32::try_from(shared.settings.connections_max).unwrap_or(u32::MAX);
-    let capacity = Arc::new(Semaphore::new(connections_max as usize));
-    let mut reserve: Vec<JoinHandle<()>> = Vec::new();
+    let limit = shared.settings.connections_max;
+    let (mut regular, mut overflow) = (Vec::<Connection>::new(), Vec::<Connection>::new());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -71,23 +113,46 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let (shared, stop) = (Arc::clone(&shared), stop.clone());
-        let permit = Arc::clone(&capacity).try_acquire_owned();
-        let is_overflow = permit.is_err();
-        reserve.retain(|connection| !connection.is_finished());
-        if is_overflow && reserve.len() == OVERFLOW_MAX {
+        regular.retain(|connection| !connection.task.is_finished());
+        overflow.retain(|connection| !connection.task.is_finished());
+        if regular.len() == limit
+            && let Some(evicted) = evict_idle(&mut regular)
+        {
+            shared.metrics.clients_evicted.add(1);
+            overflow.push(evicted);
+        }
+        let is_overflow = regular.len() == limit;
+        let idle_since = Mutex::new(Some(Instant::now()));
+        let state = Arc::new(ConnectionState { idle_since, close: Notify::new() });
+        let task =
+            open_connection(Arc::clone(&shared), stream, from, Arc::clone(&state), is_overflow);
+        let slots = if is_overflow { &mut overflow } else { &mut regular };
+        slots.push(Connection { task: tokio::spawn(task), state });
+        if overflow.len() > OVERFLOW_MAX {
             // Close the oldest one, so that idle connections cannot use up the overflow slots too.
-            reserve.remove(0).abort();
+            overflow.remove(0).task.abort();
             shared.metrics.clients_refused.add(1);
         }
-        let connection = tokio::spawn(async move {
-            open_connection(shared, stream, from, stop, is_overflow).await;
-            drop(permit);
-        });
-        reserve.extend(is_overflow.then_some(connection));
     }
     drop(listener);
-    let _ = timeout(SHUTDOWN_TIMEOUT, capacity.acquire_many(connections_max)).await;
+    regular.iter().for_each(|connection| connection.state.close.notify_one());
+    let drain = async {
+        for connection in regular {
+            let _ = connection.task.await;
+        }
+    };
+    let _ = timeout(SHUTDOWN_TIMEOUT, drain).await;
+}
+
+/// Removes the connection that has been idle longest, if any qualifies, and asks it to close.
+fn evict_idle(connections: &mut Vec<Connection>) -> Option<Connection> {
+    let idle = connections.iter().enumerate();
+    let idle =
+        idle.filter_map(|(index, connection)| Some(((*connection.state.idle_since())?, index)));
+    let (_, index) = idle.min().filter(|(since, _)| since.elapsed() >= EVICTION_DELAY)?;
+    let evicted = connections.swap_remove(index);
+    evicted.state.close.notify_one();
+    Some(evicted)
 }
 
 /// Performs the TLS handshake, if TLS is enabled, and serves the connection.
@@ -95,7 +160,7 @@ async fn open_connection(
     shared: Arc<Shared>,
     stream: TcpStream,
     from: SocketAddr,
-    stop: watch::Receiver<bool>,
+    state: Arc<ConnectionState>,
     is_overflow: bool,
 ) {
     if stream.set_nodelay(true).is_err() {
@@ -111,7 +176,7 @@ async fn open_connection(
             }
         }
     };
-    serve_connection(shared, stream, from, stop, is_overflow).await;
+    serve_connection(shared, stream, from, state, is_overflow).await;
 }
 
 /// Counts and logs a rejected client. `reason` may quote request headers, so it is truncated.
@@ -125,12 +190,20 @@ async fn serve_connection(
     shared: Arc<Shared>,
     stream: Stream,
     from: SocketAddr,
-    mut stop: watch::Receiver<bool>,
+    state: Arc<ConnectionState>,
     is_overflow: bool,
 ) {
-    let service = service_fn(move |request| {
-        let shared = Arc::clone(&shared);
-        async move { Ok::<_, Infallible>(handler::handle(&shared, request, from, is_overflow).await) }
+    let service = service_fn(|request| {
+        let (shared, busy) = (Arc::clone(&shared), BusyGuard::new(&state));
+        async move {
+            let response = handler::handle(&shared, request, from, is_overflow).await;
+            // The body owns the guard, so that a listing counts as busy while it is streamed.
+            let keep_busy = move |error: Box<dyn std::error::Error + Send + Sync>| {
+                let _busy = &busy;
+                std::io::Error::other(error)
+            };
+            Ok::<_, Infallible>(response.map(|body| body.map_err(keep_busy).boxed_unsync()))
+        }
     });
     let stream = TokioIo::new(with_timeout(stream, WRITE_TIMEOUT));
     let connection = http1::Builder::new()
@@ -144,7 +217,7 @@ async fn serve_connection(
     // Connection errors affect only this client, so they are ignored.
     tokio::select! {
         _ = connection.as_mut() => return,
-        _ = stop.wait_for(|stop| *stop) => connection.as_mut().graceful_shutdown(),
+        () = state.close.notified() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;
 }

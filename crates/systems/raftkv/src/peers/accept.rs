@@ -1,12 +1,13 @@
 //! Incoming peer connections. No frame reaches the driver until the handshake has succeeded.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use squall_system::NodeId;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
@@ -20,8 +21,12 @@ const CONNECTIONS_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Accepts peer connections until the future is dropped.
+///
+/// At the connection limit, the oldest connection that has not completed its handshake is closed,
+/// so that silent connections cannot lock out real peers.
 pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
-    let capacity = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    // Each task, and whether it has completed its handshake.
+    let mut connections: Vec<(JoinHandle<()>, Arc<AtomicBool>)> = Vec::new();
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -32,19 +37,21 @@ pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpL
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&capacity).try_acquire_owned() else {
+        connections.retain(|(task, _)| !task.is_finished());
+        if connections.len() == CONNECTIONS_MAX {
             shared.metrics.peers_refused.add(1);
-            continue;
-        };
-        let (shared, tls) = (Arc::clone(&shared), tls.clone());
-        tokio::spawn(async move {
-            serve(&shared, tls, stream).await;
-            drop(permit);
-        });
+            let oldest = connections.iter().position(|(_, done)| !done.load(Ordering::Relaxed));
+            let Some(oldest) = oldest else { continue };
+            connections.remove(oldest).0.abort();
+        }
+        let authenticated = Arc::new(AtomicBool::new(false));
+        let (shared, tls, flag) = (Arc::clone(&shared), tls.clone(), Arc::clone(&authenticated));
+        let task = tokio::spawn(async move { serve(&shared, tls, stream, &flag).await });
+        connections.push((task, authenticated));
     }
 }
 
-async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream) {
+async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream, authenticated: &AtomicBool) {
     let from = stream.peer_addr();
     let address = from.map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
     let (peer, reader, writer) =
@@ -58,6 +65,7 @@ async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream) {
             }
             Err(_) => return refuse(shared, &address, "handshake timed out"),
         };
+    authenticated.store(true, Ordering::Relaxed);
     if let Err(ConnectionError::Bad(why)) = receive(shared, peer, reader, writer).await {
         shared.metrics.drop_frame(why);
         slog::warn!(shared.log, "disconnected node {}: invalid frame ({})", peer.0, why.name());

@@ -88,26 +88,64 @@ fn change_that_would_lose_quorum_is_rejected() {
     assert_eq!(node.post("/4?force", "http://127.0.0.1:9").status, 204);
 }
 
+/// Opens a connection and sends `bytes` on it.
+fn send(port: u16, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
+    stream.write_all(bytes).unwrap();
+    stream
+}
+
+const UNFINISHED_PUT: &[u8] =
+    b"PUT /k HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 8\r\n\r\nhalf";
+
 #[test]
-fn slow_and_many_clients_do_not_keep_others_out() {
-    let cluster = Cluster::started(1, &["--connections-max", "3"]);
+fn clients_are_rejected_while_every_connection_is_busy() {
+    let cluster = Cluster::started(1, &["--connections-max", "1"]);
     let node = cluster.node(1);
-    let connect = || TcpStream::connect(("127.0.0.1", node.port)).unwrap();
-    let mut slow = connect();
-    slow.write_all(b"PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nhalf").unwrap();
-    let idle = [connect(), connect()];
-    sleep(Duration::from_millis(200));
+    eventually("the slot is free", || node.get("/k").status == 404);
+    let mut slow = send(node.port, UNFINISHED_PUT);
+    sleep(Duration::from_millis(400));
     let refused = node.get("/k");
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
     // The monitoring endpoints still respond.
     assert_eq!((node.get("/health").status, node.get("/metrics").status), (200, 200));
-    drop(idle);
-    eventually("connections are accepted again", || node.get("/k").status == 404);
+
     let mut response = String::new();
-    slow.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
     slow.read_to_string(&mut response).unwrap();
     assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
+    eventually("connections are accepted again", || node.get("/k").status == 404);
     assert!(node.metric("raftkv_http_connections_refused_total") > 0);
+}
+
+#[test]
+fn idle_connections_are_evicted_before_clients_are_rejected() {
+    let cluster = Cluster::started(1, &["--connections-max", "2"]);
+    let node = cluster.node(1);
+    let mut busy = send(node.port, UNFINISHED_PUT);
+    // A silent connection, an incomplete header, and a connection kept alive after a request.
+    let kept_alive = b"GET /k HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    for bytes in [&b""[..], b"GET /k HT", kept_alive] {
+        let _idle = send(node.port, bytes);
+        sleep(Duration::from_millis(600));
+        assert_eq!(node.get("/k").status, 404, "{}", bytes.escape_ascii());
+    }
+    // The oldest connection survived, because it was in the middle of a request.
+    let mut response = String::new();
+    busy.write_all(b"done").and_then(|()| busy.read_to_string(&mut response)).unwrap();
+    assert!(response.starts_with("HTTP/1.1 204 "), "{response}");
+}
+
+#[test]
+fn silent_connections_do_not_lock_out_peers() {
+    let cluster = Cluster::started(1, &[]);
+    let port: u16 = cluster.addresses.rsplit_once(':').unwrap().1.parse().unwrap();
+    let challenged = |number| {
+        let mut stream = send(port, b"");
+        assert!(stream.read_exact(&mut [0]).is_ok(), "connection {number} got no challenge");
+        stream
+    };
+    let _silent: Vec<TcpStream> = (0..300).map(challenged).collect();
 }
 
 #[test]
