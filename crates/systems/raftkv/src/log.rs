@@ -18,7 +18,8 @@ pub(crate) fn logger(id: NodeId, quiet: bool, format: LogFormat) -> Logger {
     }
     let decorator = slog_term::PlainSyncDecorator::new(std::io::stderr());
     let drain = slog_term::FullFormat::new(decorator).use_utc_timestamp().build();
-    Logger::root(drain.filter_level(least).fuse(), o!("node" => id))
+    // A log on a full disk must not crash the node.
+    Logger::root(drain.filter_level(least).ignore_res(), o!("node" => id))
 }
 
 /// The maximum number of rate-limited lines per second.

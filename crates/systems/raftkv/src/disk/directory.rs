@@ -27,6 +27,8 @@ use crate::random::OsRandom;
 
 /// The current version of the metadata format. Version 2 added `disk`, and version 3 added `state`.
 const FORMAT: u64 = 3;
+/// The metadata is written to this file, which is then renamed.
+const TEMPORARY_FILE: &str = "raftkv.tmp";
 
 /// A data directory that this process has locked.
 pub(crate) struct DataDir {
@@ -70,6 +72,8 @@ impl DataDir {
             let _ = fs::set_permissions(path, Permissions::from_mode(0o700));
         }
         let lock = lock(path)?;
+        // An interrupted metadata update may have left this behind.
+        let _ = fs::remove_file(path.join(TEMPORARY_FILE));
         let meta = match DirMetadata::read(path)? {
             Some(meta) => meta,
             None => {
@@ -230,7 +234,7 @@ impl DirMetadata {
 
     fn write(&self, path: &Path) -> Result<(), String> {
         let file = path.join("raftkv");
-        let temporary = path.join("raftkv.tmp");
+        let temporary = path.join(TEMPORARY_FILE);
         let written = File::create(&temporary).and_then(|mut out| {
             out.write_all(self.text().as_bytes())?;
             out.sync_all()?;

@@ -78,10 +78,10 @@ struct Driver {
 ///
 /// # Errors
 ///
-/// Fails if the metadata file cannot be written or the background thread cannot be spawned.
+/// Fails if the background thread cannot be spawned.
 pub(crate) fn run(
     shared: Arc<Shared>,
-    mut directory: DataDir,
+    directory: DataDir,
     mailbox: &Receiver<Event>,
 ) -> Result<Halt, String> {
     let meta = directory.meta();
@@ -100,7 +100,6 @@ pub(crate) fn run(
         Ok(node) => node,
         Err(halt) => return Ok(halt),
     };
-    directory.count_start()?;
     let start = Instant::now();
     let background = Background::start(&shared)?;
     let driver = Driver {
@@ -122,8 +121,27 @@ pub(crate) fn run(
     Ok(driver.run(mailbox))
 }
 
+fn disk_failed(detail: String) -> Halt {
+    Halt { reason: HaltReason::DiskFailed, detail }
+}
+
 impl Driver {
+    /// Executes the effects of recovery and records the start in the metadata.
+    ///
+    /// Recovery goes first, because it deletes temporary and obsolete snapshot files. After a full
+    /// disk, that may be the only way to make room for the metadata. A new directory has nothing to
+    /// delete, and must have its metadata before it has a log.
+    fn recover(&mut self) -> Result<(), Halt> {
+        if self.directory.meta().starts > 0 {
+            self.perform().map_or(Ok(()), Err)?;
+        }
+        self.directory.count_start().map_err(disk_failed)
+    }
+
     fn run(mut self, mailbox: &Receiver<Event>) -> Halt {
+        if let Err(halt) = self.recover() {
+            return halt;
+        }
         self.look_up_addresses();
         if let Some(halt) = self.perform() {
             return halt;

@@ -242,3 +242,24 @@ fn files_are_interchangeable_with_the_simulator() {
     assert_eq!(node.get("/key-40").text(), "from the machine");
     assert_eq!(node.status("term"), Some(term + 1));
 }
+
+#[test]
+fn temporary_files_are_deleted_before_anything_is_written() {
+    let mut cluster = Cluster::started(1, &[]);
+    let node = cluster.node_mut(1);
+    assert_eq!(node.put("/k", "v").status, 204);
+    node.kill();
+    fs::create_dir_all(node.directory.join("snap")).unwrap();
+    let stale = ["tmp", "part"].map(|suffix| format!("snap/{:016x}-{:016x}.{suffix}", 1, 9));
+    let stale = stale.map(|name| node.directory.join(name));
+    stale.iter().for_each(|path| fs::write(path, "unfinished").unwrap());
+
+    // Every write fails, as on a full disk, but the space must still be reclaimed.
+    node.start_limited(0);
+    let status = node.wait();
+    assert!(stale.iter().all(|path| !path.exists()), "temporary files were left behind");
+    assert_eq!(status.code(), Some(1), "a service manager must be allowed to retry");
+    node.start();
+    node.wait_for_leader();
+    assert_eq!(node.get("/k").text(), "v");
+}
