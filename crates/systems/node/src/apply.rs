@@ -109,9 +109,11 @@ impl RaftNode {
                 self.raw.apply_conf_change(&step).expect("single steps from nothing are valid");
             }
         }
-        self.count_as_logged();
         let change = decode_change(entry);
-        let state = change.and_then(|change| self.raw.apply_conf_change(&change).ok());
+        let state = change.and_then(|change| match self.is_forcing() {
+            true => self.logged_members_after(context, &change),
+            false => self.raw.apply_conf_change(&change).ok(),
+        });
         let old = self.conf.clone();
         let Some(state) = state else {
             self.force_members();

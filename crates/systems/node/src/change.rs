@@ -50,7 +50,7 @@ impl RaftNode {
         if self.config.semantics.overlapping_changes {
             raft.pending_conf_index = 0;
         }
-        self.conf.is_joint() || self.joint.is_some() || raft.has_pending_conf()
+        raft.has_pending_conf() || self.conf.is_joint() || self.joint.is_some() || self.is_forcing()
     }
 
     fn change_context(&self, id: ProposalId) -> ChangeContext {

@@ -1,72 +1,123 @@
-//! Members that an operator forces, because a quorum of the others is gone for good (etcd
-//! `--force-new-cluster`, hashicorp/raft `RecoverCluster`).
+//! Forces a new membership when a quorum is permanently lost, like etcd's `--force-new-cluster` and
+//! hashicorp/raft's `RecoverCluster`.
 //!
-//! The log still names the old members. Until it names the forced ones, votes and commits are counted
-//! among the forced ones alone, and their leader proposes the changes that lead there, one by one.
+//! While the override is active, the library counts votes and commits among the forced members
+//! only, and the membership in the log is tracked separately. The leader appends one change at a
+//! time until the two agree: it leaves any joint configuration, adds the forced members, and removes
+//! all others. The override ends once they agree and the log holds no further change, since an
+//! uncommitted change from before the disaster would otherwise bring the lost members back.
 //!
-//! **What this may break:** every promise that needs a quorum. What only the others held is lost, and if
-//! one of them still runs and reaches a majority of the old members, there are two clusters. So it is for one
-//! start: a node that starts again before the log names the new members counts the old ones.
-//!
-//! **Not done here:** a cluster within a joint configuration cannot be forced; its log decides.
+//! This voids every guarantee that relies on a quorum. Entries that only the lost members held are
+//! gone, and if a majority of the old members is still running, there are two clusters. The
+//! override therefore lasts for one start: a node that restarts early uses the logged membership.
 
-use raft::eraftpb::{ConfChangeV2, ConfState};
+use protobuf::Message as _;
+use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType};
+use raft::storage::MemStorage;
+use slog::{Discard, Logger, o};
 use squall_system::{ConfChange, NodeId, NodeSet, Transition};
 
 use crate::conf::{ChangeContext, conf_change};
 use crate::raft_node::RaftNode;
 
 impl RaftNode {
-    /// Counts votes and commits among the forced members, unless the log already names just them.
+    /// Returns whether the membership is overridden and the log has not caught up with it yet.
+    #[must_use]
+    pub fn is_forcing(&self) -> bool {
+        !self.config.forced_members.is_empty()
+    }
+
+    /// Makes the library use the forced members, and ends the override once the log agrees.
     pub(crate) fn force_members(&mut self) {
-        let forced = self.config.forced_members;
-        if forced.is_empty() {
+        if !self.is_forcing() {
             return;
         }
-        if self.conf.is_joint() || self.conf.voters == forced && self.conf.learners.is_empty() {
+        self.override_quorum(self.config.forced_members);
+        let last_index = self.raw.raft.raft_log.last_index();
+        let mut unapplied =
+            (self.applied + 1..=last_index).map(|index| self.raw.store().entry(index));
+        let is_normal = |entry: &Entry| entry.get_entry_type() == EntryType::EntryNormal;
+        if self.next_forced_change().is_none()
+            && unapplied.all(|entry| entry.is_some_and(is_normal))
+        {
             self.config.forced_members = NodeSet::EMPTY;
-            return;
-        }
-        self.count_among(forced, NodeSet::EMPTY);
-    }
-
-    /// Lets the library see the members that the log names, so that it can change them.
-    pub(crate) fn count_as_logged(&mut self) {
-        if !self.config.forced_members.is_empty() {
-            self.count_among(self.conf.voters, self.conf.learners);
         }
     }
 
-    /// A leader of forced members brings the log one step closer to them.
+    /// Returns the logged membership after `change`, or `None` if the change is invalid.
+    ///
+    /// The node's own instance of the library holds the forced members, so this uses a scratch one.
+    pub(crate) fn logged_members_after(
+        &self,
+        context: Option<ChangeContext>,
+        change: &ConfChangeV2,
+    ) -> Option<ConfState> {
+        let storage = MemStorage::new();
+        storage.wl().set_conf_state(self.conf.state.clone());
+        let logger = Logger::root(Discard, o!());
+        let mut scratch = raft::Raft::new(&raft::Config::new(self.id), storage, &logger)
+            .expect("the applied configuration is valid");
+        for step in context.iter().filter(|_| self.conf.is_empty()).flat_map(ChangeContext::steps) {
+            scratch.apply_conf_change(&step).expect("single steps from nothing are valid");
+        }
+        scratch.apply_conf_change(change).ok()
+    }
+
+    /// On the leader, appends the next change that moves the log toward the forced members.
     pub(crate) fn log_forced_members(&mut self) {
-        let forced = self.config.forced_members;
-        if forced.is_empty() || !self.leads() || self.raw.raft.has_pending_conf() {
+        self.force_members();
+        if !self.is_forcing() || !self.leads() || self.raw.raft.has_pending_conf() {
             return;
         }
-        let members = self.conf.voters.union(self.conf.learners);
-        let newcomers = forced.difference(self.conf.voters).iter().map(ConfChange::AddVoter);
-        let others = members.difference(forced).iter().map(ConfChange::Remove);
-        let change = newcomers.chain(others).next().expect("the log names other members");
+        let Some(change) = self.next_forced_change() else { return };
         let (voters, learners) = (self.conf.voters, self.conf.learners);
         let context = ChangeContext { id: self.proposals.next_id(), voters, learners };
-        // One that is refused is proposed again with the next tick.
-        let _ = self
-            .raw
-            .propose_conf_change(context.encode(), conf_change(&[change], Transition::Auto));
+        // Append directly: the library would validate a proposal against the forced members, and
+        // so refuse to leave a joint configuration.
+        let mut entry = Entry::default();
+        entry.set_entry_type(EntryType::EntryConfChangeV2);
+        entry.data = change.write_to_bytes().expect("a change can be encoded").into();
+        entry.context = context.encode().into();
+        let raft = &mut self.raw.raft;
+        // If the leader has too many uncommitted bytes, the next tick tries again.
+        if raft.append_entry(&mut [entry]) {
+            raft.pending_conf_index = raft.raft_log.last_index();
+            raft.bcast_append();
+        }
     }
 
-    /// Changes whom the library counts, step by step; the log does not change.
-    fn count_among(&mut self, voters: NodeSet, learners: NodeSet) {
-        let now: &ConfState = &self.raw.raft.prs().conf().to_conf_state();
-        assert!(voters.intersection(learners).is_empty(), "{voters} vote, and {learners} learn");
+    /// Returns the next step from the logged membership to the forced one, if they differ.
+    fn next_forced_change(&self) -> Option<ConfChangeV2> {
+        if self.conf.is_joint() {
+            // An empty change leaves the joint configuration.
+            return Some(ConfChangeV2::default());
+        }
+        let step =
+            steps_to(self.config.forced_members, self.conf.voters, self.conf.learners).next()?;
+        Some(conf_change(&[step], Transition::Auto))
+    }
+
+    /// Makes `forced` the library's only voters, without changing the log.
+    fn override_quorum(&mut self, forced: NodeSet) {
+        let mut state = self.raw.raft.prs().conf().to_conf_state();
+        if !state.voters_outgoing.is_empty() {
+            let left = self.raw.apply_conf_change(&ConfChangeV2::default());
+            state = left.expect("a joint configuration can be left");
+        }
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
-        let (old_voters, old_learners) = (set(&now.voters), set(&now.learners));
-        let new = voters.difference(old_voters).iter().map(ConfChange::AddVoter);
-        let taught = learners.difference(old_learners).iter().map(ConfChange::AddLearner);
-        let gone = old_voters.union(old_learners).difference(voters.union(learners));
-        for step in new.chain(taught).chain(gone.iter().map(ConfChange::Remove)) {
-            let change: ConfChangeV2 = conf_change(&[step], Transition::Auto);
+        for step in steps_to(forced, set(&state.voters), set(&state.learners)) {
+            let change = conf_change(&[step], Transition::Auto);
             self.raw.apply_conf_change(&change).expect("a voter remains after each step");
         }
     }
+}
+
+/// Returns the single-node changes that make `forced` the only members, additions first.
+fn steps_to(
+    forced: NodeSet,
+    voters: NodeSet,
+    learners: NodeSet,
+) -> impl Iterator<Item = ConfChange> {
+    let additions = forced.difference(voters).iter().map(ConfChange::AddVoter);
+    additions.chain(voters.union(learners).difference(forced).iter().map(ConfChange::Remove))
 }

@@ -11,7 +11,10 @@ impl RaftNode {
     /// others, else when it has had time to report it to them (see [`Lifecycle::Leaving`]).
     pub(crate) fn leave_if_removed(&mut self, effects: &Effects) {
         let removed = self.was_member && !self.conf.contains(self.id);
-        if !removed || self.lifecycle != Lifecycle::Member {
+        if !removed
+            || self.config.forced_members.contains(self.id)
+            || self.lifecycle != Lifecycle::Member
+        {
             return;
         }
         self.refuse_all(effects);

@@ -243,6 +243,7 @@ impl RaftNode {
     fn leads_without_vote(&self) -> bool {
         self.leads()
             && self.lifecycle == Lifecycle::Member
+            && !self.is_forcing()
             && !self.conf.is_voter(self.id)
             && self.conf.contains(self.id)
     }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod cluster_support;
+mod forced;
 mod nested_groups;
 mod store_crash;
 mod store_faults;
