@@ -53,7 +53,8 @@ pub(crate) struct ServeArgs {
     /// ID of this node: its 1-based position in --cluster (at most 63)
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub(crate) id: u64,
-    /// Peer URLs of the initial members, in ID order; with --join, include this node's URL too
+    /// Peer URLs of the initial members, in ID order; with --join, include this node's URL too. All initial
+    /// members must be bootstrapped with the same list
     #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:9021")]
     #[arg(value_name = "URL,...", value_parser = Url::parse)]
     pub(crate) cluster: Vec<Url>,

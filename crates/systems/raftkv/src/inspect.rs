@@ -58,8 +58,12 @@ fn write_all(
     match DirMetadata::read(dir) {
         Ok(Some(meta)) => {
             let lived = if meta.lived { "has been active" } else { "never active" };
-            let DirMetadata { id, cluster, starts, .. } = meta;
-            writeln!(out, "node {id} of cluster \"{cluster}\", started {starts} times, {lived}")?;
+            let DirMetadata { id, cluster, cluster_id, starts, .. } = meta;
+            let cluster_id = cluster_id.map_or("no id yet".to_owned(), |id| format!("id {id}"));
+            writeln!(
+                out,
+                "node {id} of cluster \"{cluster}\" ({cluster_id}), started {starts} times, {lived}"
+            )?;
         }
         Ok(None) => writeln!(out, "the metadata file `raftkv` is missing")?,
         Err(reason) => writeln!(out, "{reason}")?,

@@ -31,6 +31,7 @@ mod access;
 mod address_book;
 mod args;
 mod client;
+mod cluster_id;
 mod credentials;
 mod demo;
 mod disk;

@@ -50,12 +50,13 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
     check_bootstrap_flags(args, directory.meta().starts == 0)
         .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
+    directory.propose_cluster_id((!args.join).then(|| settings.bootstrap_id()));
     if args.bootstrap {
         directory.count_start()?;
         slog::info!(log, "initialized the data directory; now start the node without --bootstrap");
         return Ok(ExitCode::SUCCESS);
     }
-    let disk = directory.meta().disk;
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let result = runtime.block_on(async {
@@ -64,8 +65,13 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
             (settings.client_address.ip().to_string(), settings.client_address.port());
         let clients = bind(client_address, "clients").await?;
         let (sender, mailbox) = sync_channel(MAILBOX_EVENTS);
-        let shared =
-            Arc::new(Shared::new(settings, disk, Arc::new(Metrics::default()), log, sender));
+        let shared = Arc::new(Shared::new(
+            settings,
+            directory.meta(),
+            Arc::new(Metrics::default()),
+            log,
+            sender,
+        ));
         run(shared, tls, directory, mailbox, (peers, clients), args.stop_with_stdin).await
     });
     // Don't wait for the remaining tasks.

@@ -9,6 +9,7 @@ use squall_system::{NodeId, NodeSet, Start};
 
 use crate::access::Access;
 use crate::args::{Compat, ServeArgs};
+use crate::cluster_id::ClusterId;
 use crate::credentials;
 use crate::peers::TlsFiles;
 use crate::service::Service;
@@ -117,6 +118,11 @@ impl Settings {
         settings.check_addresses()?;
         args.tls_key.iter().try_for_each(|path| credentials::check_private("--tls-key", path))?;
         Ok(settings)
+    }
+
+    /// Returns the id of the cluster that the initial members would bootstrap with these flags.
+    pub(crate) fn bootstrap_id(&self) -> ClusterId {
+        ClusterId::from_initial_members(&self.cluster_name, &self.cluster)
     }
 
     /// Returns this node's peer URL.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use squall_system::{
@@ -14,6 +14,8 @@ use squall_system::{
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::address_book::AddressBook;
+use crate::cluster_id::ClusterId;
+use crate::disk::DirMetadata;
 use crate::log::LogRateLimiter;
 use crate::metrics::{DropReason, Metrics};
 use crate::peers::Frame;
@@ -47,6 +49,8 @@ pub(crate) enum Event {
     AdminReply { id: u64, reply: Reply },
     /// A peer no longer accepts this node as a member.
     Expelled { by: NodeId, why: Expulsion },
+    /// The node at a peer's address belongs to a different cluster.
+    ForeignPeer { peer: NodeId },
     /// A peer's state digest after applying the entry at `index`.
     Digest { from: NodeId, index: u64, digest: u64 },
     /// A background submission completed or failed.
@@ -104,6 +108,8 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     /// This node's disk id.
     pub(crate) disk: u64,
+    /// This node's cluster id. A joining node has none until a member connects to it.
+    pub(crate) cluster_id: OnceLock<ClusterId>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log: slog::Logger,
     /// Limits log lines about rejected connections.
@@ -130,7 +136,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(
         settings: Settings,
-        disk: u64,
+        meta: &DirMetadata,
         metrics: Arc<Metrics>,
         log: slog::Logger,
         mailbox: SyncSender<Event>,
@@ -138,7 +144,8 @@ impl Shared {
         let book = AddressBook::new(&settings.cluster, &settings.peers);
         Shared {
             settings,
-            disk,
+            disk: meta.disk,
+            cluster_id: meta.cluster_id.map(OnceLock::from).unwrap_or_default(),
             metrics,
             log,
             rejection_log_limit: LogRateLimiter::default(),

@@ -11,6 +11,7 @@
 //!
 //! * Only one process can use the directory. The operating system releases the lock when that
 //!   process exits, even after a crash.
+//! * The directory is bound to one node id and one [`ClusterId`].
 //! * A directory that lost its log is not mistaken for a new one. `lived yes` is made durable
 //!   before the node sends its first message or reply, and from then on an empty log is an error.
 //! * If the whole directory is lost, its replacement gets a different random disk id, which the
@@ -23,10 +24,12 @@ use std::path::{Path, PathBuf};
 
 use squall_system::{NodeId, Random};
 
+use crate::cluster_id::ClusterId;
 use crate::random::OsRandom;
 
-/// The current version of the metadata format. Version 2 added `disk`, and version 3 added `state`.
-const FORMAT: u64 = 3;
+/// The current version of the metadata format. Version 2 added `disk`, version 3 `state`, and version
+/// 4 `cluster-id`.
+const FORMAT: u64 = 4;
 /// The metadata is written to this file, which is then renamed.
 const TEMPORARY_FILE: &str = "raftkv.tmp";
 
@@ -44,6 +47,8 @@ pub(crate) struct DirMetadata {
     pub(crate) id: NodeId,
     /// The cluster name.
     pub(crate) cluster: String,
+    /// The cluster's id, or `None` if this is a joining node that no member has contacted yet.
+    pub(crate) cluster_id: Option<ClusterId>,
     /// A random, nonzero id that identifies this directory.
     pub(crate) disk: u64,
     /// The number of times that a node has started on this directory.
@@ -76,11 +81,26 @@ impl DataDir {
         let _ = fs::remove_file(path.join(TEMPORARY_FILE));
         let meta = match DirMetadata::read(path)? {
             Some(meta) => meta,
+            None if fs::read_dir(path.join("wal")).is_ok_and(|mut log| log.next().is_some()) => {
+                return Err(format!(
+                    "{}: the data directory has a log but no metadata file `raftkv`, so its node and \
+                     cluster are unknown",
+                    path.display()
+                ));
+            }
             None => {
                 sync_parent(path)
                     .map_err(|error| failed("cannot sync the parent directory", error))?;
                 let (cluster, disk) = (cluster.to_owned(), random_disk());
-                DirMetadata { id, cluster, disk, starts: 0, lived: false, is_consistent: true }
+                DirMetadata {
+                    id,
+                    cluster,
+                    cluster_id: None,
+                    disk,
+                    starts: 0,
+                    lived: false,
+                    is_consistent: true,
+                }
             }
         };
         if meta.id != id {
@@ -109,6 +129,26 @@ impl DataDir {
 
     pub(crate) fn meta(&self) -> &DirMetadata {
         &self.meta
+    }
+
+    /// Sets the cluster id that the flags imply (`None` for `--join`), unless the id is already fixed.
+    ///
+    /// The id is fixed once the node has been active with it. The change becomes durable with the next
+    /// call to [`DataDir::count_start`].
+    pub(crate) fn propose_cluster_id(&mut self, id: Option<ClusterId>) {
+        let is_fixed = |current| self.meta.lived || current == ClusterId::LEGACY;
+        if !self.meta.cluster_id.is_some_and(is_fixed) {
+            self.meta.cluster_id = id;
+        }
+    }
+
+    /// Durably records the cluster id that a joining node has adopted, if it is not recorded yet.
+    pub(crate) fn record_adopted_id(&mut self, id: Option<ClusterId>) -> Result<(), String> {
+        if self.meta.cluster_id.is_some() {
+            return Ok(());
+        }
+        self.meta.cluster_id = id;
+        self.meta.write(&self.path)
     }
 
     /// Durably increments the start counter.
@@ -219,16 +259,25 @@ impl DirMetadata {
             1 | 2 => true,
             _ => flag("state", &field("state")?, ["sound", "differs"])?,
         };
-        Ok(DirMetadata { id, cluster, disk, starts, lived, is_consistent })
+        let cluster_id = match format {
+            1..=3 => Some(ClusterId::LEGACY),
+            _ => {
+                let text = field("cluster-id")?;
+                let bits = u64::from_str_radix(&text, 16).ok().filter(|_| text.len() == 16);
+                ClusterId::from_bits(bits.ok_or_else(|| format!("invalid `cluster-id`: {text}"))?)
+            }
+        };
+        Ok(DirMetadata { id, cluster, cluster_id, disk, starts, lived, is_consistent })
     }
 
     fn text(&self) -> String {
-        let DirMetadata { id, cluster, disk, starts, lived, is_consistent } = self;
+        let DirMetadata { id, cluster, cluster_id, disk, starts, lived, is_consistent } = self;
+        let cluster_id = ClusterId::to_bits(*cluster_id);
         let lived = if *lived { "yes" } else { "no" };
         let state = if *is_consistent { "sound" } else { "differs" };
         format!(
             "format {FORMAT}\nnode {id}\ncluster {cluster}\ndisk {disk:016x}\nstarts {starts}\n\
-             lived {lived}\nstate {state}\n"
+             lived {lived}\nstate {state}\ncluster-id {cluster_id:016x}\n"
         )
     }
 
@@ -249,37 +298,33 @@ impl DirMetadata {
 mod tests {
     use super::*;
 
-    #[test]
-    fn metadata_round_trips() {
-        let meta = DirMetadata {
+    fn metadata() -> DirMetadata {
+        DirMetadata {
             id: 3,
             cluster: "a b".into(),
-            disk: 5,
-            starts: 7,
-            lived: true,
-            is_consistent: true,
-        };
-        assert_eq!(DirMetadata::parse(&meta.text()), Ok(meta));
-    }
-
-    #[test]
-    fn old_formats_parse_and_unknown_ones_are_rejected() {
-        let text = DirMetadata {
-            id: 3,
-            cluster: "a".into(),
+            cluster_id: ClusterId::from_bits(9),
             disk: 5,
             starts: 7,
             lived: true,
             is_consistent: true,
         }
-        .text();
-        let newer = text.replace("format 3", "format 4");
-        assert_eq!(
-            DirMetadata::parse(&newer),
-            Err("unsupported format version 4; this build supports versions 1 to 3".to_owned())
-        );
-        let older = "format 1\nnode 3\ncluster a\nstarts 7\nlived yes\n";
-        assert_eq!(DirMetadata::parse(older).map(|meta| meta.starts), Ok(7));
+    }
+
+    #[test]
+    fn metadata_round_trips() {
+        for meta in [metadata(), DirMetadata { cluster_id: None, ..metadata() }] {
+            assert_eq!(DirMetadata::parse(&meta.text()), Ok(meta));
+        }
+    }
+
+    #[test]
+    fn old_formats_parse_and_unknown_ones_are_rejected() {
+        let text = metadata().text();
+        let newer = DirMetadata::parse(&text.replace("format 4", "format 5"));
+        assert!(newer.unwrap_err().starts_with("unsupported format version 5"));
+        let older =
+            DirMetadata::parse("format 1\nnode 3\ncluster a\nstarts 7\nlived yes\n").unwrap();
+        assert_eq!((older.starts, older.cluster_id), (7, Some(ClusterId::LEGACY)));
         for cut in 0..text.len() - 1 {
             assert!(DirMetadata::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
         }

@@ -70,6 +70,8 @@ struct Driver {
     next_refresh: Instant,
     /// Peers that have rejected this node as removed or wiped.
     expelled_by: NodeSet,
+    /// Peers that turned out to belong to a different cluster.
+    foreign_peers: NodeSet,
     /// Set when the driver, rather than the node, decides to halt.
     halt: Option<Halt>,
 }
@@ -116,6 +118,7 @@ pub(crate) fn run(
         start,
         next_refresh: start,
         expelled_by: NodeSet::EMPTY,
+        foreign_peers: NodeSet::EMPTY,
         halt: None,
     };
     Ok(driver.run(mailbox))
@@ -209,11 +212,20 @@ impl Driver {
         let input = match event {
             Event::Message { from, message, capacity } => {
                 drop(capacity);
+                // A joining node must be bound to its cluster before it stores any of its entries.
+                let adopted = self.shared.cluster_id.get().copied();
+                if let Err(error) = self.directory.record_adopted_id(adopted) {
+                    self.halt = Some(disk_failed(error));
+                }
+                if self.halt.is_some() {
+                    return;
+                }
                 Input::Message { from, message }
             }
             Event::Delivery { to, token, delivered } => Input::Delivery { to, token, delivered },
             Event::Link { peer, up } => {
                 self.expelled_by.remove(peer);
+                self.foreign_peers.remove(peer);
                 Input::Link { peer, up }
             }
             Event::Request { request, reply_to } => {
@@ -236,6 +248,10 @@ impl Driver {
             }
             Event::AdminReply { id, reply } => {
                 return self.requesters.complete_forwarded(id, reply);
+            }
+            Event::ForeignPeer { peer } => {
+                self.foreign_peers.insert(peer);
+                return self.halt_if_in_wrong_cluster();
             }
             Event::Expelled { by, why } => {
                 self.expelled_by.insert(by);
@@ -546,6 +562,29 @@ impl Driver {
                 ),
             };
             self.halt = Some(Halt { reason, detail });
+        }
+    }
+
+    /// Halts if the data directory belongs to a different cluster than the one in `--cluster`.
+    ///
+    /// That is the case if a majority of the listed nodes are unknown to this node's log and have
+    /// another cluster id. They can form a quorum of their own, so clients that reach this node would
+    /// see a second leader with different data. A foreign node at the address of a current or removed
+    /// member proves nothing: that node is the misplaced one.
+    fn halt_if_in_wrong_cluster(&mut self) {
+        let (settings, members) = (&self.shared.settings, self.members());
+        let is_removed = |id| self.shared.book(|book| book.is_removed(id));
+        let foreign = self.foreign_peers.difference(members).iter().filter(|&id| !is_removed(id));
+        let foreign: NodeSet = foreign.collect();
+        let listed = NodeSet::first(settings.cluster.len() as u64);
+        if members.contains(settings.id) && listed.has_majority_in(foreign) {
+            let detail = format!(
+                "cluster id mismatch: {} holds a cluster whose members are {members}, but the nodes \
+                 {foreign} in --cluster belong to a different one. Restart with the original \
+                 --cluster to keep this data, or with an empty data directory to join them",
+                settings.data_dir.display()
+            );
+            self.halt = Some(Halt { reason: HaltReason::Inconsistent, detail });
         }
     }
 

@@ -323,6 +323,7 @@ pub(super) fn status(shared: &Shared) -> HttpResponse {
     let status = json!({
         "id": settings.id,
         "cluster": settings.cluster_name,
+        "cluster_id": shared.cluster_id.get().map(ToString::to_string),
         "version": crate::VERSION,
         "role": view.role.name(),
         "term": view.term,

@@ -51,7 +51,7 @@ type Connection = (FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
 pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
     let log = link.shared.log.clone();
     let mut backoff = BACKOFF_RANGE[0];
-    let mut logged = false;
+    let mut last_logged = String::new();
     // The node assumes that a peer is connected until told otherwise, and would retain log entries
     // for it.
     link.set_up(false);
@@ -60,7 +60,7 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
         let failure = match connected {
             Ok(Ok(connection)) => {
                 backoff = BACKOFF_RANGE[0];
-                logged = false;
+                last_logged.clear();
                 link.set_up(true);
                 slog::info!(log, "connected to node {} at {}", link.peer, link.url);
                 let ended = link.run(connection, &mut frames).await;
@@ -78,13 +78,17 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
                 link.shared.post(Event::Expelled { by: link.peer, why });
                 Some(HandshakeError::Expelled(why).to_string())
             }
+            Ok(Err(HandshakeError::Foreign(reason))) => {
+                link.shared.post(Event::ForeignPeer { peer: link.peer });
+                Some(reason)
+            }
             Ok(Err(failure)) => Some(failure.to_string()),
             Err(_) => Some("handshake timed out".to_owned()),
         };
-        if let Some(failure) = failure.filter(|_| !logged) {
-            // Log once per outage rather than once per attempt.
-            logged = true;
-            slog::info!(log, "cannot reach node {} at {}: {failure}", link.peer, link.url);
+        // Log each distinct reason once, rather than once per attempt.
+        if let Some(failure) = failure.filter(|failure| *failure != last_logged) {
+            slog::warn!(log, "cannot reach node {} at {}: {failure}", link.peer, link.url);
+            last_logged = failure;
         }
         if !link.discard(&mut frames) {
             return;

@@ -1,33 +1,40 @@
 //! The handshake with which two nodes authenticate each other before exchanging any other frames.
 //!
 //! ```text
-//! acceptor                                dialer
-//!    | CHALLENGE  version, nonce A          |
-//!    | -----------------------------------> |
-//!    |    HELLO  version, from, to, nonce D, disk, cluster, peer address, client address, proof
-//!    | <----------------------------------- |
-//!    | WELCOME  disk, client address, proof |   or REFUSAL  code, reason
-//!    | -----------------------------------> |
+//! acceptor                                                                    dialer
+//!    | CHALLENGE  version, nonce A                                              |
+//!    | -----------------------------------------------------------------------> |
+//!    | HELLO  version, from, to, nonce D, disk id, cluster id, cluster name,    |
+//!    |        peer URL, client URL, proof                                       |
+//!    | <----------------------------------------------------------------------- |
+//!    | RESPONSE  admission, disk id, cluster id, client URL, proof              |
+//!    | or REFUSAL  reason                                                       |
+//!    | -----------------------------------------------------------------------> |
 //! ```
 //!
 //! A proof is an HMAC-SHA-256, keyed with the shared token, of both nonces and the rest of the
 //! frame. The token is never transmitted, proofs cannot be replayed, and each side learns that the
 //! other has the token. Without `--token-file`, both sides use an empty token.
 //!
+//! A `REFUSAL` is not authenticated, so the dialer only logs it. Any decision that can make the
+//! dialer halt is an [`Admission`] in an authenticated `RESPONSE`.
+//!
 //! Later frames are not authenticated, so use TLS if an attacker can tamper with the traffic.
 
+use bytes::Buf;
 use ring::hmac;
 use ring::rand::SecureRandom;
 use squall_system::NodeId;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::wire;
+use crate::cluster_id::ClusterId;
 use crate::peers::wire::{ConnectionError, FrameReader};
 use crate::shared::{Expulsion, Shared};
 use crate::url::Url;
 
 /// The version of the peer protocol.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
 /// The maximum length of a string in a handshake frame, in bytes.
@@ -46,13 +53,17 @@ pub(super) enum HandshakeError {
     Refused(String),
     /// The peer no longer accepts this node as a member.
     Expelled(Expulsion),
+    /// The peer belongs to a different cluster. The message explains the remedy.
+    Foreign(String),
 }
 
 impl std::fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             HandshakeError::Connection(broken) => write!(f, "{broken}"),
-            HandshakeError::Rejected(reason) => write!(f, "{reason}"),
+            HandshakeError::Rejected(reason) | HandshakeError::Foreign(reason) => {
+                write!(f, "{reason}")
+            }
             HandshakeError::Refused(reason) => write!(f, "rejected by the peer: {reason}"),
             HandshakeError::Expelled(Expulsion::Removed) => {
                 write!(f, "rejected by the peer: this node was removed from the cluster")
@@ -70,10 +81,26 @@ impl From<ConnectionError> for HandshakeError {
     }
 }
 
-const REFUSED: u8 = 1;
-/// The wire code of each expulsion, and the label that its proof signs.
-const EXPULSIONS: [(u8, Expulsion, &[u8]); 2] =
-    [(2, Expulsion::Removed, b"removed"), (3, Expulsion::LostDisk, b"lost disk")];
+/// The acceptor's decision about a dialer that has the token and the right cluster name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Admission {
+    Accepted,
+    Expelled(Expulsion),
+    /// The two nodes have different cluster ids.
+    Foreign,
+    /// The dialer is joining and has no cluster id yet. It must wait until a member dials it, because
+    /// its `--cluster` flag may list nodes of a cluster that has not added it.
+    NotJoined,
+}
+
+/// All admissions, indexed by their wire code.
+const ADMISSIONS: [Admission; 5] = [
+    Admission::Accepted,
+    Admission::Expelled(Expulsion::Removed),
+    Admission::Expelled(Expulsion::LostDisk),
+    Admission::Foreign,
+    Admission::NotJoined,
+];
 
 /// The dialer's first frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +109,7 @@ pub(super) struct Hello {
     pub(super) to: NodeId,
     /// The sender's disk id.
     pub(super) disk: u64,
+    pub(super) cluster_id: Option<ClusterId>,
     pub(super) cluster: String,
     pub(super) peer: Url,
     pub(super) client: String,
@@ -92,6 +120,7 @@ impl Hello {
         let mut out = vec![VERSION, self.from as u8, self.to as u8];
         out.extend_from_slice(nonce);
         out.extend_from_slice(&self.disk.to_le_bytes());
+        out.extend_from_slice(&ClusterId::to_bits(self.cluster_id).to_le_bytes());
         put_text(&mut out, &self.cluster);
         put_text(&mut out, &self.peer.to_string());
         put_text(&mut out, &self.client);
@@ -103,12 +132,15 @@ impl Hello {
         bytes = rest;
         let (nonce, rest) = bytes.split_first_chunk::<NONCE_BYTES>()?;
         let (disk, rest) = rest.split_first_chunk::<8>()?;
+        let (cluster_id, rest) = rest.split_first_chunk::<8>()?;
         bytes = rest;
         let cluster = take_text(&mut bytes)?;
         let peer = Url::parse(&take_text(&mut bytes)?).ok()?;
         let client = take_text(&mut bytes)?;
         let disk = u64::from_le_bytes(*disk);
-        let hello = Hello { from: from.into(), to: to.into(), disk, cluster, peer, client };
+        let cluster_id = ClusterId::from_bits(u64::from_le_bytes(*cluster_id));
+        let hello =
+            Hello { from: from.into(), to: to.into(), disk, cluster_id, cluster, peer, client };
         bytes.is_empty().then_some((hello, *nonce))
     }
 }
@@ -146,6 +178,7 @@ where
         from: settings.id,
         to,
         disk: shared.disk,
+        cluster_id: shared.cluster_id.get().copied(),
         cluster: settings.cluster_name.clone(),
         peer: settings.own_url().clone(),
         client: settings.client_url.clone(),
@@ -155,36 +188,61 @@ where
     let proofs = Proofs::new(&settings.token, theirs, ours);
     proofs.sign(b"dial", &mut content);
     send(writer, wire::HELLO, &content).await?;
-    let (kind, answer) = reader.next().await?;
-    match kind {
-        wire::WELCOME => {
-            let Some((content, proof)) = answer.split_last_chunk::<PROOF_BYTES>() else {
-                return Err(malformed());
-            };
-            if !proofs.verify(b"accept", content, proof) {
-                return Err(HandshakeError::Rejected(
-                    "the peer's token is wrong or missing".into(),
-                ));
-            }
-            let (disk, client) = content.split_first_chunk::<8>().ok_or_else(malformed)?;
-            if shared.book(|book| book.has_lost_disk(to, u64::from_le_bytes(*disk))) {
-                return Err(HandshakeError::Rejected(lost_disk(to)));
-            }
-            reader.trust();
-            String::from_utf8(client.to_vec()).map_err(|_| malformed())
+    let (kind, response) = reader.next().await?;
+    if kind == wire::REFUSAL {
+        return Err(HandshakeError::Refused(String::from_utf8_lossy(&response).into_owned()));
+    }
+    let parts = response.split_last_chunk::<PROOF_BYTES>().filter(|_| kind == wire::RESPONSE);
+    let (content, proof) = parts.ok_or_else(malformed)?;
+    if !proofs.verify(b"accept", content, proof) {
+        return Err(HandshakeError::Rejected("the peer's token is wrong or missing".into()));
+    }
+    let response = Response::parse(content).ok_or_else(malformed)?;
+    match response.admission {
+        Admission::Foreign => {
+            Err(HandshakeError::Foreign(foreign(shared, to, response.cluster_id)))
         }
-        wire::REFUSAL => match answer.split_first() {
-            Some((&REFUSED, reason)) => {
-                Err(HandshakeError::Refused(String::from_utf8_lossy(reason).into_owned()))
-            }
-            Some((&code, proof)) => {
-                let known = EXPULSIONS.iter().find(|known| known.0 == code);
-                let proven = known.filter(|known| proofs.verify(known.2, b"", proof));
-                Err(proven.map_or_else(malformed, |known| HandshakeError::Expelled(known.1)))
-            }
-            None => Err(malformed()),
-        },
-        _ => Err(malformed()),
+        // A peer on an unexpected disk has no authority to expel this node. Otherwise one stale data
+        // directory could make every healthy member halt.
+        _ if shared.book(|book| book.has_lost_disk(to, response.disk)) => {
+            Err(HandshakeError::Rejected(lost_disk(to)))
+        }
+        Admission::Expelled(why) => Err(HandshakeError::Expelled(why)),
+        Admission::NotJoined => Err(HandshakeError::Refused(
+            "this node has not joined yet; add it with `raftkv conf add`, and the members will \
+             connect to it"
+                .into(),
+        )),
+        Admission::Accepted => {
+            reader.trust();
+            Ok(response.client)
+        }
+    }
+}
+
+/// The acceptor's authenticated response to a [`Hello`].
+struct Response {
+    admission: Admission,
+    disk: u64,
+    cluster_id: Option<ClusterId>,
+    client: String,
+}
+
+impl Response {
+    fn content(&self) -> Vec<u8> {
+        let code = ADMISSIONS.iter().position(|known| *known == self.admission);
+        let mut out = vec![code.expect("every admission has a wire code") as u8];
+        out.extend_from_slice(&self.disk.to_le_bytes());
+        out.extend_from_slice(&ClusterId::to_bits(self.cluster_id).to_le_bytes());
+        put_text(&mut out, &self.client);
+        out
+    }
+
+    fn parse(mut bytes: &[u8]) -> Option<Response> {
+        let admission = *ADMISSIONS.get(usize::from(bytes.try_get_u8().ok()?))?;
+        let disk = bytes.try_get_u64_le().ok()?;
+        let cluster_id = ClusterId::from_bits(bytes.try_get_u64_le().ok()?);
+        Some(Response { admission, disk, cluster_id, client: take_text(&mut bytes)? })
     }
 }
 
@@ -218,26 +276,52 @@ where
     if let Some(reason) = refusal(shared, &hello) {
         return Err(refuse(writer, reason).await);
     }
-    if let Some(why) = shared.expulsion(hello.from, hello.disk) {
-        let (code, _, role) = EXPULSIONS
-            .iter()
-            .find(|known| known.1 == why)
-            .expect("every expulsion has a wire code");
-        let mut proof = Vec::new();
-        proofs.sign(role, &mut proof);
-        let content = [&[*code][..], &proof].concat();
-        send(writer, wire::REFUSAL, &content).await?;
-        return Err(HandshakeError::Rejected(match why {
-            Expulsion::Removed => format!("node {} was removed from the cluster", hello.from),
-            Expulsion::LostDisk => lost_disk(hello.from),
-        }));
+    let admission = admit(shared, &hello);
+    let (cluster_id, client) = (shared.cluster_id.get().copied(), settings.client_url.clone());
+    let mut response = Response { admission, disk: shared.disk, cluster_id, client }.content();
+    proofs.sign(b"accept", &mut response);
+    send(writer, wire::RESPONSE, &response).await?;
+    let from = hello.from;
+    Err(HandshakeError::Rejected(match admission {
+        Admission::Accepted => {
+            reader.trust();
+            return Ok(hello);
+        }
+        Admission::Expelled(Expulsion::Removed) => {
+            format!("node {from} was removed from the cluster")
+        }
+        Admission::Expelled(Expulsion::LostDisk) => lost_disk(from),
+        Admission::Foreign => foreign(shared, from, hello.cluster_id),
+        Admission::NotJoined => format!("node {from} has not joined the cluster yet"),
+    }))
+}
+
+/// Decides whether to accept an authenticated dialer. A joining acceptor adopts its cluster id.
+fn admit(shared: &Shared, hello: &Hello) -> Admission {
+    // Node ids mean nothing across clusters, so only a possible former member can be expelled. A
+    // wiped member has either no cluster id or the one that it derived from the flags again.
+    let may_be_former_member = hello.cluster_id.is_none_or(|theirs| {
+        shared.cluster_id.get() == Some(&theirs) || theirs == shared.settings.bootstrap_id()
+    });
+    if may_be_former_member && let Some(why) = shared.expulsion(hello.from, hello.disk) {
+        return Admission::Expelled(why);
     }
-    let mut welcome = shared.disk.to_le_bytes().to_vec();
-    welcome.extend_from_slice(settings.client_url.as_bytes());
-    proofs.sign(b"accept", &mut welcome);
-    send(writer, wire::WELCOME, &welcome).await?;
-    reader.trust();
-    Ok(hello)
+    match hello.cluster_id {
+        None => Admission::NotJoined,
+        Some(theirs) if *shared.cluster_id.get_or_init(|| theirs) == theirs => Admission::Accepted,
+        Some(_) => Admission::Foreign,
+    }
+}
+
+/// Describes a cluster id mismatch with `peer`, and how to resolve it.
+fn foreign(shared: &Shared, peer: NodeId, theirs: Option<ClusterId>) -> String {
+    let [ours, theirs] = [shared.cluster_id.get().copied(), theirs].map(ClusterId::to_bits);
+    format!(
+        "cluster id mismatch: node {peer} belongs to cluster {theirs:016x}, but this node belongs \
+         to {ours:016x}. The data directories were not bootstrapped together with the same \
+         --cluster list. Start the node whose directory is left over from another cluster on an \
+         empty directory; if it was ever a member of this one, remove it and add it under a new id"
+    )
 }
 
 /// Returns the reason, if any, for rejecting a peer that has the correct token.
@@ -261,8 +345,7 @@ fn lost_disk(id: NodeId) -> String {
 }
 
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut W, reason: String) -> HandshakeError {
-    let content = [&[REFUSED], reason.as_bytes()].concat();
-    match send(writer, wire::REFUSAL, &content).await {
+    match send(writer, wire::REFUSAL, reason.as_bytes()).await {
         Ok(()) => HandshakeError::Rejected(reason),
         Err(failure) => failure,
     }

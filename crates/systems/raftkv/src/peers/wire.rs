@@ -52,7 +52,7 @@ pub(super) const CHALLENGE: u8 = 16;
 
 pub(super) const HELLO: u8 = 17;
 
-pub(super) const WELCOME: u8 = 18;
+pub(super) const RESPONSE: u8 = 18;
 
 pub(super) const REFUSAL: u8 = 19;
 

@@ -8,6 +8,11 @@ use crate::support::{Cluster, Node, eventually, free_port};
 /// Starts three nodes and waits until each has durably recorded the disk ids of all of them.
 fn cluster_with_known_disks() -> Cluster {
     let cluster = Cluster::started(3, &[]);
+    wait_for_disk_ids(&cluster);
+    cluster
+}
+
+fn wait_for_disk_ids(cluster: &Cluster) {
     eventually("all disk ids are recorded", || {
         let members = cluster.nodes.iter().map(|node| node.get("/v1/members").text());
         members.into_iter().all(|members| members.contains("disk") && !members.contains("null"))
@@ -19,7 +24,6 @@ fn cluster_with_known_disks() -> Cluster {
             cluster.nodes.iter().all(|node| node.get("/k").text() == value)
         });
     }
-    cluster
 }
 
 fn wipe(cluster: &mut Cluster, id: u64) {
@@ -113,4 +117,27 @@ fn require_bootstrap_needs_exactly_one_bootstrap() {
     node.wait_for_leader();
     wipe(&mut cluster, 1);
     assert_eq!(exit(cluster.node_mut(1), &[]), 2);
+}
+
+/// Both clusters have the same flags and thus the same id, so only the disk ids tell them apart.
+#[test]
+fn directory_of_an_earlier_cluster_cannot_expel_healthy_members() {
+    let mut cluster = cluster_with_known_disks();
+    let stale = cluster.dir.path().join("stale");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    fs::rename(&cluster.node(1).directory, &stale).unwrap();
+    [2, 3].into_iter().for_each(|id| wipe(&mut cluster, id));
+    cluster.nodes.iter_mut().for_each(Node::start);
+    wait_for_disk_ids(&cluster);
+
+    wipe(&mut cluster, 1);
+    fs::rename(&stale, &cluster.node(1).directory).unwrap();
+    cluster.node_mut(1).start();
+    for node in &cluster.nodes[1..] {
+        let is_rejection =
+            |line: &str| line.contains("cannot reach node 1") && line.contains("disk id");
+        eventually("node 1 is rejected", || node.log().lines().any(is_rejection));
+    }
+    eventually("the cluster accepts a write", || cluster.node(2).put("/k", "w").status == 204);
+    assert_eq!(cluster.node(1).get("/health").status, 503);
 }

@@ -6,6 +6,7 @@
 mod access;
 mod backup;
 mod client;
+mod cluster_id;
 mod counters;
 mod data_dir;
 mod demo;

@@ -1,0 +1,73 @@
+//! The id that binds a data directory to one cluster.
+
+use std::fmt;
+use std::num::NonZeroU64;
+
+use ring::digest::{SHA256, digest};
+
+use crate::url::Url;
+
+/// Identifies a cluster, so that logs of different origins are never mixed.
+///
+/// Raft assumes that two entries with the same index and term are identical. That is false for
+/// nodes that were bootstrapped separately, so peers compare their ids in the handshake. A data
+/// directory gets its id in one of these ways:
+///
+/// * An initial member derives it from its flags ([`ClusterId::from_initial_members`]), as in etcd.
+///   All initial members thus agree without communicating. Later changes to the flags don't matter.
+/// * A node started with `--join` adopts the id of the first member that connects to it.
+/// * A directory from before cluster ids existed gets [`ClusterId::LEGACY`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClusterId(NonZeroU64);
+
+impl ClusterId {
+    /// The id of all directories that predate cluster ids.
+    ///
+    /// Their original `--cluster` flag was not recorded and may have changed since, so a constant is
+    /// the only value on which all members are sure to agree. They still reject nodes that were
+    /// bootstrapped later.
+    pub(crate) const LEGACY: ClusterId = ClusterId(NonZeroU64::MIN);
+
+    /// Derives the id from the cluster name and the peer URLs of the initial members.
+    pub(crate) fn from_initial_members(name: &str, urls: &[Url]) -> Self {
+        let text = urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}"));
+        let hash = digest(&SHA256, text.as_bytes());
+        let prefix = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+        Self::avoiding_reserved(u64::from_be_bytes(*prefix))
+    }
+
+    /// Converts from the wire and disk representation, in which 0 means that there is no id yet.
+    pub(crate) fn from_bits(bits: u64) -> Option<Self> {
+        NonZeroU64::new(bits).map(ClusterId)
+    }
+
+    /// The inverse of [`ClusterId::from_bits`].
+    pub(crate) fn to_bits(id: Option<Self>) -> u64 {
+        id.map_or(0, |id| id.0.get())
+    }
+
+    fn avoiding_reserved(bits: u64) -> Self {
+        Self::from_bits(bits.max(2)).expect("the value is at least 2")
+    }
+}
+
+impl fmt::Display for ClusterId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Initial members may run different versions, so the derivation must never change.
+    #[test]
+    fn derived_id_is_stable() {
+        let url = Url::parse("http://127.0.0.1:9021").unwrap();
+        assert_eq!(
+            ClusterId::from_initial_members("raftkv", &[url]).to_string(),
+            "bfff5945d4c562ce"
+        );
+    }
+}

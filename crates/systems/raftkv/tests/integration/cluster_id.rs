@@ -1,0 +1,92 @@
+//! Data directories are bound to the cluster that they were bootstrapped for.
+
+use std::fs;
+
+use crate::support::{Cluster, Node, eventually, free_port};
+
+/// Runs node 1 as a single-node cluster on its usual directory, and writes a key.
+fn run_first_node_alone(cluster: &Cluster) {
+    let own = cluster.addresses.split(',').next().unwrap();
+    let mut single = Node::new(&cluster.dir, 1, own, &[]);
+    single.start();
+    eventually("the single node accepts a write", || single.put("/old", "v").status == 204);
+}
+
+/// Rewrites a node's metadata in format 3, which had no cluster id.
+fn downgrade(node: &Node) {
+    let path = node.directory.join("raftkv");
+    let text = fs::read_to_string(&path).unwrap().replace("format 4", "format 3");
+    fs::write(path, text.split("cluster-id").next().unwrap()).unwrap();
+}
+
+/// The order of raftexample's tutorial: one node, then three, all in the same directory.
+#[test]
+fn single_node_directory_is_rejected_by_a_new_cluster() {
+    for is_legacy in [false, true] {
+        let mut cluster = Cluster::new(3, "http", &[]);
+        run_first_node_alone(&cluster);
+        if is_legacy {
+            downgrade(cluster.node(1));
+        }
+        cluster.nodes.iter_mut().for_each(Node::start);
+        assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
+        assert!(cluster.node(1).log().contains("with an empty data directory to join them"));
+        eventually("the other nodes accept a write", || {
+            cluster.node(2).put("/k", "v").status == 204
+        });
+        assert_eq!(cluster.node(3).get("/old").status, 404);
+
+        // The remedy in the error message works.
+        fs::remove_dir_all(&cluster.node(1).directory).unwrap();
+        cluster.node_mut(1).start();
+        eventually("node 1 catches up", || cluster.node(1).get("/k").text() == "v");
+    }
+}
+
+#[test]
+fn joined_node_stays_bound_to_its_cluster() {
+    let mut first = Cluster::started(1, &[]);
+    let address = format!("http://127.0.0.1:{}", free_port());
+    let addresses = format!("{},{address}", first.addresses);
+    let mut joiner = Node::new(&first.dir, 2, &addresses, &["--join"]);
+    assert_eq!(first.node(1).post("/v1/members/2?learner", &address).status, 204);
+    assert_eq!(first.node(1).put("/k", "first").status, 204);
+    joiner.start();
+    eventually("the new node catches up", || joiner.get("/k").text() == "first");
+    joiner.kill();
+    first.node_mut(1).kill();
+
+    let second = Cluster::started(1, &[]);
+    assert_eq!(second.node(1).post("/v1/members/2?learner", &address).status, 204);
+    joiner.start();
+    eventually("the node is rejected", || second.node(1).log().contains("cluster id mismatch"));
+    assert_eq!(joiner.get("/health").status, 503);
+    assert_eq!(second.node(1).put("/k", "second").status, 204);
+}
+
+#[test]
+fn cluster_without_ids_can_be_upgraded_and_grown() {
+    let mut cluster = Cluster::started(3, &[]);
+    eventually("the write succeeds", || cluster.node(1).put("/k", "v").status == 204);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter().for_each(downgrade);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    let address = format!("http://127.0.0.1:{}", free_port());
+    let addresses = format!("{},{address}", cluster.addresses);
+    eventually("node 4 is added", || cluster.node(1).post("/4", &address).status == 204);
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
+    fourth.start();
+    for node in cluster.nodes.iter().chain([&fourth]) {
+        eventually("the node returns the value", || node.get("/k").text() == "v");
+    }
+}
+
+#[test]
+fn log_without_metadata_is_rejected() {
+    let mut cluster = Cluster::started(1, &[]);
+    let node = cluster.node_mut(1);
+    node.kill();
+    fs::remove_file(node.directory.join("raftkv")).unwrap();
+    node.start();
+    assert_eq!(node.wait().code(), Some(2));
+}
