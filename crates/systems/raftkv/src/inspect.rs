@@ -13,7 +13,7 @@ use squall_node::store::{Effects, Store};
 use squall_system::Files;
 
 use crate::args::InspectArgs;
-use crate::disk::{DirMetadata, Disk};
+use crate::disk::{DirMetadata, DirState, Disk};
 use crate::metrics::Metrics;
 
 /// Exit code: a node would refuse to start on this directory.
@@ -55,6 +55,7 @@ fn write_all(
     [segments, snapshots]: [&str; 2],
     out: &mut impl Write,
 ) -> io::Result<bool> {
+    let mut is_usable = true;
     match DirMetadata::read(dir) {
         Ok(Some(meta)) => {
             let lived = if meta.lived { "has been active" } else { "never active" };
@@ -64,9 +65,23 @@ fn write_all(
                 out,
                 "node {id} of cluster \"{cluster}\" ({cluster_id}), started {starts} times, {lived}"
             )?;
+            if meta.state != DirState::Usable {
+                writeln!(
+                    out,
+                    "a node would not start: the directory is marked as {:?}",
+                    meta.state
+                )?;
+                is_usable = false;
+            }
         }
-        Ok(None) => writeln!(out, "the metadata file `raftkv` is missing")?,
-        Err(reason) => writeln!(out, "{reason}")?,
+        Ok(None) => {
+            writeln!(out, "a node would not start: the metadata file `raftkv` is missing")?;
+            is_usable = false;
+        }
+        Err(reason) => {
+            writeln!(out, "a node would not start: {reason}")?;
+            is_usable = false;
+        }
     }
     let mut inspector = Inspector::default();
     for path in list(disk, segments)? {
@@ -95,7 +110,7 @@ fn write_all(
             Err(reason) => writeln!(out, "{reason}")?,
         }
     }
-    verdict(disk, out)
+    Ok(is_usable && verdict(disk, out)?)
 }
 
 /// Runs recovery without executing its effects, and prints the result.

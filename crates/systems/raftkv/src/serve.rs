@@ -48,6 +48,7 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
     let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
+    directory.check_usable()?;
     check_bootstrap_flags(args, directory.meta().starts == 0)
         .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
     directory.propose_cluster_id((!args.join).then(|| settings.bootstrap_id()));

@@ -234,8 +234,9 @@ impl Shared {
     /// Returns the reason, if any, why node `id` with the given disk id is no longer accepted.
     pub(crate) fn expulsion(&self, id: NodeId, disk: u64) -> Option<Expulsion> {
         self.book(|book| {
-            let removed = book.is_removed(id).then_some(Expulsion::Removed);
-            removed.or_else(|| book.has_lost_disk(id, disk).then_some(Expulsion::LostDisk))
+            // A lost disk takes precedence, because the node acts on a single report of it.
+            let lost_disk = book.has_lost_disk(id, disk).then_some(Expulsion::LostDisk);
+            lost_disk.or_else(|| book.is_removed(id).then_some(Expulsion::Removed))
         })
     }
 

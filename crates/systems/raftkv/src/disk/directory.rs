@@ -15,7 +15,8 @@
 //! * A directory that lost its log is not mistaken for a new one. `lived yes` is made durable
 //!   before the node sends its first message or reply, and from then on an empty log is an error.
 //! * If the whole directory is lost, its replacement gets a different random disk id, which the
-//!   other members detect (see [`crate::address_book`]).
+//!   other members detect (see [`crate::address_book`]). The node records their verdict, so that
+//!   it stays down even if they are unreachable at its next start.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{ErrorKind, Write};
@@ -55,8 +56,29 @@ pub(crate) struct DirMetadata {
     pub(crate) starts: u64,
     /// True if the node may have sent a message or a reply.
     pub(crate) lived: bool,
-    /// False once the node's state has been found to differ from the other members'.
-    pub(crate) is_consistent: bool,
+    /// Whether a node may still start on this directory.
+    pub(crate) state: DirState,
+}
+
+/// Whether a data directory is still usable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DirState {
+    Usable,
+    /// The node's state was found to differ from that of the other members.
+    Diverged,
+    /// A peer reported that this node used to have a different disk, so its data has been lost.
+    Wiped,
+}
+
+impl DirState {
+    /// Returns the value of the `state` field in the metadata file.
+    fn name(self) -> &'static str {
+        match self {
+            DirState::Usable => "sound",
+            DirState::Diverged => "differs",
+            DirState::Wiped => "wiped",
+        }
+    }
 }
 
 impl DataDir {
@@ -64,8 +86,8 @@ impl DataDir {
     ///
     /// # Errors
     ///
-    /// Fails if the directory is in use, belongs to another node or cluster, is marked as unusable
-    /// or has an unknown format, or if an I/O error occurs.
+    /// Fails if the directory is in use, belongs to another node or cluster or has an unknown format,
+    /// or if an I/O error occurs.
     pub(crate) fn open(path: &Path, id: NodeId, cluster: &str) -> Result<Self, String> {
         let failed = |what: &str, error| format!("{}: {what}: {error}", path.display());
         // Keep the stored data private to this user.
@@ -99,7 +121,7 @@ impl DataDir {
                     disk,
                     starts: 0,
                     lived: false,
-                    is_consistent: true,
+                    state: DirState::Usable,
                 }
             }
         };
@@ -117,14 +139,22 @@ impl DataDir {
                 "{path}: this data directory belongs to cluster \"{theirs}\", not \"{cluster}\""
             ));
         }
-        if !meta.is_consistent {
-            return Err(format!(
-                "{}: this node's state diverged from the other members; remove node {id} \
-                     from the cluster, and add it under a new id with an empty data directory",
-                path.display()
-            ));
-        }
         Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
+    }
+
+    /// Fails with the remedy if the directory has been marked as unusable.
+    pub(crate) fn check_usable(&self) -> Result<(), String> {
+        let problem = match self.meta.state {
+            DirState::Usable => return Ok(()),
+            DirState::Diverged => "this node's state diverged from the other members",
+            DirState::Wiped => "a peer reported that this node has lost its original data",
+        };
+        Err(format!(
+            "{}: {problem}; remove node {} from the cluster, and add it under a new id with an \
+             empty data directory",
+            self.path.display(),
+            self.meta.id
+        ))
     }
 
     pub(crate) fn meta(&self) -> &DirMetadata {
@@ -166,10 +196,9 @@ impl DataDir {
         self.meta.write(&self.path)
     }
 
-    /// Durably records that the node's state has diverged, so that it never starts on this
-    /// directory again.
-    pub(crate) fn mark_diverged(&mut self) -> Result<(), String> {
-        self.meta.is_consistent = false;
+    /// Durably records why no node may start on this directory again.
+    pub(crate) fn mark_unusable(&mut self, reason: DirState) -> Result<(), String> {
+        self.meta.state = reason;
         self.meta.write(&self.path)
     }
 }
@@ -255,9 +284,14 @@ impl DirMetadata {
         };
         let starts = number("starts", field("starts")?)?;
         let lived = flag("lived", &field("lived")?, ["yes", "no"])?;
-        let is_consistent = match format {
-            1 | 2 => true,
-            _ => flag("state", &field("state")?, ["sound", "differs"])?,
+        let state = match format {
+            1 | 2 => DirState::Usable,
+            _ => {
+                let text = field("state")?;
+                let states = [DirState::Usable, DirState::Diverged, DirState::Wiped];
+                let state = states.into_iter().find(|state| state.name() == text);
+                state.ok_or_else(|| format!("invalid `state`: {text}"))?
+            }
         };
         let cluster_id = match format {
             1..=3 => Some(ClusterId::LEGACY),
@@ -267,14 +301,14 @@ impl DirMetadata {
                 ClusterId::from_bits(bits.ok_or_else(|| format!("invalid `cluster-id`: {text}"))?)
             }
         };
-        Ok(DirMetadata { id, cluster, cluster_id, disk, starts, lived, is_consistent })
+        Ok(DirMetadata { id, cluster, cluster_id, disk, starts, lived, state })
     }
 
     fn text(&self) -> String {
-        let DirMetadata { id, cluster, cluster_id, disk, starts, lived, is_consistent } = self;
+        let DirMetadata { id, cluster, cluster_id, disk, starts, lived, state } = self;
         let cluster_id = ClusterId::to_bits(*cluster_id);
         let lived = if *lived { "yes" } else { "no" };
-        let state = if *is_consistent { "sound" } else { "differs" };
+        let state = state.name();
         format!(
             "format {FORMAT}\nnode {id}\ncluster {cluster}\ndisk {disk:016x}\nstarts {starts}\n\
              lived {lived}\nstate {state}\ncluster-id {cluster_id:016x}\n"
@@ -306,7 +340,7 @@ mod tests {
             disk: 5,
             starts: 7,
             lived: true,
-            is_consistent: true,
+            state: DirState::Wiped,
         }
     }
 

@@ -23,7 +23,7 @@ use squall_system::{
 
 use crate::metrics::Metrics;
 
-pub(crate) use directory::{DataDir, DirMetadata, sync_parent};
+pub(crate) use directory::{DataDir, DirMetadata, DirState, sync_parent};
 
 /// The maximum number of files kept open for appending.
 const OPEN_MAX: usize = 4;

@@ -37,7 +37,7 @@ use tokio::sync::oneshot;
 
 use crate::address_book;
 use crate::address_book::MemberRecord;
-use crate::disk::{DataDir, Disk};
+use crate::disk::{DataDir, DirState, Disk};
 use crate::peers::Frame;
 use crate::random::OsRandom;
 use crate::shared::{Event, Expulsion, Message, Shared, StoreScan};
@@ -548,6 +548,9 @@ impl Driver {
         }
         others.remove(self.shared.settings.id);
         let is_majority = !others.is_empty() && others.has_majority_in(self.expelled_by);
+        if why == Expulsion::LostDisk {
+            self.mark_unusable(DirState::Wiped);
+        }
         if is_majority || why == Expulsion::LostDisk {
             let by = self.expelled_by;
             let (reason, detail) = match why {
@@ -588,12 +591,17 @@ impl Driver {
         }
     }
 
+    /// Marks the data directory as unusable. The caller halts even if that fails.
+    fn mark_unusable(&mut self, reason: DirState) {
+        if let Err(error) = self.directory.mark_unusable(reason) {
+            slog::error!(self.shared.log, "{error}");
+        }
+    }
+
     /// Halts because this node's state differs from that of a majority of the voters.
     fn halt_as_diverged(&mut self, differing: NodeSet) {
         let id = self.shared.settings.id;
-        if let Err(error) = self.directory.mark_diverged() {
-            slog::error!(self.shared.log, "{error}");
-        }
+        self.mark_unusable(DirState::Diverged);
         let detail = format!(
             "this node's state diverged from {differing}; remove node {id} from the cluster \
                  and add it under a new id"

@@ -48,6 +48,7 @@ fn wiped_member_is_rejected() {
     eventually("node 2 is added again", || cluster.node(1).post("/2", address).status == 204);
     wipe(&mut cluster, 2);
     eventually("the reused id is rejected", || {
+        let _ = fs::remove_dir_all(&cluster.node(2).directory);
         cluster.node_mut(2).start_with(&["--join"]);
         cluster.node_mut(2).wait().code() == Some(1)
     });
@@ -140,4 +141,21 @@ fn directory_of_an_earlier_cluster_cannot_expel_healthy_members() {
     }
     eventually("the cluster accepts a write", || cluster.node(2).put("/k", "w").status == 204);
     assert_eq!(cluster.node(1).get("/health").status, 503);
+}
+
+#[test]
+fn wiped_members_stay_down_after_the_witness_is_gone() {
+    let mut cluster = cluster_with_known_disks();
+    for id in [1, 2] {
+        wipe(&mut cluster, id);
+        cluster.node_mut(id).start();
+        assert_eq!(cluster.node_mut(id).wait().code(), Some(1));
+    }
+    cluster.node_mut(3).kill();
+    // Together the two would be a quorum, and would serve an empty store.
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    for node in &mut cluster.nodes[..2] {
+        assert_eq!(node.wait().code(), Some(2));
+        assert!(node.log().contains("has lost its original data"));
+    }
 }
