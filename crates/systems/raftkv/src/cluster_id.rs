@@ -4,7 +4,9 @@ use std::fmt;
 use std::num::NonZeroU64;
 
 use ring::digest::{SHA256, digest};
+use squall_system::Random;
 
+use crate::random::OsRandom;
 use crate::url::Url;
 
 /// Identifies a cluster, so that logs of different origins are never mixed.
@@ -16,6 +18,8 @@ use crate::url::Url;
 /// * An initial member derives it from its flags ([`ClusterId::from_initial_members`]), as in etcd.
 ///   All initial members thus agree without communicating. Later changes to the flags don't matter.
 /// * A node started with `--join` adopts the id of the first member that connects to it.
+/// * `--force-new-cluster` picks a random id, because from then on its log can conflict with the
+///   logs of the former members.
 /// * A directory from before cluster ids existed gets [`ClusterId::LEGACY`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterId(NonZeroU64);
@@ -34,6 +38,11 @@ impl ClusterId {
         let hash = digest(&SHA256, text.as_bytes());
         let prefix = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
         Self::avoiding_reserved(u64::from_be_bytes(*prefix))
+    }
+
+    /// Returns an id that no other cluster has.
+    pub(crate) fn random() -> Self {
+        Self::avoiding_reserved(OsRandom::new().next_u64())
     }
 
     /// Converts from the wire and disk representation, in which 0 means that there is no id yet.

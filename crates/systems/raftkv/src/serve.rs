@@ -12,7 +12,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::args::ServeArgs;
-use crate::disk::DataDir;
+use crate::disk::{DataDir, DirState};
 use crate::driver;
 use crate::http;
 use crate::metrics::Metrics;
@@ -48,7 +48,10 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
     let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
-    directory.check_usable()?;
+    // A wiped majority may have accepted writes before it was detected. Forcing salvages them.
+    if !(args.force_new_cluster && directory.meta().state == DirState::Wiped) {
+        directory.check_usable()?;
+    }
     check_bootstrap_flags(args, directory.meta().starts == 0)
         .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
     directory.propose_cluster_id((!args.join).then(|| settings.bootstrap_id()));

@@ -181,6 +181,13 @@ impl DataDir {
         self.meta.write(&self.path)
     }
 
+    /// Durably gives the directory a new cluster id, which separates it from all former members.
+    pub(crate) fn start_new_cluster(&mut self) -> Result<(), String> {
+        self.meta.cluster_id = Some(ClusterId::random());
+        self.meta.state = DirState::Usable;
+        self.meta.write(&self.path)
+    }
+
     /// Durably increments the start counter.
     pub(crate) fn count_start(&mut self) -> Result<(), String> {
         self.meta.starts += 1;

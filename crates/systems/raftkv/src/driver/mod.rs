@@ -72,6 +72,8 @@ struct Driver {
     expelled_by: NodeSet,
     /// Peers that turned out to belong to a different cluster.
     foreign_peers: NodeSet,
+    /// True once `--force-new-cluster` has submitted its last write.
+    wrote_final_record: bool,
     /// Set when the driver, rather than the node, decides to halt.
     halt: Option<Halt>,
 }
@@ -80,7 +82,7 @@ struct Driver {
 ///
 /// # Errors
 ///
-/// Fails if the background thread cannot be spawned.
+/// Fails if the background thread cannot be spawned, or if `--force-new-cluster` finds an empty log.
 pub(crate) fn run(
     shared: Arc<Shared>,
     directory: DataDir,
@@ -102,6 +104,13 @@ pub(crate) fn run(
         Ok(node) => node,
         Err(halt) => return Ok(halt),
     };
+    let is_forced = !shared.settings.config.forced_members.is_empty();
+    if is_forced && node.view().last_index == 0 {
+        return Err(format!(
+            "{}: the log is empty; --force-new-cluster needs the data of a surviving member",
+            root.display()
+        ));
+    }
     let start = Instant::now();
     let background = Background::start(&shared)?;
     let driver = Driver {
@@ -119,6 +128,7 @@ pub(crate) fn run(
         next_refresh: start,
         expelled_by: NodeSet::EMPTY,
         foreign_peers: NodeSet::EMPTY,
+        wrote_final_record: false,
         halt: None,
     };
     Ok(driver.run(mailbox))
@@ -137,6 +147,10 @@ impl Driver {
     fn recover(&mut self) -> Result<(), Halt> {
         if self.directory.meta().starts > 0 {
             self.perform().map_or(Ok(()), Err)?;
+        }
+        if !self.shared.settings.config.forced_members.is_empty() {
+            // This precedes the first forced entry, so that even an interrupted attempt cannot rejoin.
+            self.directory.start_new_cluster().map_err(disk_failed)?;
         }
         self.directory.count_start().map_err(disk_failed)
     }
@@ -467,14 +481,23 @@ impl Driver {
     /// next restart.
     fn finish_forcing(&mut self) {
         let forced = self.shared.settings.config.forced_members;
-        if forced.is_empty() || self.members() != forced {
+        let view = self.node.view();
+        let has_caught_up = view.role == Role::Leader && view.applied == view.last_index;
+        if forced.is_empty() || self.node.is_forcing() || !has_caught_up {
             return;
         }
         let others: Vec<_> = self.shared.book(|book| {
             let others = book.ids().difference(forced).iter().filter(|&id| !book.is_removed(id));
             others.filter_map(|id| Some((id, book.url(id)?.clone()))).collect()
         });
-        if others.is_empty() {
+        if others.is_empty() && !self.wrote_final_record {
+            // This clears the `leaving` mark of a node that had been removed. As one more entry, it also
+            // makes the commit index of the other records durable.
+            self.wrote_final_record = true;
+            let (id, url) = (self.shared.settings.id, self.shared.settings.own_url().clone());
+            let value = MemberRecord { url, leaving: false }.encode();
+            self.submit_local(Op::Put { key: address_book::key(id), value }, Requester::Record);
+        } else if others.is_empty() {
             let detail = "this node is now the only member; restart it without --force-new-cluster";
             self.halt = Some(Halt { reason: HaltReason::Stopped, detail: detail.into() });
         }

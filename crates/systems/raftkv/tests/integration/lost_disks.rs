@@ -159,3 +159,49 @@ fn wiped_members_stay_down_after_the_witness_is_gone() {
         assert!(node.log().contains("has lost its original data"));
     }
 }
+
+#[test]
+fn removed_member_can_be_forced() {
+    let mut cluster = cluster_with_known_disks();
+    eventually("node 3 is removed", || matches!(cluster.node(1).delete("/3").status, 204 | 409));
+    assert!(cluster.node_mut(3).wait().success());
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    force(cluster.node_mut(3));
+}
+
+/// Replaying this log passes through the forced membership before it adds a second member.
+#[test]
+fn member_of_a_shrunk_and_regrown_cluster_can_be_forced() {
+    let mut cluster = Cluster::started(1, &[]);
+    let node = cluster.node_mut(1);
+    assert_eq!(node.put("/k", "v").status, 204);
+    assert_eq!(node.post("/v1/members/2?learner", "http://127.0.0.1:9").status, 204);
+    assert_eq!(node.delete("/2").status, 204);
+    // Node 3 never starts, so the cluster loses its quorum.
+    assert_eq!(node.post("/3", "http://127.0.0.1:10").status, 204);
+    force(node);
+}
+
+/// The old majority has a log that conflicts with the forced node's, so the two must stay apart.
+#[test]
+fn forced_cluster_is_separate_from_its_former_members() {
+    let mut cluster = cluster_with_known_disks();
+    force(cluster.node_mut(1));
+    eventually("the old cluster accepts a write", || {
+        cluster.node(2).put("/k", "old").status == 204
+    });
+    let address = cluster.addresses.split(',').nth(1).unwrap();
+    assert_eq!(cluster.node(1).post("/v1/members/2?learner", address).status, 204);
+    eventually("node 2 is rejected", || cluster.node(1).log().contains("cluster id mismatch"));
+    assert_eq!(cluster.node(1).get("/k").text(), "v");
+}
+
+#[test]
+fn node_with_an_empty_log_cannot_be_forced() {
+    let mut cluster = Cluster::new(1, "http", &[]);
+    let node = cluster.node_mut(1);
+    for (flag, code) in [("--bootstrap", 0), ("--force-new-cluster", 2)] {
+        node.start_with(&[flag]);
+        assert_eq!(node.wait().code(), Some(code), "{flag}");
+    }
+}
