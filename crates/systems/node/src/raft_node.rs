@@ -562,7 +562,7 @@ impl RaftNode {
         if self.config.semantics.overlapping_changes {
             raft.pending_conf_index = 0;
         }
-        self.conf.is_joint() || self.joint.is_some() || raft.has_pending_conf()
+        raft.has_pending_conf() || self.conf.is_joint() || self.joint.is_some() || self.is_forcing()
     }
 
     fn change_context(&self, id: ProposalId) -> ChangeContext {
@@ -632,7 +632,10 @@ impl RaftNode {
     /// [`Lifecycle::Leaving`].
     fn leave_if_removed(&mut self, effects: &Effects) {
         let removed = self.was_member && !self.conf.contains(self.id);
-        if !removed || self.lifecycle != Lifecycle::Member {
+        if !removed
+            || self.config.forced_members.contains(self.id)
+            || self.lifecycle != Lifecycle::Member
+        {
             return;
         }
         self.refuse_all(effects);

@@ -1,4 +1,5 @@
-//! `raftkv inspect-wal DIR`: prints a node's files, including any damage. Nothing is changed.
+//! `raftkv inspect-wal`: prints the contents of a data directory, including any corruption, without
+//! modifying it.
 
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
@@ -12,15 +13,15 @@ use squall_node::store::{Effects, Store};
 use squall_system::Files;
 
 use crate::args::InspectArgs;
-use crate::disk::{Disk, Meta};
+use crate::disk::{DirMetadata, DirState, Disk};
 use crate::metrics::Metrics;
 
-/// A node would not start on these files.
+/// Exit code: a node would refuse to start on this directory.
 const REFUSED: u8 = 1;
-/// There is nothing to be read.
+/// Exit code: the directory has no readable log.
 const BAD_INPUT: u8 = 2;
 
-/// Prints what a data directory holds, and whether a node would start on it.
+/// Prints the contents of a data directory, and whether a node could start on it.
 pub(crate) fn inspect(args: &InspectArgs) -> ExitCode {
     match write(&args.dir, &mut io::stdout().lock()) {
         Ok(true) => ExitCode::SUCCESS,
@@ -32,17 +33,17 @@ pub(crate) fn inspect(args: &InspectArgs) -> ExitCode {
     }
 }
 
-/// True if a node would start.
+/// Writes the report. Returns true if a node could start.
 fn write(dir: &Path, out: &mut impl Write) -> Result<bool, String> {
     let log = crate::log::logger(0, true, crate::args::LogFormat::Text);
     let disk = Rc::new(Disk::new(dir, Arc::new(Metrics::default()), log));
     let [segments, snapshots] = DIRECTORIES;
     if disk.list(segments).is_ok_and(|names| names.is_empty()) {
-        let place = dir.join(segments);
-        return Err(format!("{}: expected the segments of a log", place.display()));
+        let path = dir.join(segments);
+        return Err(format!("{}: no log segments found", path.display()));
     }
     match write_all(dir, &disk, [segments, snapshots], out) {
-        // The reader has closed the pipe.
+        // The output was piped into a program that exited early, such as `head`.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(true),
         printed => printed.map_err(|error| format!("{}: {error}", dir.display())),
     }
@@ -54,14 +55,33 @@ fn write_all(
     [segments, snapshots]: [&str; 2],
     out: &mut impl Write,
 ) -> io::Result<bool> {
-    match Meta::read(dir) {
+    let mut is_usable = true;
+    match DirMetadata::read(dir) {
         Ok(Some(meta)) => {
-            let lived = if meta.lived { "has lived" } else { "has not lived" };
-            let Meta { id, cluster, starts, .. } = meta;
-            writeln!(out, "node {id} of cluster \"{cluster}\", started {starts} times, {lived}")?;
+            let lived = if meta.lived { "has been active" } else { "never active" };
+            let DirMetadata { id, cluster, cluster_id, starts, .. } = meta;
+            let cluster_id = cluster_id.map_or("no id yet".to_owned(), |id| format!("id {id}"));
+            writeln!(
+                out,
+                "node {id} of cluster \"{cluster}\" ({cluster_id}), started {starts} times, {lived}"
+            )?;
+            if meta.state != DirState::Usable {
+                writeln!(
+                    out,
+                    "a node would not start: the directory is marked as {:?}",
+                    meta.state
+                )?;
+                is_usable = false;
+            }
         }
-        Ok(None) => writeln!(out, "the file that names the node is missing")?,
-        Err(reason) => writeln!(out, "{reason}")?,
+        Ok(None) => {
+            writeln!(out, "a node would not start: the metadata file `raftkv` is missing")?;
+            is_usable = false;
+        }
+        Err(reason) => {
+            writeln!(out, "a node would not start: {reason}")?;
+            is_usable = false;
+        }
     }
     let mut inspector = Inspector::default();
     for path in list(disk, segments)? {
@@ -71,7 +91,7 @@ fn write_all(
             write!(out, "{:>10} {:>8}  ", found.offset, found.bytes)?;
             match found.what {
                 PartContent::Record { items, follows } => {
-                    let warning = if follows { "" } else { "DOES NOT FOLLOW: " };
+                    let warning = if follows { "" } else { "OUT OF SEQUENCE: " };
                     let gap = format!("\n{:21}", "");
                     writeln!(out, "{warning}{}", items.join(&gap))?;
                 }
@@ -85,15 +105,15 @@ fn write_all(
         match read_snapshot(&path, bytes) {
             Ok(file) => {
                 let conf = conf_words(&file.conf_state);
-                writeln!(out, "up to {} of term {}, {conf}", file.index, file.term)?;
+                writeln!(out, "index {}, term {}, {conf}", file.index, file.term)?;
             }
             Err(reason) => writeln!(out, "{reason}")?,
         }
     }
-    verdict(disk, out)
+    Ok(is_usable && verdict(disk, out)?)
 }
 
-/// The result of a recovery, whose effects are not performed.
+/// Runs recovery without executing its effects, and prints the result.
 fn verdict(disk: &Rc<Disk>, out: &mut impl Write) -> io::Result<bool> {
     let effects = Effects::new(disk.clone());
     match Store::open(&Config::default(), &effects) {
@@ -102,7 +122,7 @@ fn verdict(disk: &Rc<Disk>, out: &mut impl Write) -> io::Result<bool> {
             writeln!(
                 out,
                 "a node would start: term {}, vote {}, commit {}, log {}..={}, snapshot {}, \
-                 {} bytes cut",
+                     {} bytes truncated",
                 state.term,
                 state.vote,
                 state.commit,

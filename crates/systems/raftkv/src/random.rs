@@ -1,9 +1,9 @@
-//! Random numbers of the operating system, for the node's elections.
+//! Randomness for election timeouts and disk ids.
 
 use ring::rand::{SecureRandom, SystemRandom};
 use squall_system::Random;
 
-/// The operating system's generator.
+/// The operating system's random number generator.
 pub(crate) struct OsRandom(SystemRandom);
 
 impl OsRandom {
@@ -15,7 +15,7 @@ impl OsRandom {
 impl Random for OsRandom {
     fn next_u64(&mut self) -> u64 {
         let mut bytes = [0; 8];
-        self.0.fill(&mut bytes).expect("the system gives random bytes");
+        self.0.fill(&mut bytes).expect("the operating system's RNG is available");
         u64::from_le_bytes(bytes)
     }
 }

@@ -1,4 +1,4 @@
-//! One node as a process: everything is opened, started, and ended in order.
+//! Startup and shutdown of a server process.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -12,29 +12,29 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::args::ServeArgs;
-use crate::disk::DataDir;
+use crate::disk::{DataDir, DirState};
 use crate::driver;
 use crate::http;
 use crate::metrics::Metrics;
-use crate::peers::tls::Tls;
-use crate::peers::{accept, links};
+use crate::peers::{Tls, accept, dial};
 use crate::service::Service;
 use crate::settings::Settings;
 use crate::shared::{Event, MAILBOX_EVENTS, Shared};
 
-/// The node has ended itself because its disk, its files or its library failed it.
-const ENDED: u8 = 1;
-/// An argument, a file or an address is not usable.
+/// Exit code: the node halted because of a disk failure, corruption, inconsistency or Raft library
+/// error.
+const HALTED: u8 = 1;
+/// Exit code: an argument, file or address is invalid.
 const BAD_INPUT: u8 = 2;
-/// A defect of this program.
-const DEFECT: u8 = 101;
+/// Exit code: the driver panicked.
+const PANICKED: u8 = 101;
 
-/// For a leader that stops to hand over.
-const RESIGN_TIME: Duration = Duration::from_secs(2);
+/// How long a stopping leader waits for its leadership transfer.
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Serves until the node ends, or is asked to.
+/// Runs a server until the node halts or the process is asked to stop.
 pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
-    match prepared(args, service) {
+    match try_serve(args, service) {
         Ok(code) => code,
         Err(reason) => {
             eprintln!("raftkv: {reason}");
@@ -43,61 +43,76 @@ pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
     }
 }
 
-fn prepared(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
+fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let settings = Settings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
     let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
-    check_age(args, directory.meta().starts == 0)
+    // A wiped majority may have accepted writes before it was detected. Forcing salvages them.
+    if !(args.force_new_cluster && directory.meta().state == DirState::Wiped) {
+        directory.check_usable()?;
+    }
+    check_bootstrap_flags(args, directory.meta().starts == 0)
         .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
+    directory.propose_cluster_id((!args.join).then(|| settings.bootstrap_id()));
     if args.bootstrap {
         directory.count_start()?;
-        slog::info!(log, "the directory is made; start the node without --bootstrap");
+        slog::info!(log, "initialized the data directory; now start the node without --bootstrap");
         return Ok(ExitCode::SUCCESS);
     }
-    let disk = directory.meta().disk;
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let result = runtime.block_on(async {
         let peers = bind(settings.listen_peers.clone(), "peers").await?;
         let client_address =
             (settings.client_address.ip().to_string(), settings.client_address.port());
         let clients = bind(client_address, "clients").await?;
         let (sender, mailbox) = sync_channel(MAILBOX_EVENTS);
-        let shared =
-            Arc::new(Shared::new(settings, disk, Arc::new(Metrics::default()), log, sender));
+        let shared = Arc::new(Shared::new(
+            settings,
+            directory.meta(),
+            Arc::new(Metrics::default()),
+            log,
+            sender,
+        ));
         run(shared, tls, directory, mailbox, (peers, clients), args.stop_with_stdin).await
     });
-    // Tasks in the background are no longer needed.
+    // Don't wait for the remaining tasks.
     runtime.shutdown_background();
     result
 }
 
-/// Refuses a directory that is new although it must not be, or the other way round.
-fn check_age(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
+/// Checks the bootstrap flags against whether the data directory is new.
+fn check_bootstrap_flags(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
     match (is_new, args.bootstrap) {
-        (false, true) => Err("is a member's directory already; --bootstrap is given once"),
-        (true, false) if args.force_new_cluster => {
-            Err("is empty; --force-new-cluster needs the directory of a surviving member")
+        (false, true) => {
+            Err("the data directory is already initialized; start the node without --bootstrap")
         }
-        (true, false) if args.require_bootstrap => Err(
-            "is empty; a new member needs --bootstrap once, and a member that has lost its disk \
-             must be removed and added under a new id",
-        ),
+        (true, false) if args.force_new_cluster => {
+            Err("the data directory is empty; --force-new-cluster needs the data of a surviving \
+                 member")
+        }
+        (true, false) if args.require_bootstrap => {
+            Err("the data directory is empty; run with --bootstrap once if this is a new \
+                 member, or, if the node has lost its data, remove it from the cluster and add \
+                 it under a new id")
+        }
         _ => Ok(()),
     }
 }
 
-/// Talks to peers, as soon as the node knows whom it must refuse.
-async fn meet_peers(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
+/// Starts the peer transport once the driver has loaded the address book, and thus knows which
+/// nodes to reject.
+async fn start_peers(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
     shared.members_known.notified().await;
     tokio::spawn(accept::listen(Arc::clone(&shared), tls.clone(), listener));
-    links::keep(shared, tls).await;
+    dial::maintain_links(shared, tls).await;
 }
 
 async fn bind((host, port): (String, u16), users: &str) -> Result<TcpListener, String> {
     let listener = TcpListener::bind((host.as_str(), port)).await;
-    listener.map_err(|error| format!("cannot listen for {users} at {host}:{port}: {error}"))
+    listener.map_err(|error| format!("cannot listen for {users} on {host}:{port}: {error}"))
 }
 
 async fn run(
@@ -110,7 +125,7 @@ async fn run(
 ) -> Result<ExitCode, String> {
     let mut ended = start_node(&shared, directory, mailbox)?;
     if shared.settings.config.forced_members.is_empty() {
-        tokio::spawn(meet_peers(Arc::clone(&shared), tls, peers));
+        tokio::spawn(start_peers(Arc::clone(&shared), tls, peers));
     }
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::spawn(http::serve(Arc::clone(&shared), clients, stopped));
@@ -118,23 +133,23 @@ async fn run(
     let scheme = settings.access.scheme();
     slog::info!(shared.log, "serving clients at {scheme}://{}", settings.client_address);
 
-    let asked = asked_to_stop(stop_with_stdin);
+    let asked = stop_requested(stop_with_stdin);
     tokio::pin!(asked);
     let code = tokio::select! {
         end = &mut ended => {
             let code = exit_code(&shared, end);
-            if shared.comparison().is_in_doubt {
-                // The process stays, so that /health can say why the node has ended.
+            if shared.comparison().lacks_majority {
+                // Keep the process running, so that `/health` can report why the node halted.
                 asked.await;
             }
             code
         }
         reason = &mut asked => {
             slog::info!(shared.log, "stopping: {reason}");
-            let (answer, resigned) = oneshot::channel();
-            shared.post(Event::Resign { answer });
-            // It stops whether or not the leadership has moved.
-            let _ = timeout(RESIGN_TIME, resigned).await;
+            let (reply_to, resigned) = oneshot::channel();
+            shared.post(Event::Resign { reply_to });
+            // Stop even if the transfer does not complete.
+            let _ = timeout(RESIGN_TIMEOUT, resigned).await;
             while !shared.post(Event::Stop) && !ended.is_terminated() {
                 sleep(Duration::from_millis(10)).await;
             }
@@ -146,7 +161,7 @@ async fn run(
     code
 }
 
-/// Starts the thread of the node. The receiver gets its end.
+/// Spawns the driver thread. The returned channel receives its result.
 fn start_node(
     shared: &Arc<Shared>,
     directory: DataDir,
@@ -157,19 +172,20 @@ fn start_node(
     std::thread::Builder::new()
         .name("node".into())
         .spawn(move || drop(sender.send(driver::run(shared, directory, &mailbox))))
-        .map_err(|error| format!("no thread for the node: {error}"))?;
+        .map_err(|error| format!("cannot spawn the driver thread: {error}"))?;
     Ok(receiver)
 }
 
-/// Waits for a reason to stop.
-async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
-    let listen = |kind| signal(kind).expect("signals can be listened to");
+/// Waits for SIGTERM, SIGINT or, if requested, the end of standard input. Returns a description of
+/// the cause.
+async fn stop_requested(stop_with_stdin: bool) -> &'static str {
+    let listen = |kind| signal(kind).expect("signal handlers can be installed");
     let (mut terminate, mut interrupt) =
         (listen(SignalKind::terminate()), listen(SignalKind::interrupt()));
     let input_end = Arc::new(Notify::new());
     if stop_with_stdin {
         let input_end = Arc::clone(&input_end);
-        // It blocks, and ends with the process.
+        // This thread blocks on standard input, and is never joined.
         std::thread::spawn(move || {
             let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
             input_end.notify_one();
@@ -178,17 +194,17 @@ async fn asked_to_stop(stop_with_stdin: bool) -> &'static str {
     tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
-        () = input_end.notified() => "the standard input has ended",
+        () = input_end.notified() => "standard input was closed",
     }
 }
 
-/// What the thread of the node has left.
-type End = Result<Result<Halt, String>, oneshot::error::RecvError>;
+/// The result of the driver thread. The outer error means that the thread panicked.
+type DriverResult = Result<Result<Halt, String>, oneshot::error::RecvError>;
 
-/// Logs the end of the node, and says what it means for the process.
-fn exit_code(shared: &Shared, end: End) -> Result<ExitCode, String> {
-    // The thread's panic has been printed.
-    let Ok(end) = end else { return Ok(ExitCode::from(DEFECT)) };
+/// Logs why the node halted and returns the process's exit code.
+fn exit_code(shared: &Shared, end: DriverResult) -> Result<ExitCode, String> {
+    // The panic hook has already printed the message.
+    let Ok(end) = end else { return Ok(ExitCode::from(PANICKED)) };
     let Halt { reason, detail } = end?;
     Ok(match reason {
         HaltReason::Stopped => {
@@ -196,15 +212,15 @@ fn exit_code(shared: &Shared, end: End) -> Result<ExitCode, String> {
             ExitCode::SUCCESS
         }
         HaltReason::Removed => {
-            slog::info!(shared.log, "the cluster has removed this node: {detail}");
+            slog::info!(shared.log, "this node was removed from the cluster: {detail}");
             ExitCode::SUCCESS
         }
         HaltReason::DiskFailed
         | HaltReason::Corrupt
         | HaltReason::Inconsistent
         | HaltReason::Library => {
-            slog::crit!(shared.log, "the node has ended itself ({}): {detail}", reason.name());
-            ExitCode::from(ENDED)
+            slog::crit!(shared.log, "the node halted ({}): {detail}", reason.name());
+            ExitCode::from(HALTED)
         }
     })
 }

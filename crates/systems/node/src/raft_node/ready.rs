@@ -286,6 +286,7 @@ impl RaftNode {
     fn leads_without_vote(&self) -> bool {
         self.leads()
             && self.lifecycle == Lifecycle::Member
+            && !self.is_forcing()
             && !self.conf.is_voter(self.id)
             && self.conf.contains(self.id)
     }
@@ -477,9 +478,11 @@ impl RaftNode {
                     .expect("adding members to an empty configuration is valid");
             }
         }
-        self.count_as_logged();
         let change = decode_change(entry);
-        let state = change.and_then(|change| self.raw.apply_conf_change(&change).ok());
+        let state = change.and_then(|change| match self.is_forcing() {
+            true => self.logged_members_after(context, &change),
+            false => self.raw.apply_conf_change(&change).ok(),
+        });
         let old = self.conf.clone();
         let Some(state) = state else {
             self.force_members();

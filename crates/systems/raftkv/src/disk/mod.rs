@@ -1,15 +1,12 @@
-//! A node's files on the machine's file system: file effects performed one by one.
+//! Executes a node's file effects on the real file system.
 //!
-//! * What [`Disk::perform`] has synced survives a loss of power: content by `fdatasync`, names by
-//!   `fsync` of their directory, and of the directory above, which may be as new.
-//! * A failed effect is reported with the file and the system's error. Part of it may have
-//!   happened.
+//! File contents are synced with `fdatasync`. Directory entries are synced with `fsync` on the
+//! directory and on its parent, since the directory itself may be new. A failed effect is logged
+//! with the operating system's error, and may have been partially applied.
 //!
-//! **Not done here:** deciding what to write. That is `squall_node::store`'s.
+//! The node decides what to write and when to sync; see [`squall_node::store`].
 
 mod directory;
-#[cfg(test)]
-mod tests;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,12 +23,12 @@ use squall_system::{
 
 use crate::metrics::Metrics;
 
-pub(crate) use directory::{DataDir, Meta};
+pub(crate) use directory::{DataDir, DirMetadata, DirState, sync_parent};
 
-/// Files kept open for appending: the segment that is written, and the one before.
+/// The maximum number of files kept open for appending.
 const OPEN_MAX: usize = 4;
 
-/// The files below one directory.
+/// The files under one data directory.
 pub(crate) struct Disk {
     root: PathBuf,
     open: RefCell<BTreeMap<FilePath, File>>,
@@ -40,20 +37,20 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// The files below `root`, which exists.
+    /// Creates a handle for the existing directory `root`.
     pub(crate) fn new(root: &Path, metrics: Arc<Metrics>, log: slog::Logger) -> Self {
         Disk { root: root.to_owned(), open: RefCell::default(), metrics, log }
     }
 
-    /// Performs a file effect.
+    /// Executes a file effect.
     ///
     /// # Errors
     ///
-    /// The error of the system, as the node knows it.
+    /// Returns the I/O error, translated into the node's error type.
     ///
     /// # Panics
     ///
-    /// If the effect is not about files.
+    /// Panics if `effect` is not a file effect.
     pub(crate) fn perform<M>(&self, effect: &Effect<M>) -> Result<(), DiskFailure> {
         let path = effect.path();
         let result = match effect {
@@ -66,8 +63,8 @@ impl Disk {
             Effect::Rename { from, to } => self.rename(from, to),
             Effect::Remove { path } => self.remove(path),
             Effect::SyncDir { dir } => self.sync_dir(dir),
-            Effect::Called(called) => return answered(called),
-            _ => unreachable!("{} is no file effect", effect.name()),
+            Effect::Called(called) => return unreported_error(called),
+            _ => unreachable!("{} is not a file effect", effect.name()),
         };
         result.map_err(|error| {
             self.open.borrow_mut().clear();
@@ -140,8 +137,8 @@ impl Disk {
         self.open.borrow_mut().remove(path);
     }
 
-    /// What was read of a file, or `None` if it is not there.
-    fn found<T>(&self, path: &str, read: io::Result<T>) -> Result<Option<T>, DiskError> {
+    /// Converts the result of a read, mapping a missing file to `None` and logging other errors.
+    fn optional<T>(&self, path: &str, read: io::Result<T>) -> Result<Option<T>, DiskError> {
         match read {
             Ok(content) => Ok(Some(content)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -152,12 +149,12 @@ impl Disk {
         }
     }
 
-    /// Opens a file that must be there, for writing.
+    /// Opens an existing file for writing.
     fn existing(&self, path: &FilePath) -> io::Result<File> {
         OpenOptions::new().write(true).open(self.root.join(&**path))
     }
 
-    /// Opens a file, and makes it and its directory if they are absent.
+    /// Opens a file, creating it and its directory if necessary.
     fn create(&self, path: &FilePath, options: &mut OpenOptions) -> io::Result<File> {
         let path = self.root.join(&**path);
         if let Some(parent) = path.parent() {
@@ -167,19 +164,20 @@ impl Disk {
     }
 }
 
-/// What was performed when the node called. A failure that the node does not know of is reported now.
-fn answered(called: &Called) -> Result<(), DiskFailure> {
+/// Handles an effect that was already executed through [`Files::call`]. Reports its error only if
+/// the node has not seen it yet.
+fn unreported_error(called: &Called) -> Result<(), DiskFailure> {
     match called.error {
         Some(error) if !called.is_answered => Err(DiskFailure::of(&called.effect, error)),
         _ => Ok(()),
     }
 }
 
-/// Nothing that is performed here waits: a call is performed when it is made. Messages that were
-/// pushed before it leave after it, which promises nothing too early.
+/// Calls are executed immediately. They may overtake messages that the node queued earlier, which
+/// is safe: delaying a message never acknowledges anything too early.
 impl Files for Disk {
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
-        self.found(path, fs::read(self.root.join(path)))
+        self.optional(path, fs::read(self.root.join(path)))
     }
 
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
@@ -195,7 +193,7 @@ impl Files for Disk {
         let mut paths: Vec<FilePath> = Vec::new();
         for entry in entries {
             let entry = entry.map_err(failed)?;
-            // A name that is no text is not one of the node's.
+            // The node only creates UTF-8 file names.
             let Ok(name) = entry.file_name().into_string() else { continue };
             if entry.file_type().map_err(failed)?.is_file() {
                 let path = if dir.is_empty() { name } else { format!("{dir}/{name}") };
@@ -213,12 +211,12 @@ impl Files for Disk {
         buffer: &mut [u8],
     ) -> Result<Option<usize>, DiskError> {
         let read = File::open(self.root.join(path));
-        self.found(path, read.and_then(|file| read_range(&file, offset, buffer)))
+        self.optional(path, read.and_then(|file| read_range(&file, offset, buffer)))
     }
 
     fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
         let metadata = fs::metadata(self.root.join(path));
-        self.found(path, metadata.map(|metadata| metadata.len()))
+        self.optional(path, metadata.map(|metadata| metadata.len()))
     }
 
     fn call(&self, effect: &FileEffect) -> DiskAnswer {
@@ -226,7 +224,7 @@ impl Files for Disk {
     }
 }
 
-/// Fills the buffer as far as the file goes.
+/// Reads from `offset` until the buffer is full or the file ends. Returns the number of bytes read.
 fn read_range(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
     let mut len = 0;
     while len < buffer.len() {
@@ -245,5 +243,172 @@ fn disk_error(error: &io::Error) -> DiskError {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => DiskError::Full,
         ErrorKind::NotFound => DiskError::NotFound,
         _ => DiskError::Io,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use squall_node::{Config, RaftNode};
+    use squall_sim::{Chance, Delay, DiskOptions, SharedDisk};
+    use squall_system::{
+        Boot, Effects, Input, NodeSet, Op, Random, ReadMode, Request, Role, SharedFiles, Start,
+        System, Timer,
+    };
+
+    use super::*;
+
+    /// A temporary directory that is deleted on drop.
+    struct TempDir(PathBuf);
+
+    impl TempDir {
+        fn new(name: &str) -> TempDir {
+            let path = std::env::temp_dir().join(format!("raftkv-{name}-{}", std::process::id()));
+            let _ = fs::remove_dir_all(&path);
+            fs::create_dir(&path).unwrap();
+            TempDir(path)
+        }
+
+        fn disk(&self) -> Disk {
+            Disk::new(&self.0, Arc::default(), slog::Logger::root(slog::Discard, slog::o!()))
+        }
+    }
+
+    impl Drop for TempDir {
+        fn drop(&mut self) {
+            let _ = fs::remove_dir_all(&self.0);
+        }
+    }
+
+    /// A constant RNG, so that both nodes behave identically.
+    struct Fixed;
+
+    impl Random for Fixed {
+        fn next_u64(&mut self) -> u64 {
+            1 << 60
+        }
+    }
+
+    type Message = <RaftNode as System>::Message;
+
+    /// Runs a single node through an election, writes, snapshots and segment rotation, then restarts it
+    /// and repeats.
+    fn exercise_node(files: &SharedFiles, perform: impl Fn(&Effect<Message>)) {
+        for incarnation in 0..2 {
+            let effects = Effects::new(Rc::clone(files));
+            let voters = NodeSet::first(1);
+            let boot = Boot {
+                id: 1,
+                incarnation,
+                now: 0,
+                start: Start::Found { voters, learners: NodeSet::EMPTY },
+                has_lived: incarnation > 0,
+                random: Box::new(Fixed),
+            };
+            let config = Config {
+                snapshot_every: 20,
+                catch_up_entries: 3,
+                segment_bytes: 600,
+                ..Config::default()
+            };
+            let mut node = RaftNode::boot(&config, boot, &effects).unwrap();
+            let put = |number: u64| Request::Op {
+                op: Op::Put { key: "k".into(), value: vec![7; number as usize * 9].into() },
+                read: ReadMode::ReadIndex,
+                session: None,
+            };
+            for number in 0..200 {
+                let leads = node.view().role == Role::Leader;
+                let input = if leads && number % 2 == 0 {
+                    Input::Request { id: number, request: put(number) }
+                } else {
+                    Input::Timer(Timer("tick"))
+                };
+                node.handle(number, input, &effects);
+                node.flush(number, &effects);
+                while let Some(effect) = effects.pop() {
+                    if effect.is_disk() {
+                        perform(&effect);
+                    }
+                }
+            }
+            assert!(
+                node.view().applied > 60 * (incarnation + 1),
+                "the node made too little progress"
+            );
+        }
+    }
+
+    #[test]
+    fn real_and_simulated_disks_hold_identical_files() {
+        let dir = TempDir::new("bytes");
+        let real = Rc::new(dir.disk());
+        let files: SharedFiles = real.clone();
+        exercise_node(&files, |effect| real.perform(effect).unwrap());
+
+        let options = DiskOptions::sound(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
+        let simulated = SharedDisk::new(squall_sim::Disk::new(options, 1, &Chance::new(1)));
+        let files: SharedFiles = Rc::new(simulated.clone());
+        exercise_node(&files, |effect| {
+            simulated.borrow_mut().perform(effect).unwrap();
+        });
+
+        for dir in ["wal", "snap"] {
+            let names = real.list(dir).unwrap();
+            assert_eq!(names, simulated.list(dir).unwrap());
+            assert!(!names.is_empty(), "{dir}");
+            for name in names {
+                let bytes = real.read(&name).unwrap().unwrap();
+                assert!(simulated.read(&name).unwrap() == Some(bytes), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn file_effects_are_applied() {
+        let dir = TempDir::new("effects");
+        let disk = dir.disk();
+        let perform = |effect: Effect<()>| disk.perform(&effect).unwrap();
+        let append =
+            |path: &str, data: &str| Effect::Append { path: path.into(), data: data.into() };
+        perform(append("d/a", "hello"));
+        perform(append("d/a", " you"));
+        perform(Effect::Write { path: "d/a".into(), offset: 0, data: b"J".to_vec() });
+        perform(Effect::Truncate { path: "d/a".into(), len: 5 });
+        perform(append("d/a", "!"));
+        perform(Effect::Sync { path: "d/a".into() });
+        assert_eq!(disk.read("d/a").unwrap().unwrap(), b"Jello!");
+        perform(Effect::Rename { from: "d/a".into(), to: "d/b".into() });
+        perform(append("d/a", "new"));
+        perform(Effect::SyncDir { dir: "d".into() });
+        assert_eq!(disk.list("d").unwrap(), ["d/a".into(), "d/b".into()]);
+        assert_eq!(disk.read("d/a").unwrap().unwrap(), b"new");
+        perform(Effect::Remove { path: "d/a".into() });
+        perform(Effect::Remove { path: "d/a".into() });
+        assert_eq!(disk.read("d/a").unwrap(), None);
+        assert_eq!(disk.list("nowhere").unwrap(), []);
+        assert_eq!(disk.metrics.file_syncs.count(), 1);
+        assert_eq!(disk.metrics.directory_syncs.count(), 1);
+    }
+
+    #[test]
+    fn io_errors_map_to_disk_errors() {
+        let dir = TempDir::new("failures");
+        let disk = dir.disk();
+        fs::create_dir(dir.0.join("directory")).unwrap();
+        let path: FilePath = "directory".into();
+        let gone: FilePath = "gone".into();
+        let failures: [(Effect<()>, DiskError); 4] = [
+            (Effect::Append { path: path.clone(), data: b"x".to_vec() }, DiskError::Io),
+            (Effect::Truncate { path: gone.clone(), len: 0 }, DiskError::NotFound),
+            (Effect::Sync { path: gone.clone() }, DiskError::NotFound),
+            (Effect::Rename { from: gone, to: path }, DiskError::NotFound),
+        ];
+        for (effect, error) in failures {
+            let failure = disk.perform(&effect).unwrap_err();
+            assert_eq!((failure.effect, failure.error), (effect.name(), error));
+        }
+        assert_eq!(disk.read("directory"), Err(DiskError::Io));
     }
 }

@@ -1,34 +1,30 @@
-//! The client interface: HTTP/1.1 over connections that are bounded in number, size and time.
+//! The client API: an HTTP/1.1 server with limits on connections, request size and time.
 //!
-//! * [`route`]: the meaning of a request. [`handle`]: its execution. [`response`]: its outcome, as
-//!   a status.
-//! * [`browser`]: no web page may use the store. [`quorum`]: no change of members stops the cluster.
-//! * [`list`]: many keys at once. [`status`], [`metrics`]: the state of the node.
+//! [`route`] parses a request, [`handler`] executes it, and [`response`] maps the outcome to a
+//! status code and headers.
 //!
-//! `hyper` serves the connections without a framework on top: keys are bytes, not text, the paths
-//! are few, and one pure function decides about them.
+//! The server uses `hyper` without a web framework, because keys are arbitrary bytes rather than
+//! text and there are few enough routes for one pure function.
 
 mod browser;
-mod handle;
-mod list;
+mod handler;
 mod metrics;
-mod quorum;
 mod response;
 mod route;
-mod status;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
+use http_body_util::BodyExt;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWrite;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutWriter;
@@ -36,33 +32,74 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::peers::Stream;
 use crate::shared::Shared;
+pub(crate) use route::KEY_BYTES_MAX;
 
-/// For the head of a request to arrive; also how long a connection may be idle.
-const HEAD_TIME: Duration = Duration::from_secs(30);
-/// For the handshake of TLS.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-/// For a client to read a part of a response.
-const WRITE_TIME: Duration = Duration::from_secs(10);
-/// Bytes of a request's head, at most.
+/// Timeout for receiving a request's headers, which is also the idle timeout.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a response may stall because the client is not reading.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum size of a request's target and headers.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// Headers of a request, at most.
 const HEADERS_MAX: usize = 64;
-/// Connections beyond the limit that may ask how the node is, and nothing else.
-const RESERVE: usize = 32;
-/// For connections of the reserve, instead of [`HEAD_TIME`].
-const RESERVE_TIME: Duration = Duration::from_secs(2);
-/// For connections to end when the process is asked to.
-const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
+/// The number of connections beyond the limit that may still query `/health` and `/metrics`.
+const OVERFLOW_MAX: usize = 32;
+/// Replaces [`HEAD_TIMEOUT`] for connections beyond the limit.
+const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long in-flight requests may take to finish during shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a connection must have been idle before a new client may take its slot. Without this
+/// delay, a burst of clients would evict each other before their requests were read.
+const EVICTION_DELAY: Duration = Duration::from_millis(250);
 
-/// Serves clients until `stop` is true, and completes the requests under way.
+/// The state that a connection's task shares with the listener.
+struct ConnectionState {
+    /// When the connection was accepted or finished its last response, or `None` during a request.
+    idle_since: Mutex<Option<Instant>>,
+    /// Asks the connection to close after its current response.
+    close: Notify,
+}
+
+impl ConnectionState {
+    fn idle_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.idle_since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Marks a connection as busy until the guard is dropped.
+struct BusyGuard(Arc<ConnectionState>);
+
+impl BusyGuard {
+    fn new(state: &Arc<ConnectionState>) -> Self {
+        *state.idle_since() = None;
+        BusyGuard(Arc::clone(state))
+    }
+}
+
+impl Drop for BusyGuard {
+    fn drop(&mut self) {
+        *self.0.idle_since() = Some(Instant::now());
+    }
+}
+
+struct Connection {
+    task: JoinHandle<()>,
+    state: Arc<ConnectionState>,
+}
+
+/// Serves clients until `stop` becomes true, then waits briefly for in-flight requests.
+///
+/// At the connection limit, a new client takes the slot of the connection that has been idle
+/// longest. If none is idle, the client gets an overflow slot. Evicted connections also move to the
+/// overflow slots while they close, which keeps the total number of sockets bounded.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     listener: TcpListener,
     mut stop: watch::Receiver<bool>,
 ) {
-    let connections_max = u32::try_from(shared.settings.connections_max).unwrap_or(u32::MAX);
-    let room = Arc::new(Semaphore::new(connections_max as usize));
-    let mut reserve: Vec<JoinHandle<()>> = Vec::new();
+    let limit = shared.settings.connections_max;
+    let (mut regular, mut overflow) = (Vec::<Connection>::new(), Vec::<Connection>::new());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -71,88 +108,121 @@ pub(crate) async fn serve(
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                slog::warn!(shared.log, "cannot accept a client's connection: {error}");
+                slog::warn!(shared.log, "failed to accept a client connection: {error}");
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
-        let (shared, stop) = (Arc::clone(&shared), stop.clone());
-        let permit = Arc::clone(&room).try_acquire_owned();
-        let is_full = permit.is_err();
-        reserve.retain(|connection| !connection.is_finished());
-        if is_full && reserve.len() == RESERVE {
-            // The oldest one gives way, or idle connections would fill the reserve too.
-            reserve.remove(0).abort();
+        regular.retain(|connection| !connection.task.is_finished());
+        overflow.retain(|connection| !connection.task.is_finished());
+        if regular.len() == limit
+            && let Some(evicted) = evict_idle(&mut regular)
+        {
+            shared.metrics.clients_evicted.add(1);
+            overflow.push(evicted);
+        }
+        let is_overflow = regular.len() == limit;
+        let idle_since = Mutex::new(Some(Instant::now()));
+        let state = Arc::new(ConnectionState { idle_since, close: Notify::new() });
+        let task =
+            open_connection(Arc::clone(&shared), stream, from, Arc::clone(&state), is_overflow);
+        let slots = if is_overflow { &mut overflow } else { &mut regular };
+        slots.push(Connection { task: tokio::spawn(task), state });
+        if overflow.len() > OVERFLOW_MAX {
+            // Close the oldest one, so that idle connections cannot use up the overflow slots too.
+            overflow.remove(0).task.abort();
             shared.metrics.clients_refused.add(1);
         }
-        let connection = tokio::spawn(async move {
-            open_connection(shared, stream, from, stop, is_full).await;
-            drop(permit);
-        });
-        reserve.extend(is_full.then_some(connection));
     }
     drop(listener);
-    let _ = timeout(SHUTDOWN_TIME, room.acquire_many(connections_max)).await;
+    regular.iter().for_each(|connection| connection.state.close.notify_one());
+    let drain = async {
+        for connection in regular {
+            let _ = connection.task.await;
+        }
+    };
+    let _ = timeout(SHUTDOWN_TIMEOUT, drain).await;
 }
 
-/// Serves one connection, after the handshake of TLS if there is one.
+/// Removes the connection that has been idle longest, if any qualifies, and asks it to close.
+fn evict_idle(connections: &mut Vec<Connection>) -> Option<Connection> {
+    let idle = connections.iter().enumerate();
+    let idle =
+        idle.filter_map(|(index, connection)| Some(((*connection.state.idle_since())?, index)));
+    let (_, index) = idle.min().filter(|(since, _)| since.elapsed() >= EVICTION_DELAY)?;
+    let evicted = connections.swap_remove(index);
+    evicted.state.close.notify_one();
+    Some(evicted)
+}
+
+/// Performs the TLS handshake, if TLS is enabled, and serves the connection.
 async fn open_connection(
     shared: Arc<Shared>,
     stream: TcpStream,
     from: SocketAddr,
-    stop: watch::Receiver<bool>,
-    is_full: bool,
+    state: Arc<ConnectionState>,
+    is_overflow: bool,
 ) {
     if stream.set_nodelay(true).is_err() {
         return;
     }
     let stream: Stream = match shared.settings.access.tls.clone() {
         None => Box::pin(stream),
-        Some(tls) => match timeout(HANDSHAKE_TIME, TlsAcceptor::from(tls).accept(stream)).await {
-            Ok(Ok(stream)) => Box::pin(stream),
-            Ok(Err(error)) => return note_denial(&shared, from, &error.to_string()),
-            Err(_) => return note_denial(&shared, from, "no handshake in time"),
-        },
+        Some(tls) => {
+            match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await {
+                Ok(Ok(stream)) => Box::pin(stream),
+                Ok(Err(error)) => return record_denial(&shared, from, &error.to_string()),
+                Err(_) => return record_denial(&shared, from, "TLS handshake timed out"),
+            }
+        }
     };
-    serve_connection(shared, stream, from, stop, is_full).await;
+    serve_connection(shared, stream, from, state, is_overflow).await;
 }
 
-/// Counts and logs a client that is not let in. The reason may quote its headers, so it is cut.
-fn note_denial(shared: &Shared, from: SocketAddr, reason: &str) {
+/// Counts and logs a rejected client. `reason` may quote request headers, so it is truncated.
+fn record_denial(shared: &Shared, from: SocketAddr, reason: &str) {
     shared.metrics.clients_denied.add(1);
-    shared.log_stranger(format_args!("a client from {from}: {reason:.200}"));
+    shared.log_rejection(format_args!("a client from {from}: {reason:.200}"));
 }
 
-/// Serves requests. If all other connections are taken (`is_full`), one question about the node.
+/// Serves requests on a connection. An overflow connection is closed after one request.
 async fn serve_connection(
     shared: Arc<Shared>,
     stream: Stream,
     from: SocketAddr,
-    mut stop: watch::Receiver<bool>,
-    is_full: bool,
+    state: Arc<ConnectionState>,
+    is_overflow: bool,
 ) {
-    let service = service_fn(move |request| {
-        let shared = Arc::clone(&shared);
-        async move { Ok::<_, Infallible>(handle::handle(&shared, request, from, is_full).await) }
+    let service = service_fn(|request| {
+        let (shared, busy) = (Arc::clone(&shared), BusyGuard::new(&state));
+        async move {
+            let response = handler::handle(&shared, request, from, is_overflow).await;
+            // The body owns the guard, so that a listing counts as busy while it is streamed.
+            let keep_busy = move |error: Box<dyn std::error::Error + Send + Sync>| {
+                let _busy = &busy;
+                std::io::Error::other(error)
+            };
+            Ok::<_, Infallible>(response.map(|body| body.map_err(keep_busy).boxed_unsync()))
+        }
     });
-    let stream = TokioIo::new(with_timeout(stream, WRITE_TIME));
+    let stream = TokioIo::new(with_timeout(stream, WRITE_TIMEOUT));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .keep_alive(!is_full)
-        .header_read_timeout(if is_full { RESERVE_TIME } else { HEAD_TIME })
+        .keep_alive(!is_overflow)
+        .header_read_timeout(if is_overflow { OVERFLOW_TIMEOUT } else { HEAD_TIMEOUT })
         .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
         .serve_connection(stream, service);
     tokio::pin!(connection);
-    // Errors on a client's connection concern the client alone.
+    // Connection errors affect only this client, so they are ignored.
     tokio::select! {
         _ = connection.as_mut() => return,
-        _ = stop.wait_for(|stop| *stop) => connection.as_mut().graceful_shutdown(),
+        () = state.close.notified() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;
 }
 
-/// A stream whose writes fail if the other end reads nothing for `limit`.
+/// Wraps `stream` so that a write fails if it makes no progress for `limit`.
 fn with_timeout<S: AsyncWrite>(stream: S, limit: Duration) -> Pin<Box<TimeoutWriter<S>>> {
     let mut stream = TimeoutWriter::new(stream);
     stream.set_timeout(Some(limit));
@@ -166,7 +236,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     #[test]
-    fn a_client_that_reads_nothing_is_cut_off() {
+    fn stalled_write_times_out() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let (near, far) = tokio::io::duplex(8);

@@ -1,79 +1,84 @@
-//! The receiving end: connections of peers. Nothing is accepted from one before the handshake.
+//! Incoming peer connections. No frame reaches the driver until the handshake has succeeded.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use squall_system::NodeId;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::Stream;
 use super::handshake::{self, HandshakeError};
-use super::stream::{self, ConnectionError, FrameReader};
-use super::tls::Tls;
-use super::wire::Frame;
+use super::wire::{self, ConnectionError, Frame, FrameReader};
+use super::{Stream, Tls};
 use crate::metrics::DropReason;
 use crate::shared::{Event, Shared};
 
-/// Connections of peers at the same time, including those before the handshake.
+/// The maximum number of incoming peer connections, including unauthenticated ones.
 const CONNECTIONS_MAX: usize = 256;
-/// For the handshake.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Takes connections of peers. Runs until it is dropped.
+/// Accepts peer connections until the future is dropped.
+///
+/// At the connection limit, the oldest connection that has not completed its handshake is closed,
+/// so that silent connections cannot lock out real peers.
 pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpListener) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    // Each task, and whether it has completed its handshake.
+    let mut connections: Vec<(JoinHandle<()>, Arc<AtomicBool>)> = Vec::new();
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                // Perhaps out of file descriptors: others must end first.
-                slog::warn!(shared.log, "cannot accept a peer's connection: {error}");
+                // The process may be out of file descriptors. Wait for other connections to close.
+                slog::warn!(shared.log, "failed to accept a peer connection: {error}");
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+        connections.retain(|(task, _)| !task.is_finished());
+        if connections.len() == CONNECTIONS_MAX {
             shared.metrics.peers_refused.add(1);
-            continue;
-        };
-        let (shared, tls) = (Arc::clone(&shared), tls.clone());
-        tokio::spawn(async move {
-            serve(&shared, tls, stream).await;
-            drop(permit);
-        });
+            let oldest = connections.iter().position(|(_, done)| !done.load(Ordering::Relaxed));
+            let Some(oldest) = oldest else { continue };
+            connections.remove(oldest).0.abort();
+        }
+        let authenticated = Arc::new(AtomicBool::new(false));
+        let (shared, tls, flag) = (Arc::clone(&shared), tls.clone(), Arc::clone(&authenticated));
+        let task = tokio::spawn(async move { serve(&shared, tls, stream, &flag).await });
+        connections.push((task, authenticated));
     }
 }
 
-async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream) {
+async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream, authenticated: &AtomicBool) {
     let from = stream.peer_addr();
-    let place = from.map_or_else(|_| "an unknown place".to_owned(), |from| from.to_string());
+    let address = from.map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
     let (peer, reader, writer) =
-        match timeout(HANDSHAKE_TIME, authenticate(shared, tls, stream)).await {
+        match timeout(HANDSHAKE_TIMEOUT, authenticate(shared, tls, stream)).await {
             Ok(Ok(accepted)) => accepted,
             Ok(Err(failure)) => {
                 if let HandshakeError::Connection(ConnectionError::Bad(why)) = failure {
                     shared.metrics.drop_frame(why);
                 }
-                return refuse(shared, &place, &failure.to_string());
+                return refuse(shared, &address, &failure.to_string());
             }
-            Err(_) => return refuse(shared, &place, "no handshake in time"),
+            Err(_) => return refuse(shared, &address, "handshake timed out"),
         };
+    authenticated.store(true, Ordering::Relaxed);
     if let Err(ConnectionError::Bad(why)) = receive(shared, peer, reader, writer).await {
         shared.metrics.drop_frame(why);
-        slog::warn!(shared.log, "cut off node {}: bad frame ({})", peer.0, why.name());
+        slog::warn!(shared.log, "disconnected node {}: invalid frame ({})", peer.0, why.name());
     }
 }
 
-/// Counts a refused connection, and logs it unless strangers have filled the log already.
-fn refuse(shared: &Shared, place: &str, reason: &str) {
+/// Counts a rejected connection and logs it, subject to the rate limit.
+fn refuse(shared: &Shared, address: &str, reason: &str) {
     shared.metrics.peers_refused.add(1);
-    shared.log_stranger(format_args!("a peer from {place}: {reason}"));
+    shared.log_rejection(format_args!("a peer from {address}: {reason}"));
 }
 
-/// A peer, its disk, and its connection.
+/// An authenticated peer's node id and disk id, and both halves of its connection.
 type AcceptedPeer = ((NodeId, u64), FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
 
 async fn authenticate(
@@ -90,11 +95,11 @@ async fn authenticate(
     let (reader, mut writer) = tokio::io::split(stream);
     let mut reader = FrameReader::new(reader);
     let hello = handshake::accept(shared, &mut reader, &mut writer).await?;
-    shared.update_book(|book| book.take_hello(hello.from, &hello.peer, &hello.client));
+    shared.update_book(|book| book.record_hello(hello.from, &hello.peer, &hello.client));
     Ok(((hello.from, hello.disk), reader, writer))
 }
 
-/// Hands over what a peer sends, until the connection breaks.
+/// Passes a peer's frames to the driver until the connection closes.
 async fn receive(
     shared: &Shared,
     (peer, disk): (NodeId, u64),
@@ -106,7 +111,8 @@ async fn receive(
     loop {
         let (kind, content) = tokio::select! {
             frame = reader.next() => frame?,
-            // The peer connects again, and the handshake reports why it is refused.
+            // Drop the connection. When the peer reconnects, the handshake tells it why it is
+            // rejected.
             _ = book.wait_for(|_| shared.expulsion(peer, disk).is_some()) => return Ok(()),
         };
         shared.metrics.frames_received.add(1);
@@ -121,13 +127,13 @@ async fn receive(
                 }
                 let taken = shared.post_message(peer, message);
                 if let Some(token) = report.filter(|_| taken) {
-                    Frame::Taken { token }.encode(&mut out);
+                    Frame::Ack { token }.encode(&mut out);
                 }
             }
             Frame::Admin { id, admin } => {
                 shared.post(Event::ForwardedAdmin { from: peer, id, admin });
             }
-            Frame::AdminAnswer { id, reply } => {
+            Frame::AdminReply { id, reply } => {
                 shared.post(Event::AdminReply { id, reply });
             }
             Frame::Digest { index, digest } => {
@@ -136,12 +142,12 @@ async fn receive(
             Frame::Ping => {
                 Frame::Pong.encode(&mut out);
             }
-            Frame::Pong | Frame::Taken { .. } => {
+            Frame::Pong | Frame::Ack { .. } => {
                 return Err(ConnectionError::Bad(DropReason::Malformed));
             }
         }
         if !out.is_empty() {
-            stream::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
+            wire::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
             out.clear();
         }
     }

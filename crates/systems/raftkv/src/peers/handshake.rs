@@ -1,63 +1,75 @@
-//! How two nodes authenticate each other before they exchange anything else.
+//! The handshake with which two nodes authenticate each other before exchanging any other frames.
 //!
 //! ```text
-//! acceptor                                dialer
-//!    | CHALLENGE  version, nonce A          |
-//!    | -----------------------------------> |
-//!    |    HELLO  version, from, to, nonce D, disk, cluster, peer address, client address, proof
-//!    | <----------------------------------- |
-//!    | WELCOME  disk, client address, proof |   or REFUSAL  code, reason
-//!    | -----------------------------------> |
+//! acceptor                                                                    dialer
+//!    | CHALLENGE  version, nonce A                                              |
+//!    | -----------------------------------------------------------------------> |
+//!    | HELLO  version, from, to, nonce D, disk id, cluster id, cluster name,    |
+//!    |        peer URL, client URL, proof                                       |
+//!    | <----------------------------------------------------------------------- |
+//!    | RESPONSE  admission, disk id, cluster id, client URL, proof              |
+//!    | or REFUSAL  reason                                                       |
+//!    | -----------------------------------------------------------------------> |
 //! ```
 //!
-//! A proof is HMAC-SHA-256 under the shared token over both nonces and all that its sender sends,
-//! so the token never travels, an old proof is not valid, and each end knows that the other
-//! one has the token. Without `--token-file` the token is empty on both sides. The token keeps
-//! unrelated programs out; against an attacker who can change what is on the wire, use TLS.
+//! A proof is an HMAC-SHA-256, keyed with the shared token, of both nonces and the rest of the
+//! frame. The token is never transmitted, proofs cannot be replayed, and each side learns that the
+//! other has the token. Without `--token-file`, both sides use an empty token.
+//!
+//! A `REFUSAL` is not authenticated, so the dialer only logs it. Any decision that can make the
+//! dialer halt is an [`Admission`] in an authenticated `RESPONSE`.
+//!
+//! Later frames are not authenticated, so use TLS if an attacker can tamper with the traffic.
 
+use bytes::Buf;
 use ring::hmac;
 use ring::rand::SecureRandom;
 use squall_system::NodeId;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::stream::{ConnectionError, FrameReader};
 use super::wire;
+use crate::cluster_id::ClusterId;
+use crate::peers::wire::{ConnectionError, FrameReader};
 use crate::shared::{Expulsion, Shared};
 use crate::url::Url;
 
-/// The version of the protocol between nodes.
-const VERSION: u8 = 2;
+/// The version of the peer protocol.
+const VERSION: u8 = 3;
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
-/// Longest text in a handshake, in bytes.
+/// The maximum length of a string in a handshake frame, in bytes.
 const TEXT_BYTES_MAX: usize = 512;
 
 type Nonce = [u8; NONCE_BYTES];
 
-/// Why a handshake failed.
+/// The reason that a handshake failed.
 #[derive(Debug)]
 pub(super) enum HandshakeError {
-    /// The connection broke, or the other end sent a bad frame.
+    /// The connection failed, or the peer sent an invalid frame.
     Connection(ConnectionError),
-    /// The other end is not the expected node, or does not have the token.
+    /// This node rejected the peer, for example because it lacks the token.
     Rejected(String),
-    /// The other end refused, with its reason.
+    /// The peer rejected this node, for the given reason.
     Refused(String),
-    /// The other end does not take this node for a member any more.
+    /// The peer no longer accepts this node as a member.
     Expelled(Expulsion),
+    /// The peer belongs to a different cluster. The message explains the remedy.
+    Foreign(String),
 }
 
 impl std::fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             HandshakeError::Connection(broken) => write!(f, "{broken}"),
-            HandshakeError::Rejected(reason) => write!(f, "{reason}"),
-            HandshakeError::Refused(reason) => write!(f, "refused by the peer: {reason}"),
+            HandshakeError::Rejected(reason) | HandshakeError::Foreign(reason) => {
+                write!(f, "{reason}")
+            }
+            HandshakeError::Refused(reason) => write!(f, "rejected by the peer: {reason}"),
             HandshakeError::Expelled(Expulsion::Removed) => {
-                write!(f, "refused by the peer: this node was removed")
+                write!(f, "rejected by the peer: this node was removed from the cluster")
             }
             HandshakeError::Expelled(Expulsion::LostDisk) => {
-                write!(f, "refused by the peer: it knows this node with another disk")
+                write!(f, "rejected by the peer: it recorded a different disk id for this node")
             }
         }
     }
@@ -69,18 +81,35 @@ impl From<ConnectionError> for HandshakeError {
     }
 }
 
-const REFUSED: u8 = 1;
-/// Codes of an expulsion, and what is signed with it.
-const EXPULSIONS: [(u8, Expulsion, &[u8]); 2] =
-    [(2, Expulsion::Removed, b"removed"), (3, Expulsion::LostDisk, b"lost disk")];
+/// The acceptor's decision about a dialer that has the token and the right cluster name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Admission {
+    Accepted,
+    Expelled(Expulsion),
+    /// The two nodes have different cluster ids.
+    Foreign,
+    /// The dialer is joining and has no cluster id yet. It must wait until a member dials it, because
+    /// its `--cluster` flag may list nodes of a cluster that has not added it.
+    NotJoined,
+}
 
-/// The first frame of a dialer.
+/// All admissions, indexed by their wire code.
+const ADMISSIONS: [Admission; 5] = [
+    Admission::Accepted,
+    Admission::Expelled(Expulsion::Removed),
+    Admission::Expelled(Expulsion::LostDisk),
+    Admission::Foreign,
+    Admission::NotJoined,
+];
+
+/// The dialer's first frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    /// The name of the sender's disk.
+    /// The sender's disk id.
     pub(super) disk: u64,
+    pub(super) cluster_id: Option<ClusterId>,
     pub(super) cluster: String,
     pub(super) peer: Url,
     pub(super) client: String,
@@ -91,6 +120,7 @@ impl Hello {
         let mut out = vec![VERSION, self.from as u8, self.to as u8];
         out.extend_from_slice(nonce);
         out.extend_from_slice(&self.disk.to_le_bytes());
+        out.extend_from_slice(&ClusterId::to_bits(self.cluster_id).to_le_bytes());
         put_text(&mut out, &self.cluster);
         put_text(&mut out, &self.peer.to_string());
         put_text(&mut out, &self.client);
@@ -102,17 +132,20 @@ impl Hello {
         bytes = rest;
         let (nonce, rest) = bytes.split_first_chunk::<NONCE_BYTES>()?;
         let (disk, rest) = rest.split_first_chunk::<8>()?;
+        let (cluster_id, rest) = rest.split_first_chunk::<8>()?;
         bytes = rest;
         let cluster = take_text(&mut bytes)?;
         let peer = Url::parse(&take_text(&mut bytes)?).ok()?;
         let client = take_text(&mut bytes)?;
         let disk = u64::from_le_bytes(*disk);
-        let hello = Hello { from: from.into(), to: to.into(), disk, cluster, peer, client };
+        let cluster_id = ClusterId::from_bits(u64::from_le_bytes(*cluster_id));
+        let hello =
+            Hello { from: from.into(), to: to.into(), disk, cluster_id, cluster, peer, client };
         bytes.is_empty().then_some((hello, *nonce))
     }
 }
 
-/// The dialing side. Returns the other end's client address.
+/// Performs the dialer's side of the handshake. Returns the peer's client URL.
 pub(super) async fn dial<R, W>(
     shared: &Shared,
     to: NodeId,
@@ -125,20 +158,27 @@ where
 {
     let settings = &shared.settings;
     let (kind, challenge) = reader.next().await?;
-    let malformed = || HandshakeError::Rejected("no node of this version listens there".into());
+    let malformed = || {
+        HandshakeError::Rejected(
+            "invalid handshake; the peer is not a compatible raftkv node".into(),
+        )
+    };
     let (theirs, version) = match *challenge {
         [version, ref nonce @ ..] if kind == wire::CHALLENGE => (Nonce::try_from(nonce), version),
         _ => return Err(malformed()),
     };
     let theirs = theirs.map_err(|_| malformed())?;
     if version != VERSION {
-        let reason = format!("the peer speaks version {version}, this node {VERSION}");
+        let reason = format!(
+            "the peer uses protocol version {version}, but this node uses version {VERSION}"
+        );
         return Err(HandshakeError::Rejected(reason));
     }
     let hello = Hello {
         from: settings.id,
         to,
         disk: shared.disk,
+        cluster_id: shared.cluster_id.get().copied(),
         cluster: settings.cluster_name.clone(),
         peer: settings.own_url().clone(),
         client: settings.client_url.clone(),
@@ -148,38 +188,65 @@ where
     let proofs = Proofs::new(&settings.token, theirs, ours);
     proofs.sign(b"dial", &mut content);
     send(writer, wire::HELLO, &content).await?;
-    let (kind, answer) = reader.next().await?;
-    match kind {
-        wire::WELCOME => {
-            let Some((content, proof)) = answer.split_last_chunk::<PROOF_BYTES>() else {
-                return Err(malformed());
-            };
-            if !proofs.verify(b"accept", content, proof) {
-                return Err(HandshakeError::Rejected("the peer has another token, or none".into()));
-            }
-            let (disk, client) = content.split_first_chunk::<8>().ok_or_else(malformed)?;
-            if shared.book(|book| book.has_lost_disk(to, u64::from_le_bytes(*disk))) {
-                return Err(HandshakeError::Rejected(lost_disk(to)));
-            }
-            reader.trust();
-            String::from_utf8(client.to_vec()).map_err(|_| malformed())
+    let (kind, response) = reader.next().await?;
+    if kind == wire::REFUSAL {
+        return Err(HandshakeError::Refused(String::from_utf8_lossy(&response).into_owned()));
+    }
+    let parts = response.split_last_chunk::<PROOF_BYTES>().filter(|_| kind == wire::RESPONSE);
+    let (content, proof) = parts.ok_or_else(malformed)?;
+    if !proofs.verify(b"accept", content, proof) {
+        return Err(HandshakeError::Rejected("the peer's token is wrong or missing".into()));
+    }
+    let response = Response::parse(content).ok_or_else(malformed)?;
+    match response.admission {
+        Admission::Foreign => {
+            Err(HandshakeError::Foreign(foreign(shared, to, response.cluster_id)))
         }
-        wire::REFUSAL => match answer.split_first() {
-            Some((&REFUSED, reason)) => {
-                Err(HandshakeError::Refused(String::from_utf8_lossy(reason).into_owned()))
-            }
-            Some((&code, proof)) => {
-                let known = EXPULSIONS.iter().find(|known| known.0 == code);
-                let proven = known.filter(|known| proofs.verify(known.2, b"", proof));
-                Err(proven.map_or_else(malformed, |known| HandshakeError::Expelled(known.1)))
-            }
-            None => Err(malformed()),
-        },
-        _ => Err(malformed()),
+        // A peer on an unexpected disk has no authority to expel this node. Otherwise one stale data
+        // directory could make every healthy member halt.
+        _ if shared.book(|book| book.has_lost_disk(to, response.disk)) => {
+            Err(HandshakeError::Rejected(lost_disk(to)))
+        }
+        Admission::Expelled(why) => Err(HandshakeError::Expelled(why)),
+        Admission::NotJoined => Err(HandshakeError::Refused(
+            "this node has not joined yet; add it with `raftkv conf add`, and the members will \
+             connect to it"
+                .into(),
+        )),
+        Admission::Accepted => {
+            reader.trust();
+            Ok(response.client)
+        }
     }
 }
 
-/// The accepting side. Returns the hello of the other end.
+/// The acceptor's authenticated response to a [`Hello`].
+struct Response {
+    admission: Admission,
+    disk: u64,
+    cluster_id: Option<ClusterId>,
+    client: String,
+}
+
+impl Response {
+    fn content(&self) -> Vec<u8> {
+        let code = ADMISSIONS.iter().position(|known| *known == self.admission);
+        let mut out = vec![code.expect("every admission has a wire code") as u8];
+        out.extend_from_slice(&self.disk.to_le_bytes());
+        out.extend_from_slice(&ClusterId::to_bits(self.cluster_id).to_le_bytes());
+        put_text(&mut out, &self.client);
+        out
+    }
+
+    fn parse(mut bytes: &[u8]) -> Option<Response> {
+        let admission = *ADMISSIONS.get(usize::from(bytes.try_get_u8().ok()?))?;
+        let disk = bytes.try_get_u64_le().ok()?;
+        let cluster_id = ClusterId::from_bits(bytes.try_get_u64_le().ok()?);
+        Some(Response { admission, disk, cluster_id, client: take_text(&mut bytes)? })
+    }
+}
+
+/// Performs the acceptor's side of the handshake. Returns the peer's hello.
 pub(super) async fn accept<R, W>(
     shared: &Shared,
     reader: &mut FrameReader<R>,
@@ -197,39 +264,67 @@ where
     let (kind, message) = reader.next().await?;
     let (content, proof) = match message.split_last_chunk::<PROOF_BYTES>() {
         Some(parts) if kind == wire::HELLO => parts,
-        _ => return Err(refuse(writer, "no hello of this version".into()).await),
+        _ => return Err(refuse(writer, "invalid or incompatible handshake".into()).await),
     };
     let Some((hello, theirs)) = Hello::parse(content) else {
-        return Err(refuse(writer, "no hello of this version".into()).await);
+        return Err(refuse(writer, "invalid or incompatible handshake".into()).await);
     };
     let proofs = Proofs::new(&settings.token, ours, theirs);
     if !proofs.verify(b"dial", content, proof) {
-        return Err(refuse(writer, "another token, or none".into()).await);
+        return Err(refuse(writer, "wrong or missing token".into()).await);
     }
     if let Some(reason) = refusal(shared, &hello) {
         return Err(refuse(writer, reason).await);
     }
-    if let Some(why) = shared.expulsion(hello.from, hello.disk) {
-        let (code, _, role) =
-            EXPULSIONS.iter().find(|known| known.1 == why).expect("each has a code");
-        let mut proof = Vec::new();
-        proofs.sign(role, &mut proof);
-        let content = [&[*code][..], &proof].concat();
-        send(writer, wire::REFUSAL, &content).await?;
-        return Err(HandshakeError::Rejected(match why {
-            Expulsion::Removed => format!("node {} was removed from the cluster", hello.from),
-            Expulsion::LostDisk => lost_disk(hello.from),
-        }));
-    }
-    let mut welcome = shared.disk.to_le_bytes().to_vec();
-    welcome.extend_from_slice(settings.client_url.as_bytes());
-    proofs.sign(b"accept", &mut welcome);
-    send(writer, wire::WELCOME, &welcome).await?;
-    reader.trust();
-    Ok(hello)
+    let admission = admit(shared, &hello);
+    let (cluster_id, client) = (shared.cluster_id.get().copied(), settings.client_url.clone());
+    let mut response = Response { admission, disk: shared.disk, cluster_id, client }.content();
+    proofs.sign(b"accept", &mut response);
+    send(writer, wire::RESPONSE, &response).await?;
+    let from = hello.from;
+    Err(HandshakeError::Rejected(match admission {
+        Admission::Accepted => {
+            reader.trust();
+            return Ok(hello);
+        }
+        Admission::Expelled(Expulsion::Removed) => {
+            format!("node {from} was removed from the cluster")
+        }
+        Admission::Expelled(Expulsion::LostDisk) => lost_disk(from),
+        Admission::Foreign => foreign(shared, from, hello.cluster_id),
+        Admission::NotJoined => format!("node {from} has not joined the cluster yet"),
+    }))
 }
 
-/// Why a peer is refused although it has the token.
+/// Decides whether to accept an authenticated dialer. A joining acceptor adopts its cluster id.
+fn admit(shared: &Shared, hello: &Hello) -> Admission {
+    // Node ids mean nothing across clusters, so only a possible former member can be expelled. A
+    // wiped member has either no cluster id or the one that it derived from the flags again.
+    let may_be_former_member = hello.cluster_id.is_none_or(|theirs| {
+        shared.cluster_id.get() == Some(&theirs) || theirs == shared.settings.bootstrap_id()
+    });
+    if may_be_former_member && let Some(why) = shared.expulsion(hello.from, hello.disk) {
+        return Admission::Expelled(why);
+    }
+    match hello.cluster_id {
+        None => Admission::NotJoined,
+        Some(theirs) if *shared.cluster_id.get_or_init(|| theirs) == theirs => Admission::Accepted,
+        Some(_) => Admission::Foreign,
+    }
+}
+
+/// Describes a cluster id mismatch with `peer`, and how to resolve it.
+fn foreign(shared: &Shared, peer: NodeId, theirs: Option<ClusterId>) -> String {
+    let [ours, theirs] = [shared.cluster_id.get().copied(), theirs].map(ClusterId::to_bits);
+    format!(
+        "cluster id mismatch: node {peer} belongs to cluster {theirs:016x}, but this node belongs \
+         to {ours:016x}. The data directories were not bootstrapped together with the same \
+         --cluster list. Start the node whose directory is left over from another cluster on an \
+         empty directory; if it was ever a member of this one, remove it and add it under a new id"
+    )
+}
+
+/// Returns the reason, if any, for rejecting a peer that has the correct token.
 fn refusal(shared: &Shared, hello: &Hello) -> Option<String> {
     let settings = &shared.settings;
     if hello.cluster != settings.cluster_name {
@@ -246,12 +341,11 @@ fn refusal(shared: &Shared, hello: &Hello) -> Option<String> {
 }
 
 fn lost_disk(id: NodeId) -> String {
-    format!("node {id} has another disk than before; what it had promised is lost")
+    format!("node {id} has a different disk id than before, so it has lost its vote and log")
 }
 
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut W, reason: String) -> HandshakeError {
-    let content = [&[REFUSED], reason.as_bytes()].concat();
-    match send(writer, wire::REFUSAL, &content).await {
+    match send(writer, wire::REFUSAL, reason.as_bytes()).await {
         Ok(()) => HandshakeError::Rejected(reason),
         Err(failure) => failure,
     }
@@ -273,14 +367,14 @@ where
 fn nonce() -> Nonce {
     let mut nonce = [0; NONCE_BYTES];
     let filled = ring::rand::SystemRandom::new().fill(&mut nonce);
-    filled.expect("the system gives random bytes");
+    filled.expect("the operating system's RNG is available");
     nonce
 }
 
-/// Makes and checks the proofs of one handshake.
+/// Creates and verifies the proofs of one handshake.
 struct Proofs {
     key: hmac::Key,
-    /// The nonces of the accepting and of the dialing end.
+    /// The acceptor's nonce, then the dialer's.
     nonces: [Nonce; 2],
 }
 
@@ -294,7 +388,7 @@ impl Proofs {
         [role, b"\0", &self.nonces[0], &self.nonces[1], content].concat()
     }
 
-    /// Appends the proof of its content to a message.
+    /// Appends the proof of `message` to it.
     fn sign(&self, role: &[u8], message: &mut Vec<u8>) {
         let proof = hmac::sign(&self.key, &self.signed(role, message));
         message.extend_from_slice(proof.as_ref());
@@ -306,7 +400,7 @@ impl Proofs {
 }
 
 fn put_text(out: &mut Vec<u8>, text: &str) {
-    assert!(text.len() <= TEXT_BYTES_MAX, "texts of a handshake were checked at the start");
+    assert!(text.len() <= TEXT_BYTES_MAX, "handshake strings are validated at startup");
     out.extend_from_slice(&(text.len() as u16).to_le_bytes());
     out.extend_from_slice(text.as_bytes());
 }

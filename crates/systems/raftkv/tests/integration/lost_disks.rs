@@ -1,60 +1,67 @@
-//! Members that come back with an empty disk.
+//! Recovery from lost disks, including `--force-new-cluster`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::support::{Cluster, Node, eventually, free_port};
 
-/// Three nodes that know each other's disks.
-fn acquainted() -> Cluster {
+/// Starts three nodes and waits until each has durably recorded the disk ids of all of them.
+fn cluster_with_known_disks() -> Cluster {
     let cluster = Cluster::started(3, &[]);
-    eventually("the disks are known", || {
-        let members = cluster.nodes.iter().map(|node| node.get("/v1/members").text());
-        members.into_iter().all(|members| members.contains("disk") && !members.contains("null"))
-    });
-    // A later entry makes the commit of those records durable.
-    for value in ["u", "v", "v"] {
-        eventually("it is written", || cluster.node(1).put("/k", value).status == 204);
-        eventually("all have it", || {
-            cluster.nodes.iter().all(|node| node.get("/k").text() == value)
-        });
-    }
+    wait_for_disk_ids(&cluster);
     cluster
 }
 
-fn lose_disk(cluster: &mut Cluster, id: u64) {
+fn wait_for_disk_ids(cluster: &Cluster) {
+    eventually("all disk ids are recorded", || {
+        let members = cluster.nodes.iter().map(|node| node.get("/v1/members").text());
+        members.into_iter().all(|members| members.contains("disk") && !members.contains("null"))
+    });
+    // The commit index that covers those records becomes durable with a later entry.
+    for value in ["u", "v", "v"] {
+        eventually("the write succeeds", || cluster.node(1).put("/k", value).status == 204);
+        eventually("all nodes return the value", || {
+            cluster.nodes.iter().all(|node| node.get("/k").text() == value)
+        });
+    }
+}
+
+fn wipe(cluster: &mut Cluster, id: u64) {
     cluster.node_mut(id).kill();
     fs::remove_dir_all(&cluster.node(id).directory).unwrap();
 }
 
 #[test]
-fn a_member_without_its_disk_is_refused() {
-    let mut cluster = acquainted();
-    lose_disk(&mut cluster, 2);
+fn wiped_member_is_rejected() {
+    let mut cluster = cluster_with_known_disks();
+    wipe(&mut cluster, 2);
     cluster.node_mut(2).start();
     assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
     let log = cluster.node(2).log();
     assert!(log.contains("add it under a new id"), "{log}");
-    // The lost member may have been the leader.
-    eventually("the rest goes on", || cluster.node(1).put("/k", "w").status == 204);
+    // The wiped member may have been the leader.
+    eventually("the remaining nodes accept a write", || {
+        cluster.node(1).put("/k", "w").status == 204
+    });
     let address = cluster.addresses.split(',').nth(1).unwrap();
-    eventually("it is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
-    eventually("it is added", || cluster.node(1).post("/2", address).status == 204);
-    lose_disk(&mut cluster, 2);
-    eventually("the old id is still refused", || {
+    eventually("node 2 is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
+    eventually("node 2 is added again", || cluster.node(1).post("/2", address).status == 204);
+    wipe(&mut cluster, 2);
+    eventually("the reused id is rejected", || {
+        let _ = fs::remove_dir_all(&cluster.node(2).directory);
         cluster.node_mut(2).start_with(&["--join"]);
         cluster.node_mut(2).wait().code() == Some(1)
     });
 }
 
-/// Two of three found a new cluster without knowing it. They end when the third returns, which has the data
-/// and goes on by force.
+/// Two wiped nodes unknowingly bootstrap a new cluster. They halt when the third node returns, and
+/// its data is recovered with `--force-new-cluster`.
 #[test]
-fn a_majority_without_its_disks_does_not_take_over_the_rest() {
-    let mut cluster = acquainted();
+fn wiped_majority_cannot_overwrite_the_survivor() {
+    let mut cluster = cluster_with_known_disks();
     cluster.node_mut(3).kill();
-    lose_disk(&mut cluster, 1);
-    lose_disk(&mut cluster, 2);
+    wipe(&mut cluster, 1);
+    wipe(&mut cluster, 2);
     cluster.node_mut(1).start();
     cluster.node_mut(2).start();
     cluster.node(1).wait_for_leader();
@@ -69,32 +76,34 @@ fn a_majority_without_its_disks_does_not_take_over_the_rest() {
     force(cluster.node_mut(3));
 }
 
-/// Makes a node the only member, and sees that it has the data.
+/// Makes `node` the only member, and checks that it still has the data.
 fn force(node: &mut Node) {
     node.kill();
     node.start_with(&["--force-new-cluster"]);
     assert!(node.wait().success());
     node.start();
-    eventually("it serves alone", || node.get("/k").text() == "v");
+    eventually("the node serves reads on its own", || node.get("/k").text() == "v");
 }
 
 #[test]
-fn a_forced_cluster_refuses_old_members_and_takes_new_ones() {
-    let mut cluster = acquainted();
+fn forced_cluster_rejects_old_members_and_accepts_new_ones() {
+    let mut cluster = cluster_with_known_disks();
     cluster.nodes.iter_mut().for_each(Node::kill);
     force(cluster.node_mut(1));
     cluster.node_mut(2).start();
-    eventually("it is refused", || cluster.node(2).log().contains("this node was removed"));
+    eventually("the old member is rejected", || {
+        cluster.node(2).log().contains("this node was removed")
+    });
     let address = format!("http://127.0.0.1:{}", free_port());
     let addresses = format!("{},{address}", cluster.addresses);
-    let mut fourth = Node::new(&cluster.place, 4, &addresses, &["--join"]);
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
     assert_eq!(cluster.node(1).post("/4", &address).status, 204);
     fourth.start();
-    eventually("it has the data", || fourth.get("/k").text() == "v");
+    eventually("the new member catches up", || fourth.get("/k").text() == "v");
 }
 
 #[test]
-fn founding_is_asked_for_once() {
+fn require_bootstrap_needs_exactly_one_bootstrap() {
     let mut cluster = Cluster::new(1, "http", &["--require-bootstrap"]);
     let exit = |node: &mut Node, flags: &[&str]| {
         node.start_with(flags);
@@ -107,6 +116,92 @@ fn founding_is_asked_for_once() {
     assert_eq!(fs::metadata(&node.directory).unwrap().permissions().mode() & 0o777, 0o700);
     node.start();
     node.wait_for_leader();
-    lose_disk(&mut cluster, 1);
+    wipe(&mut cluster, 1);
     assert_eq!(exit(cluster.node_mut(1), &[]), 2);
+}
+
+/// Both clusters have the same flags and thus the same id, so only the disk ids tell them apart.
+#[test]
+fn directory_of_an_earlier_cluster_cannot_expel_healthy_members() {
+    let mut cluster = cluster_with_known_disks();
+    let stale = cluster.dir.path().join("stale");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    fs::rename(&cluster.node(1).directory, &stale).unwrap();
+    [2, 3].into_iter().for_each(|id| wipe(&mut cluster, id));
+    cluster.nodes.iter_mut().for_each(Node::start);
+    wait_for_disk_ids(&cluster);
+
+    wipe(&mut cluster, 1);
+    fs::rename(&stale, &cluster.node(1).directory).unwrap();
+    cluster.node_mut(1).start();
+    for node in &cluster.nodes[1..] {
+        let is_rejection =
+            |line: &str| line.contains("cannot reach node 1") && line.contains("disk id");
+        eventually("node 1 is rejected", || node.log().lines().any(is_rejection));
+    }
+    eventually("the cluster accepts a write", || cluster.node(2).put("/k", "w").status == 204);
+    assert_eq!(cluster.node(1).get("/health").status, 503);
+}
+
+#[test]
+fn wiped_members_stay_down_after_the_witness_is_gone() {
+    let mut cluster = cluster_with_known_disks();
+    for id in [1, 2] {
+        wipe(&mut cluster, id);
+        cluster.node_mut(id).start();
+        assert_eq!(cluster.node_mut(id).wait().code(), Some(1));
+    }
+    cluster.node_mut(3).kill();
+    // Together the two would be a quorum, and would serve an empty store.
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    for node in &mut cluster.nodes[..2] {
+        assert_eq!(node.wait().code(), Some(2));
+        assert!(node.log().contains("has lost its original data"));
+    }
+}
+
+#[test]
+fn removed_member_can_be_forced() {
+    let mut cluster = cluster_with_known_disks();
+    eventually("node 3 is removed", || matches!(cluster.node(1).delete("/3").status, 204 | 409));
+    assert!(cluster.node_mut(3).wait().success());
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    force(cluster.node_mut(3));
+}
+
+/// Replaying this log passes through the forced membership before it adds a second member.
+#[test]
+fn member_of_a_shrunk_and_regrown_cluster_can_be_forced() {
+    let mut cluster = Cluster::started(1, &[]);
+    let node = cluster.node_mut(1);
+    assert_eq!(node.put("/k", "v").status, 204);
+    assert_eq!(node.post("/v1/members/2?learner", "http://127.0.0.1:9").status, 204);
+    assert_eq!(node.delete("/2").status, 204);
+    // Node 3 never starts, so the cluster loses its quorum.
+    assert_eq!(node.post("/3", "http://127.0.0.1:10").status, 204);
+    force(node);
+}
+
+/// The old majority has a log that conflicts with the forced node's, so the two must stay apart.
+#[test]
+fn forced_cluster_is_separate_from_its_former_members() {
+    let mut cluster = cluster_with_known_disks();
+    force(cluster.node_mut(1));
+    eventually("the old cluster accepts a write", || {
+        cluster.node(2).put("/k", "old").status == 204
+    });
+    let address = cluster.addresses.split(',').nth(1).unwrap();
+    assert_eq!(cluster.node(1).post("/v1/members/2?learner", address).status, 204);
+    eventually("node 2 is rejected", || cluster.node(1).log().contains("cluster id mismatch"));
+    assert_eq!(cluster.node(1).get("/k").text(), "v");
+}
+
+#[test]
+fn node_with_an_empty_log_cannot_be_forced() {
+    let mut cluster = Cluster::new(1, "http", &[]);
+    let node = cluster.node_mut(1);
+    for (flag, code) in [("--bootstrap", 0), ("--force-new-cluster", 2)] {
+        node.start_with(&[flag]);
+        assert_eq!(node.wait().code(), Some(code), "{flag}");
+    }
 }

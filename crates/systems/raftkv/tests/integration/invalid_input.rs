@@ -1,4 +1,5 @@
-//! Bad input: a sentence and a status, never more.
+//! Invalid input and resource limits. Each case must produce a clear error and leave the node
+//! running.
 
 use std::fs::Permissions;
 use std::io::{Read, Write};
@@ -7,15 +8,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::support::{Cluster, Place, curl, eventually, free_port, raftkv};
+use crate::support::{Cluster, TempDir, curl, eventually, free_port, raftkv};
 
 #[test]
-fn sizes_have_limits() {
+fn oversized_requests_are_rejected() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
-    let place = Place::new();
-    let fits = format!("@{}", place.file("fits", vec![b'v'; 1 << 20]));
-    let large = format!("@{}", place.file("large", vec![b'v'; (1 << 20) + 1]));
+    let dir = TempDir::new();
+    let fits = format!("@{}", dir.file("fits", vec![b'v'; 1 << 20]));
+    let large = format!("@{}", dir.file("large", vec![b'v'; (1 << 20) + 1]));
     let put = |path: &str, body: &str, header: &str| {
         curl(&[&node.url(path), "-XPUT", "--data-binary", body, "-H", header]).status
     };
@@ -26,28 +27,28 @@ fn sizes_have_limits() {
     assert_eq!(put(&format!("/{}", "k".repeat(4096)), "v", "X: y"), 204);
     assert_eq!(put(&format!("/{}", "k".repeat(4097)), "v", "X: y"), 413);
     assert_eq!(put("/k", "v", &format!("X: {}", "y".repeat(70_000))), 431);
-    // Nothing of it has done any harm.
+    // The rejected requests left the value unchanged.
     assert_eq!(node.get("/k").body.len(), 1 << 20);
 }
 
 #[test]
-fn requests_that_make_no_sense_are_answered_in_words() {
+fn invalid_requests_get_an_explanation() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
     let with = |header: &str| curl(&[&node.url("/k"), "-XPUT", "-dv", "-H", header]);
     let bad = [
-        (node.get("/k?consistency=eventual"), "consistency: expected"),
-        (node.get("/v1/kv/"), "expected a key"),
+        (node.get("/k?consistency=eventual"), "invalid consistency level"),
+        (node.get("/v1/kv/"), "missing key"),
         (node.get("/%00raftkv/peer/1"), "reserved"),
-        (node.post("/my-key", "x"), "expected the id of a node"),
+        (node.post("/my-key", "x"), "expected a node id"),
         (node.post("/2", "nonsense"), "expected http://HOST:PORT"),
-        (node.post("/2", "http://10.0.0.1:80"), "beyond this machine"),
-        (with("Raftkv-Session: 1"), "expected both"),
-        (with("Raftkv-Session: x"), "expected a number"),
+        (node.post("/2", "http://10.0.0.1:80"), "not a loopback address"),
+        (with("Raftkv-Session: 1"), "must be sent together"),
+        (with("Raftkv-Session: x"), "expected a positive number"),
     ];
-    for (answer, words) in bad {
-        assert_eq!((answer.status, answer.header("raftkv-outcome")), (400, Some("failed")));
-        assert!(answer.text().contains(words), "{words}: {}", answer.text());
+    for (response, expected) in bad {
+        assert_eq!((response.status, response.header("raftkv-outcome")), (400, Some("failed")));
+        assert!(response.text().contains(expected), "{expected}: {}", response.text());
     }
     let headers = ["-H", "Raftkv-Session: 77", "-H", "Raftkv-Sequence: 1"];
     let expired = curl(&[&[&*node.url("/k"), "-XPUT", "-dv"], &headers[..]].concat());
@@ -64,15 +65,15 @@ fn web_pages_cannot_use_the_store() {
         ("Host: evil.example", 403),
         ("Host: kv.example", 204),
     ] {
-        let answer = put(header);
-        assert_eq!(answer.status, status, "{header}: {}", answer.text());
+        let response = put(header);
+        assert_eq!(response.status, status, "{header}: {}", response.text());
     }
     let wrong = curl(&[&node.url("/health"), "-XPUT"]);
     assert_eq!((wrong.status, wrong.header("allow")), (405, Some("GET")));
 }
 
 #[test]
-fn a_change_that_would_stop_the_cluster_is_refused() {
+fn change_that_would_lose_quorum_is_rejected() {
     let mut cluster = Cluster::started(3, &[]);
     let leader = cluster.node(1).wait_for_leader();
     let other = leader % 3 + 1;
@@ -87,30 +88,68 @@ fn a_change_that_would_stop_the_cluster_is_refused() {
     assert_eq!(node.post("/4?force", "http://127.0.0.1:9").status, 204);
 }
 
+/// Opens a connection and sends `bytes` on it.
+fn send(port: u16, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
+    stream.write_all(bytes).unwrap();
+    stream
+}
+
+const UNFINISHED_PUT: &[u8] =
+    b"PUT /k HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 8\r\n\r\nhalf";
+
 #[test]
-fn slow_and_many_clients_do_not_keep_others_out() {
-    let cluster = Cluster::started(1, &["--connections-max", "3"]);
+fn clients_are_rejected_while_every_connection_is_busy() {
+    let cluster = Cluster::started(1, &["--connections-max", "1"]);
     let node = cluster.node(1);
-    let connect = || TcpStream::connect(("127.0.0.1", node.port)).unwrap();
-    let mut slow = connect();
-    slow.write_all(b"PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nhalf").unwrap();
-    let idle = [connect(), connect()];
-    sleep(Duration::from_millis(200));
+    eventually("the slot is free", || node.get("/k").status == 404);
+    let mut slow = send(node.port, UNFINISHED_PUT);
+    sleep(Duration::from_millis(400));
     let refused = node.get("/k");
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
-    // The state of the node can still be seen.
+    // The monitoring endpoints still respond.
     assert_eq!((node.get("/health").status, node.get("/metrics").status), (200, 200));
-    drop(idle);
-    eventually("there is room again", || node.get("/k").status == 404);
-    let mut answer = String::new();
-    slow.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
-    slow.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
+
+    let mut response = String::new();
+    slow.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
+    eventually("connections are accepted again", || node.get("/k").status == 404);
     assert!(node.metric("raftkv_http_connections_refused_total") > 0);
 }
 
 #[test]
-fn garbage_at_the_peer_port_is_counted_and_cut_off() {
+fn idle_connections_are_evicted_before_clients_are_rejected() {
+    let cluster = Cluster::started(1, &["--connections-max", "2"]);
+    let node = cluster.node(1);
+    let mut busy = send(node.port, UNFINISHED_PUT);
+    // A silent connection, an incomplete header, and a connection kept alive after a request.
+    let kept_alive = b"GET /k HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    for bytes in [&b""[..], b"GET /k HT", kept_alive] {
+        let _idle = send(node.port, bytes);
+        sleep(Duration::from_millis(600));
+        assert_eq!(node.get("/k").status, 404, "{}", bytes.escape_ascii());
+    }
+    // The oldest connection survived, because it was in the middle of a request.
+    let mut response = String::new();
+    busy.write_all(b"done").and_then(|()| busy.read_to_string(&mut response)).unwrap();
+    assert!(response.starts_with("HTTP/1.1 204 "), "{response}");
+}
+
+#[test]
+fn silent_connections_do_not_lock_out_peers() {
+    let cluster = Cluster::started(1, &[]);
+    let port: u16 = cluster.addresses.rsplit_once(':').unwrap().1.parse().unwrap();
+    let challenged = |number| {
+        let mut stream = send(port, b"");
+        assert!(stream.read_exact(&mut [0]).is_ok(), "connection {number} got no challenge");
+        stream
+    };
+    let _silent: Vec<TcpStream> = (0..300).map(challenged).collect();
+}
+
+#[test]
+fn garbage_on_peer_port_is_counted_and_disconnected() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
     let port: u16 = cluster.addresses.rsplit_once(':').unwrap().1.parse().unwrap();
@@ -125,7 +164,7 @@ fn garbage_at_the_peer_port_is_counted_and_cut_off() {
         (&[0xff; 64], "oversized"),
         (&[0; 64], "malformed"),
         (&[9, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13], "checksum"),
-        // A frame of a peer, and a hello without a proof, from nobody.
+        // Well-formed frames: a message before the handshake, and an invalid hello.
         (&frame(1, b"raft"), ""),
         (&frame(17, &[1; 120]), ""),
     ];
@@ -141,10 +180,10 @@ fn garbage_at_the_peer_port_is_counted_and_cut_off() {
         let mut stranger = TcpStream::connect(("127.0.0.1", port)).unwrap();
         stranger.write_all(bytes).unwrap();
         stranger.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-        // The challenge comes, perhaps a refusal, and then the end.
+        // The server sends its challenge and possibly a refusal, then closes the connection.
         let ended = stranger.read_to_end(&mut Vec::new());
         assert!(!matches!(ended, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock));
-        eventually("it is counted", || {
+        eventually("the rejection is counted", || {
             node.metric("raftkv_peer_connections_refused_total") == expected
         });
         assert_eq!(dropped() - before, u64::from(!reason.is_empty()), "{reason}");
@@ -153,34 +192,31 @@ fn garbage_at_the_peer_port_is_counted_and_cut_off() {
 }
 
 #[test]
-fn arguments_that_make_no_sense_end_with_2() {
+fn invalid_arguments_exit_with_code_2() {
     let port = free_port();
     let used = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
     let used_address = format!("http://127.0.0.1:{port}");
-    let place = Place::new();
-    let short = place.file("token", "short");
-    let open = place.file("open", "a token of more than 16 bytes");
+    let dir = TempDir::new();
+    let short = dir.file("token", "short");
+    let open = dir.file("open", "a token of more than 16 bytes");
     std::fs::set_permissions(&open, Permissions::from_mode(0o644)).unwrap();
-    let directory = place.path().join("node");
+    let directory = dir.path().join("node");
     let directory = directory.to_str().unwrap();
     let bad: [(&[&str], &str); 8] = [
-        (&["--id", "2"], "expected one of them"),
-        (
-            &["--cluster", "http://10.1.2.3:80"],
-            "expected --token-file, --tls-cert or --insecure-peers",
-        ),
-        (&["--host", "0.0.0.0"], "expected a loopback address"),
-        (&["--token-file", &short], "expected at least 16"),
-        (&["--token-file", &open], "expected mode 0600"),
+        (&["--id", "2"], "out of range"),
+        (&["--cluster", "http://10.1.2.3:80"], "pass --token-file, --tls-cert or --insecure-peers"),
+        (&["--host", "0.0.0.0"], "not a loopback address"),
+        (&["--token-file", &short], "at least 16 are required"),
+        (&["--token-file", &open], "change its mode to 0600"),
         (&["--no-such-option"], "unexpected argument"),
         (&["--cluster", &used_address, "--data-dir", directory], "cannot listen for peers"),
-        (&["inspect-wal", directory], "expected the segments of a log"),
+        (&["inspect-wal", directory], "no log segments found"),
     ];
-    for (arguments, words) in bad {
+    for (arguments, expected) in bad {
         let output = raftkv(arguments);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {stderr}");
-        assert!(stderr.contains(words), "{arguments:?}: {stderr}");
+        assert!(stderr.contains(expected), "{arguments:?}: {stderr}");
     }
     drop(used);
 }
