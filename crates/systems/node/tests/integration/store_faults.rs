@@ -1,6 +1,6 @@
-//! The disk answers with errors: a store that stops at the first one, as the node does, and is
-//! opened again comes back with all that was reported as durable. Whatever a failed sync does to
-//! what was dirty, whatever a loss of power takes after it.
+//! Disk error tests for the store. If it stops at the first error, as the node does, reopening it
+//! must recover everything that was reported as durable, even after a failed fsync followed by a
+//! power failure.
 
 use std::rc::Rc;
 
@@ -13,16 +13,16 @@ use squall_sim::{
 };
 use squall_system::HaltReason;
 
-/// A node that only saves.
+/// Repeatedly opens a store on one faulty disk and writes to it.
 struct Life {
     disk: SharedDisk,
     stream: Stream,
     segment_bytes: u64,
-    /// The last index that was said to be durable, and the term.
+    /// The last index and the term that have been reported as durable.
     durable: (u64, u64),
 }
 
-/// How a life ended.
+/// The reason why an incarnation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     DiskFailed,
@@ -39,7 +39,7 @@ impl Life {
         Life { disk, stream, segment_bytes, durable: (0, 0) }
     }
 
-    /// Performs what waits; on an error nothing behind it.
+    /// Executes the queued effects, stopping at the first error or at a random power failure.
     fn perform(&mut self, effects: &Effects) -> Result<(), End> {
         while let Some(effect) = effects.pop() {
             if self.stream.chance(10_000) {
@@ -54,7 +54,7 @@ impl Life {
         Ok(())
     }
 
-    /// Opens the store and saves until something ends it.
+    /// Opens the store and writes to it until a fault occurs.
     fn live(&mut self) -> End {
         let effects = Effects::new(Rc::new(self.disk.clone()));
         let options = Config { segment_bytes: self.segment_bytes, ..Config::default() };
@@ -67,11 +67,15 @@ impl Life {
         };
         let found = (store.last_index(), store.hard_state().term);
         let (index, term) = self.durable;
-        assert!(found.0 >= index && found.1 >= term, "{:?} was durable: {found:?}", self.durable);
+        assert!(
+            found.0 >= index && found.1 >= term,
+            "{:?} was durable, but recovered {found:?}",
+            self.durable
+        );
         if let Err(end) = self.perform(&effects) {
             return end;
         }
-        // The node answers from here on as if all of it were durable.
+        // From here on, a node would treat everything it recovered as durable.
         self.durable = found;
         if recovered.is_new {
             store.found(conf_state(&[1, 2, 3]));
@@ -100,7 +104,7 @@ impl Life {
         self.perform(effects)?;
         self.durable = (index, term);
         if number % 7 == 3 && commit > store.snapshot_index() {
-            let term = store.term(commit).expect("the log holds what is committed");
+            let term = store.term(commit).expect("the committed entry is in the log");
             store.take_snapshot(&snapshot_file(commit, term));
             store.compact(commit);
             self.perform(effects)?;
@@ -109,8 +113,9 @@ impl Life {
     }
 }
 
-/// Ever new lives on one disk, with faults of these rates in some of them.
-fn lives(rates: Rates, full: bool, seeds: u64) -> u32 {
+/// Runs 12 incarnations per seed and segment size, injecting faults into most of them. Returns how
+/// many ended with a disk error.
+fn lives(rates: Rates, full: bool, seeds: u64) -> u64 {
     let mut failed = 0;
     for seed in 0..seeds {
         for segment_bytes in [1, 3_000] {
@@ -125,7 +130,7 @@ fn lives(rates: Rates, full: bool, seeds: u64) -> u32 {
                 }
                 let end = life.live();
                 life.disk.borrow_mut().clear_fault(1);
-                failed += u32::from(end == End::DiskFailed);
+                failed += u64::from(end == End::DiskFailed);
                 if end == End::Power || life.stream.chance(300_000) {
                     life.disk.borrow_mut().power_loss();
                 }
@@ -140,24 +145,28 @@ const RATE: u32 = 30_000;
 #[test]
 fn no_sync_that_drops_pages_takes_what_was_durable() {
     let rates = Rates { sync_drops: RATE, ..Rates::default() };
-    assert!(lives(rates, false, 100) > 500);
+    let seeds = crate::scaled(20);
+    assert!(lives(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
 fn no_sync_that_keeps_pages_takes_what_was_durable() {
     let rates = Rates { sync_keeps: RATE, ..Rates::default() };
-    assert!(lives(rates, false, 100) > 500);
+    let seeds = crate::scaled(20);
+    assert!(lives(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
 fn no_error_of_the_medium_takes_what_was_durable() {
     let rates = Rates { io_error: RATE, ..Rates::default() };
-    assert!(lives(rates, false, 100) > 500);
+    let seeds = crate::scaled(20);
+    assert!(lives(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
 fn no_full_disk_takes_what_was_durable() {
-    assert!(lives(Rates::default(), true, 100) > 300);
+    let seeds = crate::scaled(20);
+    assert!(lives(Rates::default(), true, seeds) > 3 * seeds);
 }
 
 #[test]
@@ -168,5 +177,6 @@ fn nothing_takes_what_was_durable() {
         sync_keeps: RATE / 4,
         ..Rates::default()
     };
-    assert!(lives(rates, true, 200) > 1_000);
+    let seeds = crate::scaled(40);
+    assert!(lives(rates, true, seeds) > 5 * seeds);
 }

@@ -1,19 +1,22 @@
-//! A node's data directory as a whole: its lock, and the node that it belongs to.
+//! A node's data directory, with its lock and metadata file.
 //!
 //! ```text
-//! lock      held while a process uses the directory
-//! raftkv    what the directory is: format, node, cluster, disk, starts, whether it has lived, and
-//!           whether its state is sound
-//! wal/      the node's write-ahead log
-//! snap/     its snapshots
+//! lock      locked while a process is using the directory
+//! raftkv    metadata: the node and cluster that own the directory, and its history
+//! wal/      the write-ahead log
+//! snap/     snapshots
 //! ```
 //!
-//! * One process at a time: `lock` carries an exclusive lock, which the system lets go when the
-//!   process ends, however it ends.
-//! * A directory whose log is gone is not taken for a new one: `lived yes` is durable before the
-//!   node first sends or answers anything, and then an empty log is refused.
-//! * A directory that is gone as a whole leaves nothing behind. Its successor has another random number
-//!   as its `disk`, by which the other members notice it (see [`crate::address_book`]).
+//! The metadata protects against several operator errors and failures:
+//!
+//! * Only one process can use the directory. The operating system releases the lock when that
+//!   process exits, even after a crash.
+//! * The directory is bound to one node id and one [`ClusterId`].
+//! * A directory that lost its log is not mistaken for a new one. `lived yes` is made durable
+//!   before the node sends its first message or reply, and from then on an empty log is an error.
+//! * If the whole directory is lost, its replacement gets a different random disk id, which the
+//!   other members detect (see [`crate::address_book`]). The node records their verdict, so that
+//!   it stays down even if they are unreachable at its next start.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{ErrorKind, Write};
@@ -22,100 +25,177 @@ use std::path::{Path, PathBuf};
 
 use squall_system::{NodeId, Random};
 
+use crate::cluster_id::ClusterId;
 use crate::random::OsRandom;
 
-/// The version of the layout above. Version 1 had no `disk`, version 2 no `state`.
-const FORMAT: u64 = 3;
+/// The current version of the metadata format. Version 2 added `disk`, version 3 `state`, and version
+/// 4 `cluster-id`.
+const FORMAT: u64 = 4;
+/// The metadata is written to this file, which is then renamed.
+const TEMPORARY_FILE: &str = "raftkv.tmp";
 
-/// A data directory that this process holds.
+/// A data directory that this process has locked.
 pub(crate) struct DataDir {
     path: PathBuf,
-    meta: Meta,
+    meta: DirMetadata,
     _lock: File,
 }
 
-/// The file `raftkv` of a data directory.
+/// The contents of the metadata file, `raftkv`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Meta {
-    /// The node whose directory it is.
+pub(crate) struct DirMetadata {
+    /// The node that owns the directory.
     pub(crate) id: NodeId,
-    /// The name of its cluster.
+    /// The cluster name.
     pub(crate) cluster: String,
-    /// A random number that names the directory, never 0.
+    /// The cluster's id, or `None` if this is a joining node that no member has contacted yet.
+    pub(crate) cluster_id: Option<ClusterId>,
+    /// A random, nonzero id that identifies this directory.
     pub(crate) disk: u64,
-    /// How often it was started before.
+    /// The number of times that a node has started on this directory.
     pub(crate) starts: u64,
-    /// Whether the node may have sent or answered anything.
+    /// True if the node may have sent a message or a reply.
     pub(crate) lived: bool,
-    /// Whether the state was never found to differ from that of the other members.
-    pub(crate) is_sound: bool,
+    /// Whether a node may still start on this directory.
+    pub(crate) state: DirState,
+}
+
+/// Whether a data directory is still usable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DirState {
+    Usable,
+    /// The node's state was found to differ from that of the other members.
+    Diverged,
+    /// A peer reported that this node used to have a different disk, so its data has been lost.
+    Wiped,
+}
+
+impl DirState {
+    /// Returns the value of the `state` field in the metadata file.
+    fn name(self) -> &'static str {
+        match self {
+            DirState::Usable => "sound",
+            DirState::Diverged => "differs",
+            DirState::Wiped => "wiped",
+        }
+    }
 }
 
 impl DataDir {
-    /// Takes the directory for this process, and makes it if it is absent.
+    /// Locks the data directory, creating it if necessary.
     ///
     /// # Errors
     ///
-    /// If another process holds it, if it belongs to another node or cluster, if its format is
-    /// not known, or if the disk fails: with the path and what was expected.
+    /// Fails if the directory is in use, belongs to another node or cluster or has an unknown format,
+    /// or if an I/O error occurs.
     pub(crate) fn open(path: &Path, id: NodeId, cluster: &str) -> Result<Self, String> {
         let failed = |what: &str, error| format!("{}: {what}: {error}", path.display());
-        // What is stored is nobody else's business.
+        // Keep the stored data private to this user.
         let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
-        made.map_err(|error| failed("cannot be made", error))?;
+        made.map_err(|error| failed("cannot create the directory", error))?;
         if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()) {
-            // It may have been made for this node. If another user owns it, its mode is that user's choice.
+            // The operator may have created it for this node. If another user owns it, this fails
+            // and the mode is left alone.
             let _ = fs::set_permissions(path, Permissions::from_mode(0o700));
         }
         let lock = lock(path)?;
-        let meta = match Meta::read(path)? {
+        // An interrupted metadata update may have left this behind.
+        let _ = fs::remove_file(path.join(TEMPORARY_FILE));
+        let meta = match DirMetadata::read(path)? {
             Some(meta) => meta,
+            None if fs::read_dir(path.join("wal")).is_ok_and(|mut log| log.next().is_some()) => {
+                return Err(format!(
+                    "{}: the data directory has a log but no metadata file `raftkv`, so its node and \
+                     cluster are unknown",
+                    path.display()
+                ));
+            }
             None => {
-                sync_parent(path).map_err(|error| failed("cannot be synced", error))?;
+                sync_parent(path)
+                    .map_err(|error| failed("cannot sync the parent directory", error))?;
                 let (cluster, disk) = (cluster.to_owned(), random_disk());
-                Meta { id, cluster, disk, starts: 0, lived: false, is_sound: true }
+                DirMetadata {
+                    id,
+                    cluster,
+                    cluster_id: None,
+                    disk,
+                    starts: 0,
+                    lived: false,
+                    state: DirState::Usable,
+                }
             }
         };
         if meta.id != id {
             let theirs = meta.id;
-            return Err(format!("{}: is the directory of node {theirs}, not {id}", path.display()));
+            return Err(format!(
+                "{}: this data directory belongs to node {theirs}, not node {id}",
+                path.display()
+            ));
         }
         if meta.cluster != cluster {
             let theirs = &meta.cluster;
             let path = path.display();
-            return Err(format!("{path}: belongs to cluster \"{theirs}\", not \"{cluster}\""));
-        }
-        if !meta.is_sound {
             return Err(format!(
-                "{}: its state differed from that of the other members; remove node {id} from the \
-                 cluster, and add it under a new id and with a new directory",
-                path.display()
+                "{path}: this data directory belongs to cluster \"{theirs}\", not \"{cluster}\""
             ));
         }
         Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
     }
 
-    /// The content of the file `raftkv`.
-    pub(crate) fn meta(&self) -> &Meta {
+    /// Fails with the remedy if the directory has been marked as unusable.
+    pub(crate) fn check_usable(&self) -> Result<(), String> {
+        let problem = match self.meta.state {
+            DirState::Usable => return Ok(()),
+            DirState::Diverged => "this node's state diverged from the other members",
+            DirState::Wiped => "a peer reported that this node has lost its original data",
+        };
+        Err(format!(
+            "{}: {problem}; remove node {} from the cluster, and add it under a new id with an \
+             empty data directory",
+            self.path.display(),
+            self.meta.id
+        ))
+    }
+
+    pub(crate) fn meta(&self) -> &DirMetadata {
         &self.meta
     }
 
-    /// Counts a start. Durable.
+    /// Sets the cluster id that the flags imply (`None` for `--join`), unless the id is already fixed.
     ///
-    /// # Errors
-    ///
-    /// With the path and the system's words.
+    /// The id is fixed once the node has been active with it. The change becomes durable with the next
+    /// call to [`DataDir::count_start`].
+    pub(crate) fn propose_cluster_id(&mut self, id: Option<ClusterId>) {
+        let is_fixed = |current| self.meta.lived || current == ClusterId::LEGACY;
+        if !self.meta.cluster_id.is_some_and(is_fixed) {
+            self.meta.cluster_id = id;
+        }
+    }
+
+    /// Durably records the cluster id that a joining node has adopted, if it is not recorded yet.
+    pub(crate) fn record_adopted_id(&mut self, id: Option<ClusterId>) -> Result<(), String> {
+        if self.meta.cluster_id.is_some() {
+            return Ok(());
+        }
+        self.meta.cluster_id = id;
+        self.meta.write(&self.path)
+    }
+
+    /// Durably gives the directory a new cluster id, which separates it from all former members.
+    pub(crate) fn start_new_cluster(&mut self) -> Result<(), String> {
+        self.meta.cluster_id = Some(ClusterId::random());
+        self.meta.state = DirState::Usable;
+        self.meta.write(&self.path)
+    }
+
+    /// Durably increments the start counter.
     pub(crate) fn count_start(&mut self) -> Result<(), String> {
         self.meta.starts += 1;
         self.meta.write(&self.path)
     }
 
-    /// Records that the node sends and answers from now on. Durable.
-    ///
-    /// # Errors
-    ///
-    /// With the path and the system's words.
-    pub(crate) fn note_life(&mut self) -> Result<(), String> {
+    /// Durably records that the node is about to send messages or replies.
+    pub(crate) fn mark_active(&mut self) -> Result<(), String> {
         if self.meta.lived {
             return Ok(());
         }
@@ -123,21 +203,17 @@ impl DataDir {
         self.meta.write(&self.path)
     }
 
-    /// Records that the state is not that of the other members: no node starts on it again. Durable.
-    ///
-    /// # Errors
-    ///
-    /// With the path and the system's words.
-    pub(crate) fn condemn(&mut self) -> Result<(), String> {
-        self.meta.is_sound = false;
+    /// Durably records why no node may start on this directory again.
+    pub(crate) fn mark_unusable(&mut self, reason: DirState) -> Result<(), String> {
+        self.meta.state = reason;
         self.meta.write(&self.path)
     }
 }
 
-/// Whether a field says yes or no.
+/// Parses a field that has one of two values.
 fn flag(name: &str, text: &str, [yes, no]: [&str; 2]) -> Result<bool, String> {
     if text != yes && text != no {
-        return Err(format!("`{name}` is {yes} or {no}, not {text}"));
+        return Err(format!("`{name}` must be {yes} or {no}, found {text}"));
     }
     Ok(text == yes)
 }
@@ -154,14 +230,14 @@ fn lock(path: &Path) -> Result<File, String> {
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => {
-            Err(format!("{}: another process uses this directory", path.display()))
+            Err(format!("{}: another process is using this data directory", path.display()))
         }
         Err(TryLockError::Error(error)) => Err(failed(error)),
     }
 }
 
-/// Makes the name of a directory durable.
-fn sync_parent(path: &Path) -> std::io::Result<()> {
+/// Syncs the parent of `path`, so that a newly created name survives a power failure.
+pub(crate) fn sync_parent(path: &Path) -> std::io::Result<()> {
     let parent = path.canonicalize()?;
     match parent.parent() {
         Some(parent) => File::open(parent)?.sync_all(),
@@ -169,23 +245,25 @@ fn sync_parent(path: &Path) -> std::io::Result<()> {
     }
 }
 
-impl Meta {
-    /// Reads the file of the directory at `path`; `None` if the directory is new.
+impl DirMetadata {
+    /// Reads the metadata of the directory at `path`, or returns `None` if it has none yet.
     ///
     /// # Errors
     ///
-    /// If it cannot be read, or is not of the known format.
-    pub(crate) fn read(path: &Path) -> Result<Option<Meta>, String> {
+    /// Fails if the file is unreadable or malformed.
+    pub(crate) fn read(path: &Path) -> Result<Option<DirMetadata>, String> {
         let file = path.join("raftkv");
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(format!("{}: {error}", file.display())),
         };
-        Meta::parse(&text).map(Some).map_err(|reason| format!("{}: {reason}", file.display()))
+        DirMetadata::parse(&text)
+            .map(Some)
+            .map_err(|reason| format!("{}: {reason}", file.display()))
     }
 
-    fn parse(text: &str) -> Result<Meta, String> {
+    fn parse(text: &str) -> Result<DirMetadata, String> {
         let mut lines = text.lines();
         let mut field = |name: &str| {
             let line = lines.next().unwrap_or_default();
@@ -197,7 +275,9 @@ impl Meta {
         };
         let format = number("format", field("format")?)?;
         if !(1..=FORMAT).contains(&format) {
-            return Err(format!("format {format} is not known; this program knows 1 to {FORMAT}"));
+            return Err(format!(
+                "unsupported format version {format}; this build supports versions 1 to {FORMAT}"
+            ));
         }
         let id = number("node", field("node")?)?;
         let cluster = field("cluster")?;
@@ -206,31 +286,45 @@ impl Meta {
             _ => {
                 let text = field("disk")?;
                 let disk = u64::from_str_radix(&text, 16).ok().filter(|&disk| disk != 0);
-                disk.ok_or_else(|| format!("`disk` is no hexadecimal number: {text}"))?
+                disk.ok_or_else(|| format!("`disk` is not a nonzero hexadecimal number: {text}"))?
             }
         };
         let starts = number("starts", field("starts")?)?;
         let lived = flag("lived", &field("lived")?, ["yes", "no"])?;
-        let is_sound = match format {
-            1 | 2 => true,
-            _ => flag("state", &field("state")?, ["sound", "differs"])?,
+        let state = match format {
+            1 | 2 => DirState::Usable,
+            _ => {
+                let text = field("state")?;
+                let states = [DirState::Usable, DirState::Diverged, DirState::Wiped];
+                let state = states.into_iter().find(|state| state.name() == text);
+                state.ok_or_else(|| format!("invalid `state`: {text}"))?
+            }
         };
-        Ok(Meta { id, cluster, disk, starts, lived, is_sound })
+        let cluster_id = match format {
+            1..=3 => Some(ClusterId::LEGACY),
+            _ => {
+                let text = field("cluster-id")?;
+                let bits = u64::from_str_radix(&text, 16).ok().filter(|_| text.len() == 16);
+                ClusterId::from_bits(bits.ok_or_else(|| format!("invalid `cluster-id`: {text}"))?)
+            }
+        };
+        Ok(DirMetadata { id, cluster, cluster_id, disk, starts, lived, state })
     }
 
     fn text(&self) -> String {
-        let Meta { id, cluster, disk, starts, lived, is_sound } = self;
+        let DirMetadata { id, cluster, cluster_id, disk, starts, lived, state } = self;
+        let cluster_id = ClusterId::to_bits(*cluster_id);
         let lived = if *lived { "yes" } else { "no" };
-        let state = if *is_sound { "sound" } else { "differs" };
+        let state = state.name();
         format!(
             "format {FORMAT}\nnode {id}\ncluster {cluster}\ndisk {disk:016x}\nstarts {starts}\n\
-             lived {lived}\nstate {state}\n"
+             lived {lived}\nstate {state}\ncluster-id {cluster_id:016x}\n"
         )
     }
 
     fn write(&self, path: &Path) -> Result<(), String> {
         let file = path.join("raftkv");
-        let temporary = path.join("raftkv.tmp");
+        let temporary = path.join(TEMPORARY_FILE);
         let written = File::create(&temporary).and_then(|mut out| {
             out.write_all(self.text().as_bytes())?;
             out.sync_all()?;
@@ -245,27 +339,35 @@ impl Meta {
 mod tests {
     use super::*;
 
-    #[test]
-    fn what_a_directory_says_comes_back() {
-        let meta =
-            Meta { id: 3, cluster: "a b".into(), disk: 5, starts: 7, lived: true, is_sound: true };
-        assert_eq!(Meta::parse(&meta.text()), Ok(meta));
+    fn metadata() -> DirMetadata {
+        DirMetadata {
+            id: 3,
+            cluster: "a b".into(),
+            cluster_id: ClusterId::from_bits(9),
+            disk: 5,
+            starts: 7,
+            lived: true,
+            state: DirState::Wiped,
+        }
     }
 
     #[test]
-    fn other_formats_are_refused() {
-        let text =
-            Meta { id: 3, cluster: "a".into(), disk: 5, starts: 7, lived: true, is_sound: true }
-                .text();
-        let newer = text.replace("format 3", "format 4");
-        assert_eq!(
-            Meta::parse(&newer),
-            Err("format 4 is not known; this program knows 1 to 3".to_owned())
-        );
-        let older = "format 1\nnode 3\ncluster a\nstarts 7\nlived yes\n";
-        assert_eq!(Meta::parse(older).map(|meta| meta.starts), Ok(7));
+    fn metadata_round_trips() {
+        for meta in [metadata(), DirMetadata { cluster_id: None, ..metadata() }] {
+            assert_eq!(DirMetadata::parse(&meta.text()), Ok(meta));
+        }
+    }
+
+    #[test]
+    fn old_formats_parse_and_unknown_ones_are_rejected() {
+        let text = metadata().text();
+        let newer = DirMetadata::parse(&text.replace("format 4", "format 5"));
+        assert!(newer.unwrap_err().starts_with("unsupported format version 5"));
+        let older =
+            DirMetadata::parse("format 1\nnode 3\ncluster a\nstarts 7\nlived yes\n").unwrap();
+        assert_eq!((older.starts, older.cluster_id), (7, Some(ClusterId::LEGACY)));
         for cut in 0..text.len() - 1 {
-            assert!(Meta::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
+            assert!(DirMetadata::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
         }
     }
 }

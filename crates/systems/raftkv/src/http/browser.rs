@@ -1,12 +1,12 @@
-//! Web pages must not use the store. A browser sends requests to every address that a page names, also
-//! to those of this machine, where no firewall helps (etcd: CVE-2018-1098 and CVE-2018-1099).
+//! Protects the store from cross-site requests and DNS rebinding.
 //!
-//! Two headers tell it, and no page can change them:
+//! A web page can make the browser send requests to any address, including loopback addresses that
+//! no firewall protects (see etcd's CVE-2018-1098 and CVE-2018-1099). Two headers, which a page
+//! cannot forge, expose such requests:
 //!
-//! * `Origin` is the page that asks. Programs do not send it.
-//! * `Host` is the name that was asked for. A page can make its own name point to this machine (*DNS
-//!   rebinding*), and then asks under that name. So only names that were chosen for this node are taken.
-//!   An IP address cannot be made to point elsewhere.
+//! * `Origin` identifies the page that made the request. Other clients do not send it.
+//! * `Host` is the name that was requested. An attacker can point their own DNS name at this
+//!   machine, so only IP addresses and names configured for this node are accepted.
 
 use std::net::IpAddr;
 
@@ -16,27 +16,28 @@ use hyper::{StatusCode, Uri};
 
 use super::route::HttpError;
 
-/// Refuses a request that a page of another site makes. `names`: the names of this node's client
-/// interface, beside `localhost`.
+/// Rejects requests made by a web page from another site. `names` lists this node's host names in
+/// addition to `localhost`.
 ///
 /// # Errors
 ///
-/// Which header is refused, and how to allow it.
+/// Returns 403 if `Host` or `Origin` is not allowed, or 400 if `Host` is malformed.
 pub(super) fn check(uri: &Uri, headers: &HeaderMap, names: &[String]) -> Result<(), HttpError> {
     let asked = match (uri.authority(), headers.get(HOST)) {
         (Some(authority), _) => authority.as_str(),
         (None, Some(host)) => host.to_str().unwrap_or_default(),
-        // Browsers always send it.
+        // Browsers always send `Host`.
         (None, None) => return Ok(()),
     };
     let name = asked.parse::<Authority>();
     let name = name.as_ref().map(|authority| authority.host().trim_matches(['[', ']']));
-    let name = name.map_err(|_| HttpError::bad("Host: expected NAME:PORT"))?;
+    let name = name.map_err(|_| HttpError::bad("invalid Host header: expected NAME:PORT"))?;
     let is_own = name.parse::<IpAddr>().is_ok()
         || name.eq_ignore_ascii_case("localhost")
         || names.iter().any(|own| own.eq_ignore_ascii_case(name));
     if !is_own {
-        let reason = format!("Host: {name} is not a name of this node; --allow-host allows it");
+        let reason =
+            format!("unknown host name {name}; start the node with --allow-host to accept it");
         return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
     }
     let is_foreign = |origin: &&str| {
@@ -45,7 +46,7 @@ pub(super) fn check(uri: &Uri, headers: &HeaderMap, names: &[String]) -> Result<
     let origins = headers.get_all(ORIGIN).iter().map(|origin| origin.to_str().unwrap_or("null"));
     match origins.into_iter().find(is_foreign) {
         Some(origin) => {
-            let reason = format!("Origin: {origin}: pages of other sites may not use this node");
+            let reason = format!("cross-origin requests are not allowed (Origin: {origin})");
             Err(HttpError::new(StatusCode::FORBIDDEN, reason))
         }
         None => Ok(()),
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn only_own_names_are_taken() {
+    fn unknown_host_is_rejected() {
         for own in ["127.0.0.1:9121", "[::1]:9121", "10.0.0.1", "LocalHost:1", "kv.example:9121"] {
             assert_eq!(refused(own, None), None, "{own}");
         }
@@ -81,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn only_own_pages_may_ask() {
+    fn foreign_origin_is_rejected() {
         assert_eq!(refused("localhost:9121", Some("http://localhost:9121")), None);
         let forbidden = Some(StatusCode::FORBIDDEN);
         for origin in ["http://evil.example", "null", "http://localhost:9122", "http://localhost"] {

@@ -1,38 +1,40 @@
-//! The meaning of a request, from its method and its target alone.
+//! Parses a request's method and target into a [`Route`].
 //!
-//! | raftexample's paths | |
+//! | raftexample API | Effect |
 //! |---|---|
-//! | `PUT /KEY`, `GET /KEY` | sets, reads a key |
-//! | `POST /ID`, `DELETE /ID` | adds a member whose peer address is the body, removes one |
+//! | `PUT /KEY`, `GET /KEY` | Writes or reads a key |
+//! | `POST /ID`, `DELETE /ID` | Adds a member (the body is its peer URL) or removes one |
 //!
-//! | path | |
+//! | Extended API | Effect |
 //! |---|---|
-//! | `GET`, `PUT`, `DELETE /v1/kv/KEY` | `GET ?consistency=read-index` (or `lease`, `log`, `local`); `PUT ?expect=VALUE` or `?expect-absent` compares first |
-//! | `POST /v1/kv/KEY` | appends the body |
-//! | `GET /v1/kv?prefix=TEXT` | all keys that begin so |
-//! | `POST /v1/call/KEY` | hands the body to a custom state machine |
-//! | `POST /v1/session` | opens a session |
-//! | `GET /v1/status`, `GET /v1/members` | |
-//! | `POST /v1/members/ID`, `DELETE /v1/members/ID` | as above; `?learner` adds one without a vote; `?force` also if the cluster would stop |
-//! | `POST /v1/transfer?to=ID` | hands over the leadership |
-//! | `GET /metrics`, `GET /health` | |
+//! | `GET /v1/kv/KEY` | Reads a key; `?consistency=` is `read-index`, `lease`, `log` or `local` |
+//! | `PUT /v1/kv/KEY` | Writes a key; `?expect=VALUE` or `?expect-absent` makes it conditional |
+//! | `POST /v1/kv/KEY` | Appends the body to the value |
+//! | `DELETE /v1/kv/KEY` | Deletes a key |
+//! | `GET /v1/kv?prefix=TEXT` | Lists the keys with a prefix |
+//! | `POST /v1/call/KEY` | Passes the body to a custom state machine |
+//! | `POST /v1/session` | Opens a session |
+//! | `GET /v1/status`, `GET /v1/members` | Describes the node or the membership |
+//! | `POST /v1/members/ID`, `DELETE /v1/members/ID` | Adds or removes a member; takes `?learner` and `?force` |
+//! | `POST /v1/transfer?to=ID` | Transfers leadership |
+//! | `GET /metrics`, `GET /health` | Monitoring |
 //!
-//! An id that was removed may be added again for a node that starts on its old directory. An empty
-//! directory needs a new id: its node would not know the votes of the old one.
+//! A removed id may be added again if the node still has its data directory. A node with an empty
+//! directory needs a new id, because it has forgotten its votes.
 //!
-//! Reserved: the short form does not reach keys named `metrics` or `health` or that begin with
-//! `v1/`, and `DELETE /KEY` is about members; `/v1/kv/KEY` reaches all keys but those that begin
-//! with a zero byte. In both forms `%XX` encodes a byte.
+//! The short form cannot reach the keys `metrics` and `health` or keys that start with `v1/`, and
+//! its `DELETE` removes a member rather than a key. `/v1/kv/KEY` reaches every key except those
+//! that start with a zero byte. Both forms decode `%XX` escapes.
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use squall_system::{NodeId, NodeSet, OpKind, ReadMode};
 
-/// Bytes of a key, at most: the node's own limit.
-pub(super) const KEY_BYTES_MAX: usize = 4 << 10;
+/// The maximum key length, which equals the node's limit.
+pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 
-/// The meaning of a request, without its body.
+/// A parsed request, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Route {
     Op { kind: OpKind, key: Bytes, expect: Option<Bytes>, read: Option<ReadMode> },
@@ -47,12 +49,12 @@ pub(super) enum Route {
     Health,
 }
 
-/// Why a request is not valid.
+/// An error response to an invalid or forbidden request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HttpError {
     pub(super) status: StatusCode,
     pub(super) reason: String,
-    /// The methods that the path takes, if it is the method that is wrong.
+    /// The value of the `Allow` header for status 405, and empty otherwise.
     pub(super) allowed: String,
 }
 
@@ -66,11 +68,11 @@ impl HttpError {
     }
 }
 
-/// Reads a request's target.
+/// Parses a request's method and target.
 ///
 /// # Errors
 ///
-/// What is wrong with it, and what was expected.
+/// Returns a 4xx error if the path, method, key or query string is invalid.
 pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
     let path = uri.path();
     let mut query = Query::parse(uri.query().unwrap_or_default())?;
@@ -85,7 +87,9 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
         "/v1/status" => only(method, &Method::GET, Route::Status)?,
         "/v1/members" => only(method, &Method::GET, Route::Members)?,
         "/v1/transfer" => {
-            let to = query.take("to").ok_or_else(|| HttpError::bad("expected ?to=ID"))?;
+            let to = query
+                .take("to")
+                .ok_or_else(|| HttpError::bad("missing query parameter: ?to=ID"))?;
             only(method, &Method::POST, Route::Transfer { to: node(&to)? })?
         }
         _ => {
@@ -97,7 +101,7 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
                 let (kind, key) = (OpKind::Call, checked(decode(key)?)?);
                 only(method, &Method::POST, Route::Op { kind, key, expect: None, read: None })?
             } else if path == "/v1" || path.starts_with("/v1/") {
-                return Err(HttpError::new(StatusCode::NOT_FOUND, "no such path below /v1"));
+                return Err(HttpError::new(StatusCode::NOT_FOUND, "no such endpoint under /v1"));
             } else {
                 short(method, path.strip_prefix('/').unwrap_or(path), &mut query)?
             }
@@ -114,11 +118,11 @@ fn only(method: &Method, allowed: &Method, route: Route) -> Result<Route, HttpEr
 fn not_allowed(allowed: &[&Method]) -> HttpError {
     let names: Vec<&str> = allowed.iter().map(|method| method.as_str()).collect();
     let allowed = names.join(", ");
-    let reason = format!("expected {allowed}");
+    let reason = format!("method not allowed; use {allowed}");
     HttpError { status: StatusCode::METHOD_NOT_ALLOWED, reason, allowed }
 }
 
-/// The paths of raftexample.
+/// Parses the short paths of the raftexample API.
 fn short(method: &Method, rest: &str, query: &mut Query) -> Result<Route, HttpError> {
     match *method {
         Method::GET | Method::PUT => pair(method, rest, query),
@@ -150,9 +154,9 @@ fn pair(method: &Method, key: &str, query: &mut Query) -> Result<Route, HttpErro
             (None, None) => (plain, None),
             (Some(value), None) => (comparing, Some(value)),
             (None, Some(value)) if value.is_empty() => (comparing, None),
-            (None, Some(_)) => return Err(HttpError::bad("expect-absent: expected no value")),
+            (None, Some(_)) => return Err(HttpError::bad("expect-absent does not take a value")),
             (Some(_), Some(_)) => {
-                return Err(HttpError::bad("expected one of expect and expect-absent"));
+                return Err(HttpError::bad("expect and expect-absent cannot be used together"));
             }
         },
         None => (plain, None),
@@ -164,13 +168,13 @@ fn pair(method: &Method, key: &str, query: &mut Query) -> Result<Route, HttpErro
 
 fn checked(key: Bytes) -> Result<Bytes, HttpError> {
     if key.is_empty() {
-        return Err(HttpError::bad("expected a key after the last /"));
+        return Err(HttpError::bad("missing key in the request path"));
     }
     if key[0] == 0 {
-        return Err(HttpError::bad("keys that begin with a zero byte are reserved"));
+        return Err(HttpError::bad("keys that start with a zero byte are reserved"));
     }
     if key.len() > KEY_BYTES_MAX {
-        let reason = format!("a key of {} bytes; expected at most {KEY_BYTES_MAX}", key.len());
+        let reason = format!("the key is {} bytes long; the limit is {KEY_BYTES_MAX}", key.len());
         return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
     }
     Ok(key)
@@ -179,16 +183,18 @@ fn checked(key: Bytes) -> Result<Bytes, HttpError> {
 fn read_mode(text: &[u8]) -> Result<ReadMode, HttpError> {
     let modes = [ReadMode::ReadIndex, ReadMode::Lease, ReadMode::Log, ReadMode::Local];
     let mode = modes.into_iter().find(|mode| mode.name().as_bytes() == text);
-    mode.ok_or_else(|| HttpError::bad("consistency: expected read-index, lease, log or local"))
+    mode.ok_or_else(|| {
+        HttpError::bad("invalid consistency level: expected read-index, lease, log or local")
+    })
 }
 
 fn node(text: &[u8]) -> Result<NodeId, HttpError> {
     let id = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
     let id = id.filter(|id| (1..=NodeSet::MAX).contains(id));
-    id.ok_or_else(|| HttpError::bad("expected the id of a node, from 1 to 63"))
+    id.ok_or_else(|| HttpError::bad("expected a node id from 1 to 63"))
 }
 
-/// Decodes `%XX`.
+/// Decodes percent escapes, rejecting malformed ones.
 fn decode(text: &str) -> Result<Bytes, HttpError> {
     let is_byte = |rest: &str| {
         rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
@@ -199,7 +205,7 @@ fn decode(text: &str) -> Result<Bytes, HttpError> {
     Ok(percent_decode_str(text).collect())
 }
 
-/// The options after `?`.
+/// The query parameters that have not been consumed yet.
 struct Query(Vec<(Bytes, Bytes)>);
 
 impl Query {
@@ -225,13 +231,13 @@ impl Query {
         }
     }
 
-    /// Refuses options that were not taken: a misspelt one must not be ignored.
+    /// Rejects leftover parameters, so that a misspelled one is not silently ignored.
     fn finish(&self) -> Result<(), HttpError> {
         match self.0.first() {
             None => Ok(()),
             Some((name, _)) => {
                 let name = String::from_utf8_lossy(name);
-                Err(HttpError::bad(format!("the option {name} is not known here")))
+                Err(HttpError::bad(format!("unknown query parameter `{name}`")))
             }
         }
     }
@@ -255,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_named_by_number() {
+    fn member_routes_require_a_valid_id() {
         assert_eq!(of("POST", "/4"), Ok(Route::AddMember { id: 4, learner: false, force: false }));
         assert_eq!(
             of("POST", "/v1/members/4?learner&force"),
@@ -268,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_read_or_refused() {
+    fn query_parameters_are_validated() {
         let key = Bytes::from_static(b"k");
         let route = |kind, expect, read| Ok(Route::Op { kind, key: key.clone(), expect, read });
         let lease = Some(ReadMode::Lease);
@@ -295,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_says_so() {
+    fn bad_path_method_and_key_have_distinct_statuses() {
         assert_eq!(of("GET", "/v1/nothing").unwrap_err().status, StatusCode::NOT_FOUND);
         for (method, target) in [("PUT", "/metrics"), ("PATCH", "/k"), ("GET", "/v1/session")] {
             let error = of(method, target).unwrap_err();

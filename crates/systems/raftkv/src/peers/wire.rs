@@ -1,72 +1,103 @@
-//! Frames between nodes, with a checksum.
+//! The frame format of the peer protocol, and the reading and writing of frames.
 //!
 //! ```text
-//! 0  length   4   of kind and content, in bytes
-//! 4  crc      4   of length, kind and content
-//! 8  kind     1
-//! 9  content
+//! offset  size  field
+//! 0       4     length of the kind and payload, in bytes
+//! 4       4     CRC-32 of the length, kind and payload
+//! 8       1     kind
+//! 9             payload
 //! ```
 //!
-//! Numbers are little-endian. Anything else ends the connection: nothing can be read after a
-//! damaged length. [`super::stream`] moves frames.
+//! Integers are little-endian. An invalid frame closes the connection, because there is no way to
+//! resynchronize after a corrupt length.
 
-use bytes::Buf;
+use std::io;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
 use squall_node::RaftNode;
 use squall_system::{Admin, Reply, System};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::admin;
+use crate::metrics::DropReason;
 use crate::shared::Message;
 
-/// Bytes of a frame at most, once a peer is let in: more than a piece of a snapshot, or the longest entry.
+/// The maximum frame size after the handshake. This exceeds the largest snapshot chunk and the
+/// largest log entry.
 pub(crate) const FRAME_BYTES_MAX: usize = 8 << 20;
 
 pub(super) const HEAD_BYTES: usize = 8;
 
 const MESSAGE: u8 = 1;
+
 const REPORTED: u8 = 2;
+
 const ADMIN: u8 = 3;
-const ADMIN_ANSWER: u8 = 4;
+
+const ADMIN_REPLY: u8 = 4;
+
 const PING: u8 = 5;
+
 const PONG: u8 = 6;
-const TAKEN: u8 = 7;
+
+const ACK: u8 = 7;
+
 const DIGEST: u8 = 8;
-/// Kinds of the handshake.
+
+/// The first of the frame kinds that are used only during the handshake.
 pub(super) const CHALLENGE: u8 = 16;
+
 pub(super) const HELLO: u8 = 17;
-pub(super) const WELCOME: u8 = 18;
+
+pub(super) const RESPONSE: u8 = 18;
+
 pub(super) const REFUSAL: u8 = 19;
 
-/// The content of a frame.
+/// The maximum frame size before the handshake has completed.
+pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
+
+/// A connection that transfers nothing for this long is considered dead. Pings keep an idle
+/// connection alive.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Writes are split into chunks of this size, each with its own timeout.
+const WRITE_BYTES: usize = 128 << 10;
+
+/// A frame exchanged after the handshake.
 #[derive(Debug)]
 pub(crate) enum Frame {
-    /// A message of Raft. With a token, the receiver reports that it has taken it.
+    /// A Raft message. If `report` holds a token, the receiver responds with [`Frame::Ack`].
     Message { message: Message, report: Option<u64> },
-    /// A change of the cluster, forwarded to the leader.
+    /// An administrative request, forwarded to the leader.
     Admin { id: u64, admin: Admin },
-    /// The outcome of a forwarded change.
-    AdminAnswer { id: u64, reply: Reply },
-    /// The digest of the sender's state after an entry.
+    /// The reply to a forwarded request.
+    AdminReply { id: u64, reply: Reply },
+    /// The sender's state digest after applying the entry at `index`.
     Digest { index: u64, digest: u64 },
-    /// Asks whether the other end is alive.
+    /// A liveness probe.
     Ping,
-    /// Answers [`Frame::Ping`], in the other direction.
+    /// The response to [`Frame::Ping`], sent back on the same connection.
     Pong,
-    /// A reported message was taken; in the other direction.
-    Taken { token: u64 },
+    /// Confirms, on the same connection, that a message reached the receiver's mailbox.
+    Ack { token: u64 },
 }
 
 impl Frame {
-    /// Appends the frame to `out`; false if it is longer than a frame may be.
+    /// Appends the encoded frame to `out`. Returns false, leaving `out` unchanged, if the frame is
+    /// too large.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let kind = match self {
             Frame::Message { report: None, .. } => MESSAGE,
             Frame::Message { report: Some(_), .. } => REPORTED,
             Frame::Admin { .. } => ADMIN,
-            Frame::AdminAnswer { .. } => ADMIN_ANSWER,
+            Frame::AdminReply { .. } => ADMIN_REPLY,
             Frame::Ping => PING,
             Frame::Pong => PONG,
-            Frame::Taken { .. } => TAKEN,
+            Frame::Ack { .. } => ACK,
             Frame::Digest { .. } => DIGEST,
         };
         begin(out, kind);
@@ -81,11 +112,11 @@ impl Frame {
                 out.extend_from_slice(&id.to_le_bytes());
                 admin::encode(admin, out);
             }
-            Frame::AdminAnswer { id, reply } => {
+            Frame::AdminReply { id, reply } => {
                 out.extend_from_slice(&id.to_le_bytes());
                 admin::encode_reply(reply, out);
             }
-            Frame::Taken { token } => out.extend_from_slice(&token.to_le_bytes()),
+            Frame::Ack { token } => out.extend_from_slice(&token.to_le_bytes()),
             Frame::Digest { index, digest } => {
                 out.extend_from_slice(&index.to_le_bytes());
                 out.extend_from_slice(&digest.to_le_bytes());
@@ -100,7 +131,7 @@ impl Frame {
         true
     }
 
-    /// Reads a frame's kind and content.
+    /// Decodes a frame from its kind and payload, or returns `None` if it is malformed.
     pub(super) fn decode(kind: u8, mut content: &[u8]) -> Option<Frame> {
         let mut number = || content.try_get_u64_le().ok();
         let frame = match kind {
@@ -110,12 +141,12 @@ impl Frame {
                 Frame::Message { message: RaftNode::decode(content).ok()?, report }
             }
             ADMIN => Frame::Admin { id: number()?, admin: admin::decode(content)? },
-            ADMIN_ANSWER => {
-                Frame::AdminAnswer { id: number()?, reply: admin::decode_reply(content)? }
+            ADMIN_REPLY => {
+                Frame::AdminReply { id: number()?, reply: admin::decode_reply(content)? }
             }
             PING => Frame::Ping,
             PONG => Frame::Pong,
-            TAKEN => Frame::Taken { token: number()? },
+            ACK => Frame::Ack { token: number()? },
             DIGEST => Frame::Digest { index: number()?, digest: number()? },
             _ => return None,
         };
@@ -123,15 +154,16 @@ impl Frame {
     }
 }
 
-/// Begins a frame; its content follows, and then [`seal`].
+/// Appends a placeholder header to `out`. The caller appends the payload and then calls [`seal`].
 pub(super) fn begin(out: &mut Vec<u8>, kind: u8) {
     out.extend_from_slice(&[0; HEAD_BYTES]);
     out.push(kind);
 }
 
-/// Completes the frame that begins at `start` and ends where `out` does.
+/// Fills in the length and checksum of the frame that extends from `start` to the end of `out`.
 pub(super) fn seal(out: &mut [u8], start: usize) {
-    let length = u32::try_from(out.len() - start - HEAD_BYTES).expect("a frame is below 4 GiB");
+    let length =
+        u32::try_from(out.len() - start - HEAD_BYTES).expect("frames are smaller than 4 GiB");
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());
     let crc = checksum(&length.to_le_bytes(), &out[start + HEAD_BYTES..]);
     out[start + 4..start + HEAD_BYTES].copy_from_slice(&crc.to_le_bytes());
@@ -144,17 +176,174 @@ pub(super) fn checksum(length: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
+/// The reason that a connection ended.
+#[derive(Debug)]
+pub(super) enum ConnectionError {
+    /// The connection was closed, timed out or failed.
+    Closed(io::Error),
+    /// The peer sent an invalid frame.
+    Bad(DropReason),
+}
+
+impl std::fmt::Display for ConnectionError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            ConnectionError::Closed(error) => write!(f, "{error}"),
+            ConnectionError::Bad(why) => write!(f, "invalid frame ({})", why.name()),
+        }
+    }
+}
+
+/// Reads frames from a stream. Partial frames stay buffered, so reading is cancellation safe.
+pub(super) struct FrameReader<R> {
+    stream: R,
+    buffer: BytesMut,
+    frame_bytes_max: usize,
+    /// When the peer was last known to be alive.
+    last_seen: Instant,
+}
+
+impl<R: AsyncRead + Unpin> FrameReader<R> {
+    pub(super) fn new(stream: R) -> Self {
+        let (buffer, last_seen) = (BytesMut::new(), Instant::now());
+        FrameReader { stream, buffer, frame_bytes_max: HANDSHAKE_BYTES_MAX, last_seen }
+    }
+
+    /// Resets the idle timeout.
+    pub(super) fn touch(&mut self) {
+        self.last_seen = Instant::now();
+    }
+
+    /// Raises the frame size limit, once the peer has been authenticated.
+    pub(super) fn trust(&mut self) {
+        self.frame_bytes_max = FRAME_BYTES_MAX;
+    }
+
+    /// Reads the next frame and returns its kind and payload.
+    pub(super) async fn next(&mut self) -> Result<(u8, BytesMut), ConnectionError> {
+        loop {
+            if let Some(frame) = self.take()? {
+                return Ok(frame);
+            }
+            // Grow the buffer as data arrives, instead of trusting the length in the header.
+            self.buffer.reserve(16 << 10);
+            let deadline = self.last_seen + IDLE_TIMEOUT;
+            let read = timeout_at(deadline, self.stream.read_buf(&mut self.buffer)).await;
+            let count =
+                read.unwrap_or_else(|_| Err(timed_out())).map_err(ConnectionError::Closed)?;
+            self.last_seen = Instant::now();
+            if count == 0 {
+                let closed = ErrorKind::UnexpectedEof;
+                return Err(ConnectionError::Closed(io::Error::new(
+                    closed,
+                    "the peer closed the connection",
+                )));
+            }
+        }
+    }
+
+    fn take(&mut self) -> Result<Option<(u8, BytesMut)>, ConnectionError> {
+        let Some(head) = self.buffer.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
+        let word = |at: usize| {
+            u32::from_le_bytes(head[at..at + 4].try_into().expect("the slice has 4 bytes"))
+        };
+        let (length, crc) = (word(0), word(4));
+        let body_bytes = length as usize;
+        if body_bytes > self.frame_bytes_max {
+            return Err(ConnectionError::Bad(DropReason::Oversized));
+        }
+        if body_bytes == 0 {
+            return Err(ConnectionError::Bad(DropReason::Malformed));
+        }
+        if self.buffer.len() < HEAD_BYTES + body_bytes {
+            return Ok(None);
+        }
+        self.buffer.advance(HEAD_BYTES);
+        let mut body = self.buffer.split_to(body_bytes);
+        if checksum(&length.to_le_bytes(), &body) != crc {
+            return Err(ConnectionError::Bad(DropReason::Checksum));
+        }
+        let kind = body.get_u8();
+        Ok(Some((kind, body)))
+    }
+}
+
+/// Writes and flushes encoded frames.
+///
+/// # Errors
+///
+/// Fails if the connection breaks, or a write stalls for [`IDLE_TIMEOUT`].
+pub(super) async fn write<W: AsyncWrite + Unpin>(writer: &mut W, out: &[u8]) -> io::Result<()> {
+    for part in out.chunks(WRITE_BYTES) {
+        timeout(IDLE_TIMEOUT, writer.write_all(part)).await.map_err(|_| timed_out())??;
+    }
+    timeout(IDLE_TIMEOUT, writer.flush()).await.map_err(|_| timed_out())?
+}
+
+fn timed_out() -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, "the peer is not responding")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peers::wire::Frame;
+    use squall_system::Admin;
 
     #[test]
-    fn no_bytes_make_it_panic() {
+    fn decoding_garbage_does_not_panic() {
         for kind in 0..=255 {
             for len in 0..40 {
                 let _ = Frame::decode(kind, &vec![0xff; len]);
                 let _ = Frame::decode(kind, &vec![0x08; len]);
             }
         }
+    }
+
+    async fn read(bytes: &[u8]) -> Result<(u8, BytesMut), ConnectionError> {
+        FrameReader::new(bytes).next().await
+    }
+
+    fn run<F: Future>(future: F) -> F::Output {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()
+            .unwrap()
+            .block_on(future)
+    }
+
+    #[test]
+    fn frames_round_trip() {
+        let admin = Admin::Transfer { to: 3 };
+        let mut bytes = Vec::new();
+        assert!(Frame::Admin { id: 7, admin: admin.clone() }.encode(&mut bytes));
+        assert!(Frame::Ack { token: 9 }.encode(&mut bytes));
+        let mut reader = FrameReader::new(&bytes[..]);
+        run(async {
+            let (kind, content) = reader.next().await.unwrap();
+            let frame = Frame::decode(kind, &content).unwrap();
+            assert!(matches!(frame, Frame::Admin { id: 7, admin: read } if read == admin));
+            let (kind, content) = reader.next().await.unwrap();
+            assert!(matches!(Frame::decode(kind, &content), Some(Frame::Ack { token: 9 })));
+            assert!(matches!(reader.next().await, Err(ConnectionError::Closed(_))));
+        });
+    }
+
+    #[test]
+    fn every_bit_flip_is_detected() {
+        let mut bytes = Vec::new();
+        Frame::Ack { token: 9 }.encode(&mut bytes);
+        for bit in 0..bytes.len() * 8 {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(run(read(&damaged)).is_err(), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn large_frame_is_rejected_before_handshake() {
+        let head = u32::try_from(HANDSHAKE_BYTES_MAX + 1).unwrap().to_le_bytes();
+        let bytes = [&head[..], &[0; 5]].concat();
+        assert!(matches!(run(read(&bytes)), Err(ConnectionError::Bad(DropReason::Oversized))));
     }
 }

@@ -1,21 +1,22 @@
-//! `raftkv` as its users meet it: real processes, real files, `curl`.
+//! End-to-end tests that run real `raftkv` processes and talk to them with `curl`.
 
-// Tests of processes use processes.
+// These tests spawn processes and read the clock.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod access;
-mod answers;
 mod backup;
 mod client;
+mod cluster_id;
 mod counters;
+mod data_dir;
 mod demo;
-mod files;
+mod divergence;
+mod http_api;
+mod invalid_input;
 mod large;
 mod lost_disks;
 mod operations;
-mod other_states;
 mod peers;
-mod refusals;
 mod sizes;
 mod support;
-mod walkthrough;
+mod tutorial;

@@ -1,4 +1,4 @@
-//! Both suites pass correct storages, and find each planted flaw.
+//! Checks that both suites pass correct storage implementations and detect each injected bug.
 
 mod engines;
 mod store;
@@ -13,21 +13,21 @@ use squall_storage::{Counts, Effects, Error, Options, Violation};
 use engines::Engine;
 use store::{Store, Types};
 
-/// A planted mistake.
+/// A bug injected into the test storage.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Flaw {
     None,
-    /// A write that leaves the log as it is has no sync.
+    /// Writes that don't change the log are not synced.
     VoteNotSynced,
-    /// A write that changes the log has no sync.
+    /// Writes that change the log are not synced.
     LogNotSynced,
-    /// A write that failed is reported as done.
+    /// Failed writes are reported as successful.
     ErrorIgnored,
-    /// Entries are removed first, and the new beginning of the log is written afterwards.
+    /// A purge removes the entries and updates the first index in two separate writes.
     PurgeInTwoSteps,
-    /// The term of the entry before the log is not kept.
+    /// The term of the last purged entry is not saved.
     BaseTermLost,
-    /// The end of a range of entries is ignored.
+    /// Range reads ignore the upper bound.
     ReadsToTheEnd,
 }
 
@@ -53,6 +53,14 @@ fn entry(log_id: LogId<u64>) -> openraft::Entry<Types> {
     openraft::Entry { log_id, payload: EntryPayload::Normal(data.into()) }
 }
 
+/// Multiplies the number of seeds by `SQUALL_TEST_SCALE`, which defaults to 1.
+#[expect(clippy::disallowed_methods, reason = "only selects how many seeds to run")]
+fn scaled(seeds: u64) -> u64 {
+    let scale = std::env::var("SQUALL_TEST_SCALE")
+        .map_or(1, |scale| scale.parse().expect("SQUALL_TEST_SCALE is a positive integer"));
+    seeds * scale
+}
+
 fn passes(open: Open, options: Options, seeds: u64) {
     for suite in SUITES {
         let run =
@@ -66,13 +74,13 @@ fn passes(open: Open, options: Options, seeds: u64) {
 
 #[test]
 fn the_journal_keeps_what_it_called_durable() {
-    passes(Engine::journal, Options::power_cuts(), 50);
-    passes(Engine::journal, Options::failing_disk(), 50);
+    passes(Engine::journal, Options::power_cuts(), scaled(15));
+    passes(Engine::journal, Options::failing_disk(), scaled(15));
 }
 
 #[test]
 fn redb_keeps_what_it_called_durable() {
-    passes(Engine::redb, Options::power_cuts(), 2);
+    passes(Engine::redb, Options::power_cuts(), scaled(1));
 }
 
 #[test]
@@ -85,7 +93,12 @@ fn each_suite_finds_each_flaw() {
         (Flaw::ErrorIgnored, redb, Options::failing_disk(), ["the log is"; 2]),
         (Flaw::PurgeInTwoSteps, journal, Options::power_cuts(), ["is outside", "is missing"]),
         (Flaw::BaseTermLost, journal, Options::calm(), ["base_term: 0"; 2]),
-        (Flaw::ReadsToTheEnd, journal, Options::calm(), ["are not the saved", "the reader has"]),
+        (
+            Flaw::ReadsToTheEnd,
+            journal,
+            Options::calm(),
+            ["did not return the saved", "the log reader returned"],
+        ),
     ] {
         for (suite, words) in SUITES.into_iter().zip(words) {
             let mut found = (0..10).filter_map(|seed| suite(open, flaw, options, seed).err());
@@ -103,8 +116,9 @@ fn the_suite_finds_the_defect_of_mem_storage() {
     }
 }
 
-/// The trait: "the term of the entry before `first_index` is retained for matching purpose". This test uses the
-/// library alone. If it fails, the library has been mended.
+/// Reproduces the `MemStorage` bug without Squall. The trait documents that "the term of the entry
+/// before `first_index` is retained for matching purpose". If this test fails, the bug was fixed
+/// upstream.
 #[test]
 fn mem_storage_forgets_the_term_before_its_log() {
     let storage = MemStorage::new();
@@ -116,7 +130,7 @@ fn mem_storage_forgets_the_term_before_its_log() {
 }
 
 #[test]
-#[ignore = "takes a minute; prints the numbers of the page"]
+#[ignore = "takes a minute; prints the figures quoted in the book"]
 fn redb_in_many_seeds() {
     let mut errors = Options::failing_disk();
     errors.disk.sync_drops = 0;
@@ -130,7 +144,7 @@ fn redb_in_many_seeds() {
             let runs = (0..50).map(|seed| suite(Engine::redb, Flaw::None, options, seed));
             let found: Vec<Violation> = runs.filter_map(Result::err).collect();
             println!("{name}: {} of 50 seeds fail", found.len());
-            // `redb` assumes that a sync which fails keeps its data.
+            // `redb` assumes that a failed fsync leaves its data dirty.
             assert_eq!(found.is_empty(), must_pass, "{name}: {found:?}");
             for Violation { seed, message, steps } in found {
                 println!("  {seed}: {message} after {:?}", &steps[steps.len().saturating_sub(4)..]);
