@@ -286,7 +286,8 @@ impl<'a> Reader<'a> {
                 },
                 Some(c) => text.push(c),
                 None => {
-                    return self.error(format!("unterminated string starting on line {start_line}"));
+                    return self
+                        .error(format!("unterminated string starting on line {start_line}"));
                 }
             }
         }

@@ -123,12 +123,12 @@ fn open_comparisons(seed: u64) -> History {
 #[test]
 fn explanation_terminates_with_many_optional_swaps() {
     let mut shown = 0;
-    for seed in 1..=8 {
+    for seed in 1..=scale() {
         let history = open_comparisons(seed);
         let explained = explain(&history, Limits::new(10_000_000), &mut |_, _| true);
         shown += u64::from(matches!(explained, Explained::No(_)));
     }
-    assert!(shown > 2, "only {shown} of 8 histories have a violation");
+    assert!(shown > scale() / 4, "only {shown} histories have a violation");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Integration tests for `squall-history`, linked into one binary to keep builds short.
 
+#![expect(clippy::disallowed_methods, reason = "tests read files and environment variables")]
+
 mod agreement;
 mod anomalies;
 mod brute_force;

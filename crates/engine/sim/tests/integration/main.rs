@@ -1,5 +1,7 @@
 //! Integration tests for `squall-sim`, linked into one binary to keep builds short.
 
+#![expect(clippy::disallowed_methods, reason = "tests read files and environment variables")]
+
 mod disk_calls;
 mod disk_model;
 mod disk_scripts;

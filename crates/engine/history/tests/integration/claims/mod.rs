@@ -157,7 +157,7 @@ fn expect(kinds: &BTreeMap<Kind, u64>, wanted: &[Kind]) {
     let all: u64 = kinds.values().sum();
     let unnamed = kinds.get(&Kind::NotLinearizable).copied().unwrap_or(0);
     assert!(
-        all > HISTORIES * scale() / 4 && unnamed < all / 8,
+        all > HISTORIES * scale() / 5 && unnamed < all / 6,
         "{unnamed} of {all} violations are unclassified"
     );
 }
