@@ -247,8 +247,11 @@ fn check_keys<'a>(
     (failed_keys, unknown)
 }
 
-/// Groups operations by key, skipping the keys that the zone test has accepted. Groups are sorted
-/// by key, and their operations by invocation. Each group comes with its index in `decisions`.
+/// Groups operations by key, skipping the keys that the zone test has accepted. Each group is sorted
+/// by invocation, and comes with its index in `decisions`.
+///
+/// Groups are in order of first use. Keys share one budget, so sorting them by name would let
+/// their names decide which ones get checked.
 fn by_key<'a>(
     history: &'a History,
     decisions: Option<&[KeyDecision]>,
@@ -266,7 +269,6 @@ fn by_key<'a>(
         }
     }
     keys.retain(|(_, operations)| !operations.is_empty());
-    keys.sort_by(|(_, one), (_, other)| one[0].op.key().cmp(other[0].op.key()));
     for (_, operations) in &mut keys {
         if !operations.is_sorted_by_key(|operation| operation.invoked_seq) {
             operations.sort_by_key(|operation| operation.invoked_seq);
