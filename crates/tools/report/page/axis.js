@@ -1,40 +1,42 @@
-// Where is an event in the picture? In time, or in the order of the events that are shown.
+// The horizontal axis of the timeline, which lays events out by time or by their order.
 
-/** Longer pauses in which nothing happens are drawn as a short one, marked with a zigzag. */
-const IDLE = 2e9;
-const REST = 2e8;
+/** An idle period longer than `IDLE_THRESHOLD` ns is drawn as `COLLAPSED_GAP` ns, with a zigzag. */
+const IDLE_THRESHOLD = 2e9;
+const COLLAPSED_GAP = 2e8;
 
-/** Coordinates of events, from left to right: nanoseconds without long pauses, or ranks. */
+/** Maps events to coordinates: nanoseconds with idle periods collapsed, or ranks in event order. */
 class Axis {
-  constructor(run, idle = IDLE) {
+  constructor(run, idle = IDLE_THRESHOLD) {
     this.run = run;
     this.pauses = [];
-    // How far it goes at least.
+    // The minimum end coordinate, so that two compared runs can share one scale.
     this.reach = 0;
     this.byTime = new Float64Array(run.count);
     let saved = 0;
-    for (let place = 0; place < run.count; place++) {
-      const gap = place ? run.time[place] - run.time[place - 1] : 0;
+    for (let pos = 0; pos < run.count; pos++) {
+      const gap = pos ? run.time[pos] - run.time[pos - 1] : 0;
       if (gap > idle) {
-        saved += gap - REST;
-        this.pauses.push({ time: run.time[place], saved, at: run.time[place] - saved - REST });
+        saved += gap - COLLAPSED_GAP;
+        this.pauses.push({ time: run.time[pos], saved, at: run.time[pos] - saved - COLLAPSED_GAP });
       }
-      this.byTime[place] = run.time[place] - saved;
+      this.byTime[pos] = run.time[pos] - saved;
     }
     this.at = this.byTime;
     this.isOrder = false;
   }
 
-  /** Goes by the order of the events that `shows` says are shown, or by time without it. */
+  /**
+   * Spaces the events that satisfy `shows` evenly, or returns to the time scale if it is undefined.
+   */
   order(shows) {
     this.isOrder = Boolean(shows);
     this.at = this.byTime;
     if (!shows) return;
     this.at = new Float64Array(this.run.count);
     let rank = 0;
-    for (let place = 0; place < this.run.count; place++) {
-      if (shows(place)) rank++;
-      this.at[place] = rank;
+    for (let pos = 0; pos < this.run.count; pos++) {
+      if (shows(pos)) rank++;
+      this.at[pos] = rank;
     }
   }
 
@@ -43,31 +45,31 @@ class Axis {
     return this.run.count ? this.at[0] : 0;
   }
 
-  /** The coordinate of the last event. */
+  /** The coordinate at which the axis ends. */
   get end() {
     return Math.max(this.begin + 1, this.reach, this.run.count ? this.at[this.run.count - 1] : 1);
   }
 
-  /** The coordinate of a time. */
+  /** Converts a time to a coordinate. */
   ofTime(time) {
-    if (this.isOrder) return this.at[Math.max(0, placeAt(this.run, time))] ?? 0;
+    if (this.isOrder) return this.at[Math.max(0, posAtTime(this.run, time))] ?? 0;
     const pause = this.pauses.findLast((pause) => pause.time <= time);
     return time - (pause?.saved ?? 0);
   }
 
-  /** The time at a coordinate. */
+  /** Converts a coordinate to a time. */
   timeAt(at) {
-    if (this.isOrder) return this.run.time[Math.max(0, this.placeUpTo(at))] ?? 0;
+    if (this.isOrder) return this.run.time[Math.max(0, this.posUpTo(at))] ?? 0;
     const pause = this.pauses.findLast((pause) => pause.time - pause.saved <= at);
     return at + (pause?.saved ?? 0);
   }
 
-  /** The place of the last event up to a coordinate; -1 before the first. */
-  placeUpTo(at) {
-    return lastWhere(this.run.count, (place) => this.at[place] <= at);
+  /** Returns the position of the last event at or before a coordinate, or -1 if there is none. */
+  posUpTo(at) {
+    return lastIndexWhere(this.run.count, (pos) => this.at[pos] <= at);
   }
 
-  /** Coordinates and texts of the marks on the axis, about one in 100 pixels. */
+  /** Returns the coordinate and label of each tick mark, about one per 100 pixels. */
   marks(from, to, width) {
     const count = Math.max(2, Math.floor(width / 100));
     if (this.isOrder) {

@@ -1,23 +1,23 @@
-// When was the failure decided? Above the lanes is its probability, seen from each moment: the
-// share of runs that fail in the same way if the random numbers change from then on.
+// Draws the failure probability above the lanes. At each time, this is the fraction of runs that
+// fail in the same way if the random choices change from then on.
 
-/** The height of the curve with its margins. */
-const CURVE = 62;
+/** The height of the curve in pixels, including its margins. */
+const CURVE_HEIGHT = 62;
 
-/** What the curve takes of the picture; nothing if the run was not explored. */
-const heightOfCurve = ({ about }) => (about.explored ? CURVE : 0);
+/** Returns the vertical space for the curve, which is 0 if the run was not explored. */
+const heightOfCurve = ({ about }) => (about.explored ? CURVE_HEIGHT : 0);
 
 function drawCurve(pen, top) {
   const { explored } = pen.axis.run.about;
   if (!explored) return;
   const { c, ink } = pen;
-  const y = (percent) => top + CURVE - 8 - (percent / 100) * (CURVE - 22);
+  const y = (percent) => top + CURVE_HEIGHT - 8 - (percent / 100) * (CURVE_HEIGHT - 22);
   const points = explored.moments.map((moment) => ({ ...moment, x: pen.x(pen.axis.ofTime(moment.at)) }));
   for (const percent of [0, 100]) {
     pen.line(ink.line, 1, [], [pen.left, y(percent)], [pen.right, y(percent)]);
-    pen.label(`${percent}%`, pen.right - 32, y(percent) - 7, { colour: ink.soft, rank: 15 });
+    pen.label(`${percent}%`, pen.right - 32, y(percent) - 7, { color: ink.soft, rank: 15 });
   }
-  // The interval of 95 % around the curve.
+  // Shade the 95% confidence interval.
   c.fillStyle = ink.op;
   c.beginPath();
   points.forEach(({ x, high }) => c.lineTo(x, y(high)));
@@ -27,14 +27,17 @@ function drawCurve(pen, top) {
   for (const { to, before, after } of explored.jumps) {
     const x = pen.x(pen.axis.ofTime(to));
     pen.line(ink.pick, 1, [2, 3], [x, y(100)], [x, pen.height]);
-    pen.label(`${before}% → ${after}%`, x, y(after), { colour: ink.pick, bold: true, rank: 110,
-      places: [[6, 10], [-6, -8], [6, -8], [-6, 10]] });
+    pen.label(`${before}% → ${after}%`, x, y(after), { color: ink.pick, bold: true, rank: 110,
+      offsets: [[6, 10], [-6, -8], [6, -8], [-6, 10]] });
   }
-  pen.label('P(fail)', pen.left + 4, top + 9, { colour: ink.soft, rank: 80, bare: true });
+  pen.label('P(fail)', pen.left + 4, top + 9, { color: ink.soft, rank: 80, bare: true });
 }
 
-/** The jumps of the curve in words, each a way to its moment, and the random numbers that matter. */
-function fillExplored(page) {
+/**
+ * Fills the side panel with links to the curve's jumps, and the failure rate per source of
+ * randomness.
+ */
+function renderExplored(page) {
   const { explored } = page.run.about;
   find('#explored').hidden = !explored;
   if (!explored) return;
@@ -44,7 +47,7 @@ function fillExplored(page) {
     button.addEventListener('click', () => {
       const [begin, end] = [page.axis.ofTime(from), page.axis.ofTime(to)];
       page.show(begin - 5e6, end + 5e6);
-      if (seq !== null) page.select(placeOf(page.run, seq));
+      if (seq !== null) page.select(posOfSeq(page.run, seq));
     });
     item.append(button);
     return item;

@@ -1,14 +1,14 @@
-// Which faults were on, and which nodes did they cut off? A band for each above the lanes, marks where a
-// disk or a clock failed, and letters for the sides of a partition.
+// Draws faults: a band for each one above the lanes, markers for disk faults, and the sides of
+// partitions.
 
-const SIGNS = { partition: '✂', flap: '✂', clog: '✂', crash: '✖', 'crash-loop': '✖', restart: '↻',
+const FAULT_ICONS = { partition: '✂', flap: '✂', clog: '✂', crash: '✖', 'crash-loop': '✖', restart: '↻',
   pause: '‖', disk: '▲', links: '≈', jump: '◷', drift: '◷', 'tick-stall': '◷' };
 
-/** `✂ f1 partition {n1 n2}|{n3}`: the words are those of the event. */
-const faultText = (run, { kind, begin }) => `${SIGNS[kind] ?? '•'} ${what(run, begin)}`;
+/** Returns the label of a fault: an icon followed by the description of its start event. */
+const faultText = (run, { kind, begin }) => `${FAULT_ICONS[kind] ?? '•'} ${describe(run, begin)}`;
 
-/** Gives each fault in view a row, so that none covers another. */
-function rowsOfFaults(pen, most) {
+/** Assigns each visible fault to the first row in which it doesn't overlap another. */
+function rowsOfFaults(pen, limit) {
   const rows = [];
   const placed = [];
   const inView = pen.axis.run.faults.filter((fault) =>
@@ -17,14 +17,14 @@ function rowsOfFaults(pen, most) {
   for (const fault of inView) {
     const from = Math.max(pen.xOf(fault.begin), pen.left);
     const to = Math.max(Math.min(pen.xOf(fault.last), pen.right), from + 3);
-    // A short band leaves room for its text.
+    // Reserve enough space for the label, even if the band is shorter.
     const room = Math.max(to, from + Math.min(240, 7 * faultText(run, fault).length));
     let row = rows.findIndex((end) => end <= from);
     if (row < 0) row = rows.length;
     rows[row] = room + 6;
-    placed.push({ fault, from, to, row: Math.min(row, most - 1), isHidden: row >= most, room });
+    placed.push({ fault, from, to, row: Math.min(row, limit - 1), isHidden: row >= limit, room });
   }
-  return { placed, count: Math.min(rows.length, most) };
+  return { placed, count: Math.min(rows.length, limit) };
 }
 
 function drawFaults(pen, { placed }, top, bottom) {
@@ -32,7 +32,7 @@ function drawFaults(pen, { placed }, top, bottom) {
   for (const { fault, from, to, row, isHidden, room } of placed) {
     if (isHidden) continue;
     const y = top + row * 18;
-    const isNear = page.near.has(fault.id);
+    const isNear = page.relatedFaults.has(fault.id);
     c.fillStyle = ink['fault-soft'];
     c.fillRect(from, y, to - from, 16);
     pen.line(ink.fault, isNear ? 2 : 1, [], [from, y], [from, y + 16]);
@@ -42,14 +42,14 @@ function drawFaults(pen, { placed }, top, bottom) {
       if (fault.lasts && to < pen.right) pen.line(ink.fault, 1, [5, 4], [to, y + 16], [to, bottom]);
       c.globalAlpha = 1;
     }
-    const most = Math.floor((Math.max(room, to) - from) / 6.2);
-    pen.label(cut(faultText(pen.axis.run, fault), most), from + 5, y + 8,
-      { colour: ink.fault, bold: isNear, rank: isNear ? 50 : 20, bare: true });
+    const limit = Math.floor((Math.max(room, to) - from) / 6.2);
+    pen.label(truncate(faultText(pen.axis.run, fault), limit), from + 5, y + 8,
+      { color: ink.fault, bold: isNear, rank: isNear ? 50 : 20, bare: true });
   }
 }
 
-/** Lines between neighbours that a partition keeps apart, for as long as it does. */
-function drawCuts(pen, nodes) {
+/** Draws a dashed line between adjacent lanes while a partition separates them. */
+function drawPartitionLines(pen, nodes) {
   const { run } = pen.axis;
   const lanes = [...nodes];
   for (const fault of run.faults.filter(({ kind }) => kind === 'partition')) {
@@ -65,12 +65,12 @@ function drawCuts(pen, nodes) {
   }
 }
 
-/** Where a disk failed: below the lane of its node. */
+/** Draws a marker below a node's lane for each disk fault. */
 function drawDiskFaults(pen, lanes) {
   const { run } = pen.axis;
-  for (const place of run.diskFaults) {
-    const x = pen.xOf(place);
-    const lane = lanes.get(run.events[place].node);
+  for (const pos of run.diskFaults) {
+    const x = pen.xOf(pos);
+    const lane = lanes.get(run.events[pos].node);
     if (!lane || x < pen.left || x > pen.right) continue;
     const { c, ink } = pen;
     const y = lane.y + 17;
@@ -80,26 +80,26 @@ function drawDiskFaults(pen, lanes) {
     c.lineTo(x + 6, y + 4);
     c.lineTo(x - 6, y + 4);
     c.fill();
-    const places = [[9, 0], [-9, 0]];
-    pen.label(diskText(run.events[place]), x, y, { colour: ink.fault, rank: 25, places });
+    const offsets = [[9, 0], [-9, 0]];
+    pen.label(diskText(run.events[pos]), x, y, { color: ink.fault, rank: 25, offsets });
   }
 }
 
 function diskText(event) {
-  if (event.k === 'node.crash') return `lost ${event.lost} B`;
+  if (event.k === 'node.crash') return `${event.lost} bytes lost`;
   return event.err ? `${event.k.slice(5)} failed: ${event.err}` : event.name ?? event.what;
 }
 
-/** The sides of the partition that is in force at a place: nodes by letters. */
-function sidesAt(run, place) {
-  const isOn = ({ kind, begin, last }) => kind === 'partition' && begin <= place && place <= last;
+/** Returns the side of each node in the partition that is active at `pos`. */
+function sidesAt(run, pos) {
+  const isOn = ({ kind, begin, last }) => kind === 'partition' && begin <= pos && pos <= last;
   const fault = run.faults.findLast(isOn);
   return fault ? sidesOf(run, fault) : new Map();
 }
 
 /**
- * The side of each node, as a letter: nodes are together if they hear each other, perhaps through
- * others. None if all are together.
+ * Labels the connected components of a partitioned network with letters. Returns a map from node to
+ * letter, which is empty if all nodes are still connected.
  */
 function sidesOf({ about: { nodes }, events }, { begin }) {
   const nameOf = (one, other) => [one, other].sort().join('>');

@@ -1,22 +1,22 @@
-// What was each node at each moment? One lane per node: the bar is its role, the colour its term,
-// the dashes below it are entries that its disk does not hold yet.
+// Draws one lane per node. The shape of the bar shows the node's role and its color shows the term.
+// Dashes below the bar mean that the node has unsynced log entries.
 
-/** Half the thickness of the bar of a role. */
-const THICK = { leader: 8, candidate: 6, 'pre-candidate': 5, follower: 3, learner: 3 };
+/** Half the height of the bar for each role, in pixels. */
+const HALF_HEIGHT = { leader: 8, candidate: 6, 'pre-candidate': 5, follower: 3, learner: 3 };
 
-/** Half the thickness of what a node is; 0 for one that is down. */
-function thickness(state) {
-  return state?.up ? THICK[state.role] ?? 3 : 0;
+/** Returns half the height of the bar for a state, or 0 if the node is down. */
+function halfHeight(state) {
+  return state?.up ? HALF_HEIGHT[state.role] ?? 3 : 0;
 }
 
-/** Stretches of the states of a node that are alike in the eyes of `same`, within the view. */
-function* stretches(pen, states, same) {
+/** Yields the visible runs of consecutive states that `same` considers equal. */
+function* segments(pen, states, same) {
   const { count } = pen.axis.run;
   for (let at = 0; at < states.length; ) {
     let next = at + 1;
     while (next < states.length && same(states[at], states[next])) next++;
-    const from = pen.xOf(states[at].place);
-    const to = next < states.length ? pen.xOf(states[next].place) : pen.xOf(count - 1);
+    const from = pen.xOf(states[at].pos);
+    const to = next < states.length ? pen.xOf(states[next].pos) : pen.xOf(count - 1);
     if (to >= pen.left && from <= pen.right) yield { state: states[at], from, to, isFirst: at === 0 };
     at = next;
   }
@@ -27,7 +27,7 @@ function drawLane(pen, id, y) {
   const isSame = (one, other) => one.up === other.up && one.role === other.role
     && one.term === other.term && one.inc === other.inc;
   let shown = 0;
-  for (const part of stretches(pen, states, isSame)) {
+  for (const part of segments(pen, states, isSame)) {
     const [from, to] = [Math.max(part.from, pen.left), Math.min(part.to, pen.right)];
     if (part.state.up) drawRole(pen, part.state, from, to, y);
     else pen.line(pen.ink.soft, 1.5, [2, 5], [from, y], [to, y]);
@@ -39,9 +39,9 @@ function drawLane(pen, id, y) {
 
 function drawRole(pen, state, from, to, y) {
   const { c } = pen;
-  const half = thickness(state);
+  const half = halfHeight(state);
   const width = Math.max(1, to - from);
-  c.fillStyle = termColour(state.term);
+  c.fillStyle = termColor(state.term);
   if (state.role === 'learner') {
     c.strokeStyle = c.fillStyle;
     c.lineWidth = 1.5;
@@ -62,34 +62,35 @@ function drawRole(pen, state, from, to, y) {
   c.restore();
 }
 
-/** The number of a term is written where it begins, and at the left end of the view. */
+/** Labels a segment with its term, if the term has changed or this is the first visible segment. */
 function labelRole(pen, part, from, to, y, shown) {
   const { state } = part;
   const room = to - from;
   if (!state.up) {
     const text = room > 130 ? `✖ ${state.down}` : '✖';
-    pen.label(text, from + 3, y, { colour: pen.ink.fault, bold: true, rank: 30 });
+    pen.label(text, from + 3, y, { color: pen.ink.fault, bold: true, rank: 30 });
     return;
   }
   if (state.role === 'leader') {
-    const text = room > 90 ? `★ LEADER T${state.term}` : room > 34 ? `★T${state.term}` : '';
-    if (text) pen.label(text, from + 5, y, { colour: '#10131a', bold: true, rank: 60, bare: true });
+    const text = room > 120 ? `★ leader, term ${state.term}` : room > 34 ? `★T${state.term}` : '';
+    if (text) pen.label(text, from + 5, y, { color: '#10131a', bold: true, rank: 60, bare: true });
     else pen.label(`★T${state.term}`, from, y - 15, { rank: 40, bold: true });
   } else if (state.term !== shown && state.term) {
-    pen.label(`T${state.term}`, from + 2, y - 11, { rank: 10, colour: pen.ink.soft });
+    pen.label(`T${state.term}`, from + 2, y - 11, { rank: 10, color: pen.ink.soft });
   }
-  if (state.inc && part.from >= pen.left && state.place && isStart(pen, state.place)) {
-    pen.label(`start ${state.inc + 1}`, from + 2, y + 14, { rank: 12, colour: pen.ink.soft });
+  if (state.inc && part.from >= pen.left && state.pos && isStart(pen, state.pos)) {
+    pen.label(`restart ${state.inc}`, from + 2, y + 14, { rank: 12, color: pen.ink.soft });
   }
 }
 
-const isStart = (pen, place) => pen.axis.run.events[place].k === 'node.start';
+const isStart = (pen, pos) => pen.axis.run.events[pos].k === 'node.start';
 
-/** Dashes below the bar while the log in memory is longer than the one on the disk. */
+/** Draws dashes below the bar while the in-memory log is ahead of the disk. */
 function drawPending(pen, states, y) {
   const isPending = (state) => state.up && state.last[0] > state.synced;
-  for (const { state, from, to } of stretches(pen, states, (a, b) => isPending(a) === isPending(b))) {
-    // The usual wait for a sync is no news in a view of seconds.
+  for (const { state, from, to } of segments(pen, states, (a, b) => isPending(a) === isPending(b))) {
+    // Skip segments that are only a few pixels wide, such as ordinary fsync latency when zoomed
+    // out.
     if (!isPending(state) || to - from < 6) continue;
     pen.line(pen.ink.soft, 2, [3, 2], [Math.max(from, pen.left), y + 11], [Math.min(to, pen.right), y + 11]);
   }

@@ -1,6 +1,6 @@
-// How does the page begin? It unpacks the run, draws it, and goes where the address says.
+// The entry point: decodes the run, draws it, and restores the view from the URL fragment.
 
-/** Writes what is seen into the address, so that others can open the same spot. */
+/** Saves the view in the URL fragment, so that it can be shared as a link. */
 function writeHash(page) {
   const parts = { t: exactTime(page.run.time[page.cursor] ?? 0).slice(0, -1), view: page.view };
   if (page.selected >= 0) parts.sel = page.run.events[page.selected].seq;
@@ -15,12 +15,12 @@ function readHash(page) {
     find('#query').dispatchEvent(new Event('input'));
   }
   if (['story', 'core', 'all'].includes(parts.get('view'))) page.setView(parts.get('view'));
-  if (parts.has('sel')) page.select(placeOf(page.run, Number(parts.get('sel'))));
-  else if (parts.has('t')) page.moveTo(placeAt(page.run, Number(parts.get('t')) * 1e9));
+  if (parts.has('sel')) page.select(posOfSeq(page.run, Number(parts.get('sel'))));
+  else if (parts.has('t')) page.moveTo(posAtTime(page.run, Number(parts.get('t')) * 1e9));
 }
 
-/** What tests, and people with a console, may ask. */
-function offer(page) {
+/** Exposes `window.squall` for the browser tests and the developer console. */
+function exposeApi(page) {
   window.squall = {
     events: page.run.events,
     get viewport() {
@@ -32,44 +32,43 @@ function offer(page) {
     get hits() {
       return page.hits.length;
     },
-    select: (seq) => page.select(placeOf(page.run, seq)),
+    select: (seq) => page.select(posOfSeq(page.run, seq)),
     stateAt: (time) => Object.fromEntries(page.run.about.nodes.map((id) =>
-      [id, stateAfter(page.run, id, placeAt(page.run, time))])),
+      [id, stateAfter(page.run, id, posAtTime(page.run, time))])),
     filter: (text) => page.filter(text),
   };
 }
 
-/** Draws the run, and goes where the address says. */
-async function begin() {
+async function main() {
   const { other, ...first } = await unpack(find('#run').textContent);
   const page = new Page(readRun(first), other);
-  fillHeader(page);
-  fillWhy(page);
-  fillCompared(page);
-  fillExplored(page);
-  fillFaults(page);
-  fillSelected(page);
-  listenToKeys(page);
-  listenToSearch(page);
-  listenToButtons(page);
-  listenToChoice(page);
-  listenToMouse(page, page);
-  if (page.twin) listenToMouse(page, page.twin);
-  listenToOverview(page);
+  renderHeader(page);
+  renderWhy(page);
+  renderCompared(page);
+  renderExplored(page);
+  renderFaults(page);
+  renderSelected(page);
+  bindKeys(page);
+  bindSearch(page);
+  bindButtons(page);
+  bindKeySelector(page);
+  bindMouse(page, page);
+  if (page.twin) bindMouse(page, page.twin);
+  bindOverview(page);
   readHash(page);
   page.draw();
   page.table.reveal(page.cursor);
-  offer(page);
+  exposeApi(page);
   new ResizeObserver(() => page.redraw()).observe(find('#stage'));
   matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {
-    page.ink = readInk();
+    page.ink = readColors();
     page.redraw();
   });
   document.documentElement.dataset.ready = performance.now().toFixed(0);
 }
 
-begin().catch((problem) => {
-  find('#banner').textContent = `The run cannot be drawn: ${problem.message}. A browser of 2023 or later is needed.`;
+main().catch((error) => {
+  find('#banner').textContent = `Cannot display this run: ${error.message}. The report needs a browser from 2023 or later.`;
   find('#banner').hidden = false;
-  throw problem;
+  throw error;
 });

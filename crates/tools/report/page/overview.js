@@ -1,25 +1,25 @@
-// Where in the run is the view? How much happened when, the faults, the violation, and a frame.
+// Draws the overview of the whole run: event density, faults, the violation and the visible range.
 
 function drawOverview(page) {
   const canvas = find('#overview');
-  // On paper there is none.
+  // The overview is hidden when printing.
   if (!canvas.clientWidth) return;
   const whole = { ...page, from: page.axis.begin, to: page.axis.end, ink: page.ink, axis: page.axis };
   const pen = new Pen(canvas, whole, 46);
   const { c, ink } = pen;
   const step = 3;
   const columns = new Uint32Array(Math.ceil((pen.right - pen.left) / step) + 1);
-  for (let place = 0; place < page.run.count; place++) {
-    columns[Math.floor((pen.xOf(place) - pen.left) / step)]++;
+  for (let pos = 0; pos < page.run.count; pos++) {
+    columns[Math.floor((pen.xOf(pos) - pen.left) / step)]++;
   }
-  const most = columns.reduce((one, other) => Math.max(one, other), 1);
+  const peak = columns.reduce((one, other) => Math.max(one, other), 1);
   c.fillStyle = ink['fault-soft'];
   for (const fault of page.run.faults.filter((fault) => fault.lasts)) {
     c.fillRect(pen.xOf(fault.begin), 4, Math.max(1, pen.xOf(fault.last) - pen.xOf(fault.begin)), 38);
   }
   c.fillStyle = ink.message;
   columns.forEach((count, at) => {
-    const height = Math.ceil(Math.sqrt(count / most) * 32);
+    const height = Math.ceil(Math.sqrt(count / peak) * 32);
     if (count) c.fillRect(pen.left + at * step, 42 - height, step - 1, height);
   });
   for (const fault of page.run.faults) {

@@ -1,58 +1,62 @@
-// What is shown, and what changes it? The one state of the page; everything is drawn from it.
+// The view state of the report, and the actions that change it. Everything is drawn from this
+// state.
 
 class Page {
-  /** `other`: the document of a second run, if two are compared. */
+  /** `other` is the document of the second run in a comparison, or undefined. */
   constructor(run, other) {
     this.run = run;
     [this.canvas, this.stage] = [find('#lanes'), find('#stage')];
-    this.axis = new Axis(run, other ? Infinity : IDLE);
-    this.ink = readInk();
+    this.axis = new Axis(run, other ? Infinity : IDLE_THRESHOLD);
+    this.ink = readColors();
     [this.view, this.query] = [run.steps.length ? 'story' : 'all', ''];
-    // The event at which the run went wrong, or the last one.
-    this.moment = run.about.violation ? placeAt(run, run.about.violation.at) : run.count - 1;
-    // A partition that separates nodes of the violation is seen best between them.
+    // The position of the violation, or of the last event if there is none.
+    this.moment = run.about.violation ? posAtTime(run, run.about.violation.at) : run.count - 1;
+    // If a partition separates the nodes involved in the violation, group the lanes by side.
     const sides = sidesAt(run, this.moment);
-    const concerned = run.about.nodes.filter((id) => this.isConcerned(id)).map((id) => sides.get(id));
-    [this.folded, this.grouped, this.hasOrder] = [true, new Set(concerned).size > 1, false];
-    this.hits = Uint32Array.from({ length: run.count }, (_, place) => place);
+    const involved = run.about.nodes.filter((id) => this.isInvolved(id)).map((id) => sides.get(id));
+    [this.hidesHeartbeats, this.grouped, this.showsPrefix] = [true, new Set(involved).size > 1, false];
+    this.hits = Uint32Array.from({ length: run.count }, (_, pos) => pos);
     [this.selected, this.cursor] = [-1, run.count - 1];
     this.shown = new Map();
     this.key = keyOfViolation(run);
-    const reasons = placesOfReasons(run, run.about.why?.reasons ?? []);
-    this.past = pastOf(run, [...reasons, ...run.steps.flatMap(({ place, operation }) => [place, operation?.end ?? -1])]);
-    this.near = faultsOf(run, reasons);
-    if (!this.near.size) this.near = faultsNear(run);
+    const reasons = reasonPositions(run, run.about.why?.reasons ?? []);
+    this.causes = withCauses(run, [...reasons, ...run.steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? -1])]);
+    this.relatedFaults = faultsOf(run, reasons);
+    if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
     this.table = new Table(this);
-    if (other) [this.letter, this.twin] = ['A', readTwin(this, other)];
+    if (other) [this.letter, this.twin] = ['A', createTwin(this, other)];
     this.fit();
     this.moveTo(this.moment);
     this.toViolation();
   }
 
-  // What the picture asks.
+  // Queries used while drawing.
 
   stepOf(operation) {
     return this.run.steps.find((step) => step.operation === operation);
   }
 
-  /** Whether a message of the table is drawn. */
+  /** Returns true if the message with the given index should be drawn. */
   shows(at) {
     const { messages } = this.run;
     const [sent, ended] = [messages.sent[at], messages.ended[at]];
-    if (this.wanted) return this.wanted.has(sent) || this.wanted.has(ended);
+    if (this.matches) return this.matches.has(sent) || this.matches.has(ended);
     if (this.view === 'core') return false;
-    if (this.past.has(sent) || this.past.has(ended)) return true;
-    const weight = messages.weight[at];
-    if (this.view === 'story') return weight === Weight.vote && this.to - this.from < 2e9;
-    return !(this.folded && weight === Weight.beat);
+    if (this.causes.has(sent) || this.causes.has(ended)) return true;
+    const category = messages.category[at];
+    if (this.view === 'story') return category === Category.vote && this.to - this.from < 2e9;
+    return !(this.hidesHeartbeats && category === Category.heartbeat);
   }
 
-  /** The clients that have a lane: in the story those of the violation, if it has any. */
+  /**
+   * Returns the clients that get a lane. Except in the full view, these are only the ones in the
+   * violation.
+   */
   clients() {
     const { about, steps } = this.run;
-    const concerned = new Set(steps.map(({ operation }) => operation?.client));
-    if (this.hasOrder) about.proof.part.forEach((id) => concerned.add(id.split('.')[0]));
-    const some = about.clients.filter((id) => concerned.has(id));
+    const involved = new Set(steps.map(({ operation }) => operation?.client));
+    if (this.showsPrefix) about.proof.part.forEach((id) => involved.add(id.split('.')[0]));
+    const some = about.clients.filter((id) => involved.has(id));
     return this.view !== 'all' && steps.length ? some : about.clients;
   }
 
@@ -63,15 +67,15 @@ class Page {
     return nodes.toSorted((one, other) => (sides.get(one) ?? '').localeCompare(sides.get(other) ?? ''));
   }
 
-  /** Whether a lane takes part in the violation. */
-  isConcerned(id) {
-    return this.run.about.violation?.nodes.includes(id) || this.run.steps.some(({ place, operation }) => operation
-      ? operation.client === id || operation.node === id : this.run.events[place].node === id);
+  /** Returns true if a node or client is involved in the violation. */
+  isInvolved(id) {
+    return this.run.about.violation?.nodes.includes(id) || this.run.steps.some(({ pos, operation }) => operation
+      ? operation.client === id || operation.node === id : this.run.events[pos].node === id);
   }
 
-  // What people do.
+  // User actions.
 
-  /** Shows from one coordinate to another. */
+  /** Sets the visible range, in axis coordinates, clamped to the run. */
   show(from, to) {
     const { begin, end } = this.axis;
     const width = Math.min(Math.max(to - from, this.axis.isOrder ? 5 : 1000), (end - begin) * 1.06);
@@ -86,12 +90,12 @@ class Page {
     this.show(begin - (end - begin) * 0.03, end + (end - begin) * 0.03);
   }
 
-  /** Shows the violation with all its steps. */
+  /** Zooms to fit all steps of the violation. */
   toViolation() {
     const { steps, about } = this.run;
     if (!about.violation) return;
-    const ends = steps.flatMap(({ place, operation }) => [place, operation?.end ?? place]).filter((at) => at >= 0);
-    const coordinates = [...ends.map((place) => this.axis.at[place]), this.axis.ofTime(about.violation.at)];
+    const ends = steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? pos]).filter((at) => at >= 0);
+    const coordinates = [...ends.map((pos) => this.axis.at[pos]), this.axis.ofTime(about.violation.at)];
     const [from, to] = [Math.min(...coordinates), Math.max(...coordinates)];
     const room = Math.max((to - from) * 0.2, this.axis.isOrder ? 10 : 1e7);
     this.show(from - room, to + room * 1.2);
@@ -107,56 +111,59 @@ class Page {
     this.show(this.from + width * part, this.to + width * part);
   }
 
-  moveTo(place) {
-    this.cursor = Math.max(0, Math.min(place, this.run.count - 1));
-    fillState(this);
+  moveTo(pos) {
+    this.cursor = Math.max(0, Math.min(pos, this.run.count - 1));
+    renderState(this);
     this.redraw();
   }
 
-  /** Selects an event; the picture and the table follow. */
-  select(place) {
-    if (!(place >= 0 && place < this.run.count)) return;
-    this.selected = place;
-    const at = this.axis.at[place];
+  /** Selects an event, and scrolls the timeline and the table to it. */
+  select(pos) {
+    if (!(pos >= 0 && pos < this.run.count)) return;
+    this.selected = pos;
+    const at = this.axis.at[pos];
     if (at < this.from || at > this.to) this.show(at - (this.to - this.from) / 2, at + (this.to - this.from) / 2);
-    this.moveTo(place);
-    fillSelected(this);
-    this.table.reveal(place);
-    find('#live').textContent = `${who(this.run, place)} ${what(this.run, place)}, ${shortTime(this.run.time[place])}`;
+    this.moveTo(pos);
+    renderSelected(this);
+    this.table.reveal(pos);
+    find('#live').textContent = `${actor(this.run, pos)} ${describe(this.run, pos)}, ${shortTime(this.run.time[pos])}`;
     writeHash(this);
   }
 
-  /** Goes to the next event in a direction; with `isSame`, of the same node or client. */
+  /**
+   * Selects the next (1) or previous (-1) event. With `isSame`, stays on the current node or
+   * client.
+   */
   step(direction, isSame) {
-    const lane = (place) => this.run.events[place]?.node ?? this.run.events[place]?.client;
-    let place = this.cursor + direction;
-    while (isSame && this.run.events[place] && lane(place) !== lane(this.cursor)) place += direction;
-    this.select(place);
+    const lane = (pos) => this.run.events[pos]?.node ?? this.run.events[pos]?.client;
+    let pos = this.cursor + direction;
+    while (isSame && this.run.events[pos] && lane(pos) !== lane(this.cursor)) pos += direction;
+    this.select(pos);
   }
 
-  /** Filters events; gives how many are left. */
+  /** Applies a search and returns the number of matching events. */
   filter(text) {
-    const test = readQuery(this.run, text);
+    const test = parseQuery(this.run, text);
     this.query = text.trim();
-    const places = [];
-    for (let place = 0; place < this.run.count; place++) if (test(place)) places.push(place);
-    this.hits = Uint32Array.from(places);
-    this.wanted = this.query ? new Set(places) : undefined;
+    const positions = [];
+    for (let pos = 0; pos < this.run.count; pos++) if (test(pos)) positions.push(pos);
+    this.hits = Uint32Array.from(positions);
+    this.matches = this.query ? new Set(positions) : undefined;
     this.table.reveal(this.cursor);
     this.redraw();
-    return places.length;
+    return positions.length;
   }
 
-  /** Goes to the next hit of the search in a direction. */
+  /** Selects the next (1) or previous (-1) search result. */
   nextHit(direction) {
-    const at = lastWhere(this.hits.length, (at) => this.hits[at] < this.cursor + (direction > 0 ? 1 : 0));
+    const at = lastIndexWhere(this.hits.length, (at) => this.hits[at] < this.cursor + (direction > 0 ? 1 : 0));
     this.select(this.hits[direction > 0 ? at + 1 : at] ?? -1);
   }
 
-  /** The story is now what led to the selected event. */
-  showPast() {
+  /** Highlights the chain of causes of the selected event. */
+  showCauses() {
     if (this.selected < 0) return;
-    this.past = pastOf(this.run, [this.selected]);
+    this.causes = withCauses(this.run, [this.selected]);
     this.setView('story');
   }
 
@@ -171,16 +178,16 @@ class Page {
   }
 
   toggleOrder() {
-    const [from, to] = [this.axis.placeUpTo(this.from), this.axis.placeUpTo(this.to)];
-    this.axis.order(this.axis.isOrder ? undefined : (place) => this.isTold(place));
+    const [from, to] = [this.axis.posUpTo(this.from), this.axis.posUpTo(this.to)];
+    this.axis.order(this.axis.isOrder ? undefined : (pos) => this.hasOrderSlot(pos));
     this.show(this.axis.at[Math.max(0, from)], this.axis.at[Math.max(0, to)]);
   }
 
-  /** Whether an event counts on the axis by order. */
-  isTold(place) {
-    if (this.wanted) return this.wanted.has(place);
+  /** Returns true if an event gets its own slot when events are spaced evenly. */
+  hasOrderSlot(pos) {
+    if (this.matches) return this.matches.has(pos);
     if (this.view === 'all') return true;
-    return this.past.has(place) || this.run.core.has(place) || /^(raft.role|node|fault|op)/.test(this.run.events[place].k);
+    return this.causes.has(pos) || this.run.core.has(pos) || /^(raft.role|node|fault|op)/.test(this.run.events[pos].k);
   }
 
   redraw() {
@@ -189,56 +196,56 @@ class Page {
 
   draw() {
     this.frame = undefined;
-    drawPicture(this);
-    if (this.twin) drawPicture(this.twin);
+    drawTimeline(this);
+    if (this.twin) drawTimeline(this.twin);
     drawOverview(this);
     for (const button of document.querySelectorAll('[data-view]')) {
       button.setAttribute('aria-pressed', button.dataset.view === this.view);
     }
     find('#to-order').setAttribute('aria-pressed', this.axis.isOrder);
-    find('#to-prefix').setAttribute('aria-pressed', this.hasOrder);
-    find('#order').hidden = !this.hasOrder;
+    find('#to-prefix').setAttribute('aria-pressed', this.showsPrefix);
+    find('#order').hidden = !this.showsPrefix;
   }
 }
 
-/** The key that the violation is about, if it is about one. */
+/** Returns the key that all of the violation's operations access, if there is one. */
 function keyOfViolation({ steps }) {
-  const keys = new Set(steps.flatMap(({ operation }) => (operation ? [keyText(operation.asked.key)] : [])));
+  const keys = new Set(steps.flatMap(({ operation }) => (operation ? [keyText(operation.invocation.key)] : [])));
   return keys.size === 1 ? [...keys][0] : undefined;
 }
 
-/** The events that led to some: the cause of each, the cause of that, and so on. */
-function pastOf(run, places) {
-  const past = new Set();
-  for (let place of places) {
-    for (let steps = 0; place >= 0 && !past.has(place) && steps < 400; steps++) {
-      past.add(place);
-      const { cause } = run.events[place];
-      place = cause === undefined ? -1 : placeOf(run, cause);
+/** Returns the given positions together with those of all their transitive causes. */
+function withCauses(run, positions) {
+  const found = new Set();
+  for (let pos of positions) {
+    for (let steps = 0; pos >= 0 && !found.has(pos) && steps < 400; steps++) {
+      found.add(pos);
+      const { cause } = run.events[pos];
+      pos = cause === undefined ? -1 : posOfSeq(run, cause);
     }
   }
-  return past;
+  return found;
 }
 
-/** The events that the explanation names, at every depth. */
-function placesOfReasons(run, reasons) {
+/** Returns the positions of all events in an explanation tree. */
+function reasonPositions(run, reasons) {
   return reasons.flatMap(({ seq, because }) =>
-    [seq === null ? -1 : placeOf(run, seq), ...placesOfReasons(run, because)]).filter((place) => place >= 0);
+    [seq === null ? -1 : posOfSeq(run, seq), ...reasonPositions(run, because)]).filter((pos) => pos >= 0);
 }
 
-/** The faults that are, or are behind, some events. */
-const faultsOf = (run, places) => new Set(places.map((place) => run.events[place].fault).filter(Boolean));
+/** Returns the IDs of the faults that the given events refer to. */
+const faultsOf = (run, positions) => new Set(positions.map((pos) => run.events[pos].fault).filter(Boolean));
 
-/** Of more faults that were on, the last ones are listed. */
-const NEAR_MAX = 5;
+/** The maximum number of faults to highlight. */
+const MAX_RELATED_FAULTS = 5;
 
-/** The faults that were on while the violation came about. */
-function faultsNear(run) {
+/** Returns the IDs of the latest faults that were active during the steps of the violation. */
+function activeFaults(run) {
   const near = new Set();
   if (!run.steps.length) return near;
-  const begin = run.steps[0].place;
-  const end = Math.max(...run.steps.map(({ place, operation }) => Math.max(place, operation?.end ?? -1)));
+  const begin = run.steps[0].pos;
+  const end = Math.max(...run.steps.map(({ pos, operation }) => Math.max(pos, operation?.end ?? -1)));
   const on = run.faults.filter((fault) => fault.begin <= end && fault.last >= begin);
-  for (const { id } of on.slice(-NEAR_MAX)) near.add(id);
+  for (const { id } of on.slice(-MAX_RELATED_FAULTS)) near.add(id);
   return near;
 }

@@ -1,15 +1,19 @@
-// What is the picture drawn with? Colours of the theme, places in pixels, and labels that are drawn
-// last, each with a halo, the important ones first.
+// Canvas drawing primitives: theme colors, coordinate conversion and label placement.
+//
+// Labels are queued and drawn last, in order of priority. A label that would overlap one that is
+// already placed is skipped.
 
-/** Colours of terms (Okabe and Ito). A term is never known by its colour alone: its number is there. */
-const TERMS = ['#56b4e9', '#e69f00', '#2ba883', '#c9bb20', '#6f8fe0', '#b98a5e'];
+/**
+ * Term colors, based on the colorblind-safe Okabe-Ito palette. Terms are also labeled by number.
+ */
+const TERM_COLORS = ['#56b4e9', '#e69f00', '#2ba883', '#c9bb20', '#6f8fe0', '#b98a5e'];
 
-const termColour = (term) => (term ? TERMS[term % TERMS.length] : '#a9b0bd');
+const termColor = (term) => (term ? TERM_COLORS[term % TERM_COLORS.length] : '#a9b0bd');
 
 const SANS = 'system-ui, "Segoe UI", "DejaVu Sans", sans-serif';
 
-/** The colours of the style sheet, by their names there. */
-function readInk() {
+/** Reads the theme colors from the style sheet's custom properties. */
+function readColors() {
   const style = getComputedStyle(document.documentElement);
   const names = ['paper', 'panel', 'ink', 'soft', 'line', 'bad', 'bad-ink', 'fault', 'fault-soft',
     'message', 'pick', 'op', 'op-line'];
@@ -17,7 +21,7 @@ function readInk() {
 }
 
 class Pen {
-  /** For a canvas of this size; `page` says what is shown. */
+  /** Resizes and clears `canvas`. `page` supplies the visible range and the colors. */
   constructor(canvas, page, height) {
     const scale = window.devicePixelRatio || 1;
     const width = canvas.clientWidth;
@@ -35,23 +39,23 @@ class Pen {
     [this.left, this.right, this.height] = [GUTTER, width - 12, height];
     this.scale = (this.right - this.left) / (page.to - page.from);
     this.labels = [];
-    // What is drawn after the labels.
+    // Callbacks that draw on top of the labels.
     this.last = [];
   }
 
-  /** The horizontal place of a coordinate. */
+  /** Converts an axis coordinate to pixels. */
   x(at) {
     return this.left + (at - this.page.from) * this.scale;
   }
 
-  /** The horizontal place of an event. */
-  xOf(place) {
-    return this.x(this.axis.at[place]);
+  /** Returns the x coordinate of the event at `pos`, in pixels. */
+  xOf(pos) {
+    return this.x(this.axis.at[pos]);
   }
 
-  line(colour, width, dash, ...points) {
+  line(color, width, dash, ...points) {
     const { c } = this;
-    c.strokeStyle = colour;
+    c.strokeStyle = color;
     c.lineWidth = width;
     c.setLineDash(dash);
     c.beginPath();
@@ -61,12 +65,12 @@ class Pen {
   }
 
   /**
-   * Keeps a label for later. `rank`: higher ones are drawn first, and others leave them room.
-   * `fill`: a box of this colour behind it. `inside`: how far it may reach to the right. `places`:
-   * how far from its point it may stand, best first.
+   * Queues a label. Options: `rank` is its priority, `fill` is a background color, `inside` is the
+   * right edge that it must not cross, and `offsets` lists candidate positions relative to (x, y)
+   * in order of preference.
    */
   label(text, x, y, options = {}) {
-    this.labels.push({ text, x, y, rank: 0, colour: this.ink.ink, size: 11, ...options });
+    this.labels.push({ text, x, y, rank: 0, color: this.ink.ink, size: 11, ...options });
   }
 
   drawLabels() {
@@ -87,12 +91,14 @@ class Pen {
     this.last.forEach((draw) => draw());
   }
 
-  /** Where a label may stand, best first: left, top, right and bottom of each place. */
-  boxesOf({ x, y, size, keep, inside = Infinity, places }, width) {
+  /**
+   * Returns the candidate boxes for a label as [left, top, right, bottom], in order of preference.
+   */
+  boxesOf({ x, y, size, keep, inside = Infinity, offsets }, width) {
     const boxAt = (x, y) => [x - 2, y - size * 0.7, x + width + 2, y + size * 0.7];
-    if (places) {
-      // To the left of its point, a label ends there.
-      const boxes = places.map(([right, down]) => boxAt(right < 0 ? x + right - width : x + right, y + down));
+    if (offsets) {
+      // A negative horizontal offset right-aligns the label.
+      const boxes = offsets.map(([right, down]) => boxAt(right < 0 ? x + right - width : x + right, y + down));
       const isWhole = ([left, , right]) => left >= this.left && right <= this.right + 4;
       return boxes.some(isWhole) ? boxes.filter(isWhole) : boxes;
     }
@@ -115,7 +121,7 @@ class Pen {
       c.lineJoin = 'round';
       c.strokeText(label.text, x, label.y);
     }
-    c.fillStyle = label.colour;
+    c.fillStyle = label.color;
     c.fillText(label.text, x, label.y + 0.5);
   }
 }

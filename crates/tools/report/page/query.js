@@ -1,59 +1,61 @@
-// Which events does a search mean? The words of `squall inspect`, as `trace::query` reads them:
-// `node:n1 type:Append -type:AppendResp term:>=2 t:1.2s..1.5s "text"`.
+// Parses searches in the filter syntax of `squall inspect`, for example `node:n1 type:Append
+// -type:AppendResp term:>=2 t:1.2s..1.5s "text"`. This mirrors `squall_trace::query`.
 
-/** Reads a query; gives a test of a place. Throws an Error that says what was expected. */
-function readQuery(run, text) {
+/**
+ * Compiles a filter to a predicate on event positions. Throws an Error if the filter is invalid.
+ */
+function parseQuery(run, text) {
   const words = text.match(/(?:"[^"]*"|[^\s"])+/g) ?? [];
-  if ((text.match(/"/g) ?? []).length % 2) throw new Error('a quote is not closed');
+  if ((text.match(/"/g) ?? []).length % 2) throw new Error('unterminated quote');
   const tests = words.map((word) => {
-    const isUnwanted = word.length > 1 && word.startsWith('-');
-    const test = readTest(run, isUnwanted ? word.slice(1) : word);
-    return isUnwanted ? (place) => !test(place) : test;
+    const isNegated = word.length > 1 && word.startsWith('-');
+    const test = parseTerm(run, isNegated ? word.slice(1) : word);
+    return isNegated ? (pos) => !test(pos) : test;
   });
-  return (place) => tests.every((test) => test(place));
+  return (pos) => tests.every((test) => test(pos));
 }
 
-const FORMS = {
-  node: [/^n\d+$/, 'like node:n1'],
-  client: [/^c\d+$/, 'like client:c2'],
-  op: [/^c\d+\.\d+$/, 'like op:c2.4'],
-  msg: [/^n\d+>n\d+#\d+$/, 'like msg:n1>n3#88'],
-  fault: [/^f\d+$/, 'like fault:f1'],
+const ID_TERMS = {
+  node: [/^n\d+$/, 'a node, as in node:n1'],
+  client: [/^c\d+$/, 'a client, as in client:c2'],
+  op: [/^c\d+\.\d+$/, 'an operation ID, as in op:c2.4'],
+  msg: [/^n\d+>n\d+#\d+$/, 'a message ID, as in msg:n1>n3#88'],
+  fault: [/^f\d+$/, 'a fault ID, as in fault:f1'],
 };
 
-function readTest(run, word) {
+function parseTerm(run, word) {
   const colon = word.startsWith('"') ? -1 : word.indexOf(':');
   if (colon < 0) {
     const text = word.replaceAll('"', '').toLowerCase();
-    return (place) => lineOf(run, place).toLowerCase().includes(text);
+    return (pos) => lineOf(run, pos).toLowerCase().includes(text);
   }
   const [key, value] = [word.slice(0, colon), word.slice(colon + 1)];
-  const event = (test) => (place) => test(run.events[place]);
-  if (key in FORMS) {
-    const [form, expected] = FORMS[key];
-    if (!form.test(value)) throw new Error(`${word} should be ${expected}`);
-    if (key === 'node') return event((event) => hasNode(event, value));
+  const event = (test) => (pos) => test(run.events[pos]);
+  if (key in ID_TERMS) {
+    const [form, expected] = ID_TERMS[key];
+    if (!form.test(value)) throw new Error(`invalid term ${word}: expected ${expected}`);
+    if (key === 'node') return event((event) => involvesNode(event, value));
     if (key === 'client') return event(({ op }) => op?.split('.')[0] === value);
     if (key === 'op') return event(({ op, ops }) => op === value || Boolean(ops?.includes(value)));
     return event((event) => event[key] === value);
   }
   if (key === 'k') return event(({ k }) => k === value || k.startsWith(`${value}.`));
   if (key === 'type') return event(({ type }) => type?.toLowerCase() === value.toLowerCase());
-  const read = key === 't' ? readDuration : readNumber;
+  const read = key === 't' ? parseDuration : parseNumber;
   const number = { seq: (event) => event.seq, t: (event) => event.t, term: (event) => event.term,
-    index: indexOf }[key];
+    index: logIndexOf }[key];
   if (!number) {
-    throw new Error(`there is no key ${key}; keys are node, client, op, msg, fault, k, type, term, index, seq, t`);
+    throw new Error(`unknown key ${key}; expected one of: node, client, op, msg, fault, k, type, term, index, seq, t`);
   }
-  const [from, to] = readRange(value, read, word);
+  const [from, to] = parseRange(value, read, word);
   return event((event) => number(event) >= from && number(event) <= to);
 }
 
-/** An event as one line. */
-const lineOf = (run, place) => `${exactTime(run.time[place])} ${run.texts[place]}`;
+/** Returns the line of text that a text search matches against. */
+const lineOf = (run, pos) => `${exactTime(run.time[pos])} ${run.texts[pos]}`;
 
-/** Whether an event is about a node, as sender or receiver too. */
-function hasNode(event, id) {
+/** Returns true if an event involves the node, including as the sender or receiver of a message. */
+function involvesNode(event, id) {
   if (event.k === 'op.attempt') return event.to === id;
   if (event.k === 'check.violation') return event.nodes.includes(id);
   if (event.k === 'admin.invoke') return event.to === id || Boolean(event.changes?.some((change) => change[1] === id));
@@ -61,16 +63,18 @@ function hasNode(event, id) {
   return event.node === id;
 }
 
-/** The index that an event names. */
-function indexOf(event) {
+/** Returns the log index that an event carries, if any. */
+function logIndexOf(event) {
   if (event.k === 'msg.send') return event.d.index ?? 0;
   return event.k.startsWith('raft.') ? event.index : undefined;
 }
 
-const readNumber = (text) => (/^\+?\d+$/.test(text) ? Number(text) : NaN);
+const parseNumber = (text) => (/^\+?\d+$/.test(text) ? Number(text) : NaN);
 
-/** `1.5s`, `20ms`, `3us`, `7ns`, `2m`. */
-function readDuration(text) {
+/**
+ * Parses a duration such as `1.5s`, `20ms` or `2m` into nanoseconds. Returns NaN if it is invalid.
+ */
+function parseDuration(text) {
   const [, whole, part = '', unit] = /^(\d+)(?:\.(\d*))?(ns|us|ms|s|m)$/.exec(text) ?? [];
   if (!unit) return NaN;
   const scale = { ns: 0, us: 3, ms: 6, s: 9, m: 9 }[unit];
@@ -78,12 +82,14 @@ function readDuration(text) {
   return unit === 'm' ? nanos * 60 : nanos;
 }
 
-/** Both ends belong to a range. */
-function readRange(text, read, word) {
+/** Parses a number, range or comparison into inclusive [low, high] bounds. */
+function parseRange(text, read, word) {
   const [, sign, rest] = /^(>=|<=|>|<)?(.*)$/.exec(text);
   const ends = sign ? { '>=': [read(rest), Infinity], '<=': [0, read(rest)], '>': [read(rest) + 1, Infinity],
     '<': [0, read(rest) - 1] }[sign] : rest.includes('..') ? openRange(rest, read) : [read(rest), read(rest)];
-  if (ends.some(Number.isNaN)) throw new Error(`${word} should be a number, a range a..b, or >, >=, <, <= and one`);
+  if (ends.some(Number.isNaN)) {
+    throw new Error(`invalid term ${word}: expected a value, a range a..b, or a comparison such as >=a`);
+  }
   return ends;
 }
 

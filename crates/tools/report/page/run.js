@@ -1,9 +1,12 @@
-// What does the page know of the run? The document that it carries, with tables for the picture.
+// Decodes the embedded run and builds the indexes that the timeline needs.
 //
-// The document is JSON, as `document.rs` writes it: `about` the run, its `events` as lines of a trace
-// have them, what people read of each (`texts`), and the `states` of each node as changes.
+// The JSON document has four members: `about` (metadata), `events` (encoded as in a trace), `texts`
+// (the text form of each event) and `states` (the changes in each node's state).
+//
+// Throughout the script, a position (`pos`) is an index into `events`. It differs from an event's
+// `seq` if events were omitted from the report. The position -1 means "none".
 
-/** Unpacks the document: base64, gzip, JSON. */
+/** Decodes the embedded document, which is gzipped JSON in base64. */
 async function unpack(text) {
   const packed = atob(text.trim());
   const bytes = new Uint8Array(packed.length);
@@ -12,7 +15,7 @@ async function unpack(text) {
   return new Response(stream).json();
 }
 
-/** The run as the picture needs it. A *place* is the place of an event in `events`. */
+/** Builds the in-memory model of a run from its document. */
 function readRun({ about, events, texts, states }) {
   clock.isReal = about.timed;
   about.nodes = about.nodes.filter((id) => states[id]);
@@ -24,98 +27,104 @@ function readRun({ about, events, texts, states }) {
   run.messages = readMessages(events, about.nodes);
   run.faults = readFaults(events);
   const { violation } = about;
-  // A sentence names the nodes that it is about, even where the violation does not list them.
+  // If the violation lists no nodes, use the ones that its message mentions.
   if (violation && !violation.nodes.length) violation.nodes = violation.msg.match(/\bn\d+\b/g) ?? [];
   run.steps = readSteps(run);
-  run.core = new Set((violation?.core ?? []).map((seq) => placeOf(run, seq)));
-  run.diskFaults = placesWhere(events, isDiskFault);
-  // The first event that each brought about.
+  run.core = new Set((violation?.core ?? []).map((seq) => posOfSeq(run, seq)));
+  run.diskFaults = positionsWhere(events, isDiskFault);
+  // Map the `seq` of each event to the position of the first event that it caused.
   run.effects = new Map();
-  events.forEach(({ cause }, place) => {
-    if (cause !== undefined && !run.effects.has(cause)) run.effects.set(cause, place);
+  events.forEach(({ cause }, pos) => {
+    if (cause !== undefined && !run.effects.has(cause)) run.effects.set(cause, pos);
   });
   return run;
 }
 
-function placesWhere(events, holds) {
-  return events.flatMap((event, place) => (holds(event) ? [place] : []));
+function positionsWhere(events, predicate) {
+  return events.flatMap((event, pos) => (predicate(event) ? [pos] : []));
 }
 
-/** Whether a disk failed, lied or lost something. */
+/** Returns true for a disk fault, a failed disk operation, or a crash that lost data. */
 function isDiskFault(event) {
   return event.k === 'disk.fault' || (event.k === 'node.crash' ? event.lost > 0 : event.k.startsWith('disk.') && event.err);
 }
 
-/** The place of the event with this number; -1 if the page does not have it. */
-function placeOf(run, seq) {
-  const place = lastWhere(run.count, (place) => run.events[place].seq <= seq);
-  return run.events[place]?.seq === seq ? place : -1;
+/** Returns the position of the event with sequence number `seq`, or -1 if it was omitted. */
+function posOfSeq(run, seq) {
+  const pos = lastIndexWhere(run.count, (pos) => run.events[pos].seq <= seq);
+  return run.events[pos]?.seq === seq ? pos : -1;
 }
 
-/** The place of the last event up to a time; -1 before the first. */
-function placeAt(run, time) {
-  return lastWhere(run.count, (place) => run.time[place] <= time);
+/** Returns the position of the last event at or before `time`, or -1 if there is none. */
+function posAtTime(run, time) {
+  return lastIndexWhere(run.count, (pos) => run.time[pos] <= time);
 }
 
-/** The last of `count` places for which `holds`, if it holds for a beginning of them; else -1. */
-function lastWhere(count, holds) {
+/**
+ * Binary search: returns the last index below `count` that satisfies `predicate`, or -1. The
+ * predicate must hold for a prefix of the indexes.
+ */
+function lastIndexWhere(count, predicate) {
   let [low, high] = [0, count];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (holds(middle)) low = middle + 1;
+    if (predicate(middle)) low = middle + 1;
     else high = middle;
   }
   return low - 1;
 }
 
-/** Every state that a node had: each with the place of the event after which it had it. */
+/** Expands a node's list of changes into full states, each with the position at which it begins. */
 function readStates(changes) {
   let state = {};
-  return changes.map(([place, change]) => (state = { ...state, ...change, place }));
+  return changes.map(([pos, change]) => (state = { ...state, ...change, pos }));
 }
 
-/** The state of a node after the event at a place; undefined before its first. */
-function stateAfter(run, node, place) {
+/** Returns the state of `node` after the event at `pos`, or undefined if it has not started. */
+function stateAfter(run, node, pos) {
   const states = run.nodes.get(node);
-  return states[lastWhere(states.length, (at) => states[at].place <= place)];
+  return states[lastIndexWhere(states.length, (at) => states[at].pos <= pos)];
 }
 
-/** The operations of clients by their names. Places of what did not happen are -1. */
+/** Returns the client operations by ID. `end` is -1 for an operation that never completed. */
 function readOperations(events) {
   const operations = new Map();
-  events.forEach((event, place) => {
+  events.forEach((event, pos) => {
     if (event.k === 'op.invoke') {
-      operations.set(event.op, { id: event.op, client: event.client, asked: event, begin: place,
-        end: -1, how: 'open', node: '', tries: [] });
+      operations.set(event.op, { id: event.op, client: event.client, invocation: event, begin: pos,
+        end: -1, status: 'open', node: '', attempts: [] });
       return;
     }
     const operation = event.op && operations.get(event.op);
     if (!operation) return;
-    if (event.k === 'op.attempt') operation.tries.push({ place, node: event.to });
+    if (event.k === 'op.attempt') operation.attempts.push({ pos, node: event.to });
     if (!/^op\.(ok|fail|info)$/.test(event.k)) return;
-    Object.assign(operation, { end: place, how: event.k.slice(3), node: event.node ?? '', answer: event });
+    Object.assign(operation, { end: pos, status: event.k.slice(3), node: event.node ?? '', completion: event });
   });
   return operations;
 }
 
-/** What a message weighs in the picture. */
-const Weight = { beat: 0, answer: 1, plain: 2, entries: 3, vote: 4, snapshot: 5 };
+/** Message categories, which determine how prominently a message is drawn. */
+const Category = { heartbeat: 0, response: 1, plain: 2, entries: 3, vote: 4, snapshot: 5 };
 
-function weigh(event) {
+function categorize(event) {
   const { type, d } = event;
-  if (type.startsWith('Heartbeat')) return Weight.beat;
-  if (type.includes('Vote')) return Weight.vote;
-  if (type === 'Snapshot') return Weight.snapshot;
-  if (type.endsWith('Resp')) return Weight.answer;
-  return d?.entries ? Weight.entries : Weight.plain;
+  if (type.startsWith('Heartbeat')) return Category.heartbeat;
+  if (type.includes('Vote')) return Category.vote;
+  if (type === 'Snapshot') return Category.snapshot;
+  if (type.endsWith('Resp')) return Category.response;
+  return d?.entries ? Category.entries : Category.plain;
 }
 
-/** Messages as columns: lanes of both ends, and the places of sending and of the end, or -1. */
+/**
+ * Returns all messages as parallel arrays. `from` and `to` are lane numbers. `sent` and `ended` are
+ * event positions, or -1 if that event is not in the report.
+ */
 function readMessages(events, nodes) {
   const lane = new Map(nodes.map((id, at) => [id, at]));
-  const messages = { from: [], to: [], sent: [], ended: [], weight: [], term: [], lost: [], again: [], late: [] };
+  const messages = { from: [], to: [], sent: [], ended: [], category: [], term: [], lost: [], duplicate: [], reordered: [] };
   const known = new Map();
-  // The last message that each link has delivered: an earlier one that comes now was overtaken.
+  // The highest message number delivered on each link, used to detect reordering.
   const newest = new Map();
   const add = (event, sent) => {
     const [from, to] = event.msg.split('#')[0].split('>');
@@ -124,45 +133,45 @@ function readMessages(events, nodes) {
     messages.to.push(lane.get(to) ?? 0);
     messages.sent.push(sent);
     messages.ended.push(-1);
-    messages.weight.push(weigh(event));
+    messages.category.push(categorize(event));
     messages.term.push(event.term ?? 0);
     messages.lost.push(false);
-    messages.again.push(false);
-    messages.late.push(false);
+    messages.duplicate.push(false);
+    messages.reordered.push(false);
     known.set(event.msg, at);
     return at;
   };
-  events.forEach((event, place) => {
-    if (event.k === 'msg.send') add(event, place);
+  events.forEach((event, pos) => {
+    if (event.k === 'msg.send') add(event, pos);
     if (event.k !== 'msg.recv' && event.k !== 'msg.drop') return;
     let at = known.get(event.msg) ?? add(event, -1);
     if (messages.ended[at] >= 0) {
-      // It arrives a second time.
+      // This is a duplicate, so it gets its own arrow.
       const first = at;
       at = add(event, messages.sent[first]);
-      [messages.weight[at], messages.term[at]] = [messages.weight[first], messages.term[first]];
-      messages.again[at] = true;
+      [messages.category[at], messages.term[at]] = [messages.category[first], messages.term[first]];
+      messages.duplicate[at] = true;
     }
-    messages.ended[at] = place;
+    messages.ended[at] = pos;
     messages.lost[at] = event.k === 'msg.drop';
     const [link, number] = event.msg.split('#');
-    messages.late[at] = !messages.lost[at] && Number(number) < (newest.get(link) ?? 0);
-    if (!messages.lost[at] && !messages.late[at]) newest.set(link, Number(number));
+    messages.reordered[at] = !messages.lost[at] && Number(number) < (newest.get(link) ?? 0);
+    if (!messages.lost[at] && !messages.reordered[at]) newest.set(link, Number(number));
   });
   return messages;
 }
 
-/** Faults that last, in the kinds of the scenario. Others happen at one moment. */
+/** The fault kinds that have a duration. All others are instantaneous. */
 const LASTING = /^(partition|links|disk|clog|flap|pause|crash-loop|drift|tick-stall)$/;
 
-/** The faults of the plan that struck: where each begins and ends. */
+/** Returns the injected faults, with the positions at which each one starts and ends. */
 function readFaults(events) {
   const faults = new Map();
-  events.forEach((event, place) => {
+  events.forEach((event, pos) => {
     if (event.k === 'fault.start') {
-      faults.set(event.fault, { id: event.fault, kind: event.kind, begin: place, end: -1 });
+      faults.set(event.fault, { id: event.fault, kind: event.kind, begin: pos, end: -1 });
     } else if (event.k === 'fault.end' && faults.has(event.fault)) {
-      faults.get(event.fault).end = place;
+      faults.get(event.fault).end = pos;
     }
   });
   const all = [...faults.values()];
@@ -173,12 +182,12 @@ function readFaults(events) {
   return all;
 }
 
-/** Of more operations, those are listed that the sentence names. */
+/** If a violation lists more operations than this, only those in its message are shown. */
 const OPERATIONS_MAX = 6;
 
 /**
- * What the violation is made of, in the order of its beginning: operations, and events that belong
- * to none of them. They have the same numbers in the picture and in the text beside it.
+ * Returns the evidence for the violation as numbered steps in time order. Each step is an operation
+ * or a single event. The timeline and the side panel use the same numbers.
  */
 function readSteps(run) {
   const { about: { violation }, events } = run;
@@ -187,14 +196,14 @@ function readSteps(run) {
   const isFew = violation.ops.length > 0 && violation.ops.length <= OPERATIONS_MAX;
   const ids = isFew ? violation.ops : [...new Set(named)].slice(0, OPERATIONS_MAX);
   const operations = ids.map((id) => run.operations.get(id)).filter(Boolean);
-  const steps = operations.map((operation) => ({ place: operation.begin, operation }));
+  const steps = operations.map((operation) => ({ pos: operation.begin, operation }));
   for (const seq of violation.core) {
-    const place = placeOf(run, seq);
-    if (place < 0 || events[place].k === 'phase') continue;
-    const id = events[place].op;
-    if (!id || !violation.ops.includes(id)) steps.push({ place });
+    const pos = posOfSeq(run, seq);
+    if (pos < 0 || events[pos].k === 'phase') continue;
+    const id = events[pos].op;
+    if (!id || !violation.ops.includes(id)) steps.push({ pos });
   }
-  steps.sort((one, other) => one.place - other.place);
+  steps.sort((one, other) => one.pos - other.pos);
   steps.forEach((step, at) => (step.number = at + 1));
   return steps;
 }

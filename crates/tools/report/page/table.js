@@ -1,7 +1,7 @@
-// What happened, in words? Every event that the search leaves, of which only the rows in sight are
-// in the document. The picture can be read here without seeing it.
+// The table of events that match the search, which also serves as the accessible alternative to the
+// timeline. It is virtualized: only the visible rows are in the DOM.
 
-const ROW = 20;
+const ROW_HEIGHT = 20;
 
 class Table {
   constructor(page) {
@@ -10,15 +10,15 @@ class Table {
     this.body = find('#table tbody');
     this.scroll.addEventListener('scroll', () => this.draw(), { passive: true });
     this.body.addEventListener('click', ({ target }) => {
-      const row = target.closest('tr[data-place]');
-      if (row) page.select(Number(row.dataset.place));
+      const row = target.closest('tr[data-pos]');
+      if (row) page.select(Number(row.dataset.pos));
     });
   }
 
   draw() {
     const { hits } = this.page;
-    const first = Math.max(0, Math.floor(this.scroll.scrollTop / ROW) - 10);
-    const count = Math.ceil(this.scroll.clientHeight / ROW) + 20;
+    const first = Math.max(0, Math.floor(this.scroll.scrollTop / ROW_HEIGHT) - 10);
+    const count = Math.ceil(this.scroll.clientHeight / ROW_HEIGHT) + 20;
     const last = Math.min(hits.length, first + count);
     const rows = [this.space(first)];
     for (let at = first; at < last; at++) rows.push(this.row(hits[at], at));
@@ -30,31 +30,31 @@ class Table {
   space(rows) {
     const space = element('tr', undefined, { 'aria-hidden': 'true' });
     const cell = element('td', undefined, { colspan: 4 });
-    cell.style.height = `${rows * ROW}px`;
+    cell.style.height = `${rows * ROW_HEIGHT}px`;
     cell.style.padding = 0;
     space.append(cell);
     return rows ? space : '';
   }
 
-  row(place, at) {
+  row(pos, at) {
     const { run, selected } = this.page;
-    const row = element('tr', undefined, { 'data-place': place, 'aria-rowindex': at + 2,
-      'aria-selected': place === selected });
-    if (run.core.has(place)) row.className = 'core';
-    const mark = run.core.has(place) ? '✗ ' : '';
-    for (const text of [mark + run.events[place].seq, exactTime(run.time[place]), who(run, place), what(run, place)]) {
+    const row = element('tr', undefined, { 'data-pos': pos, 'aria-rowindex': at + 2,
+      'aria-selected': pos === selected });
+    if (run.core.has(pos)) row.className = 'core';
+    const mark = run.core.has(pos) ? '✗ ' : '';
+    for (const text of [mark + run.events[pos].seq, exactTime(run.time[pos]), actor(run, pos), describe(run, pos)]) {
       row.append(element('td', text));
     }
     return row;
   }
 
-  /** Brings an event into sight. */
-  reveal(place) {
+  /** Scrolls the event at `pos` into view. */
+  reveal(pos) {
     this.draw();
     const { hits } = this.page;
-    const top = Math.max(0, lastWhere(hits.length, (at) => hits[at] <= place)) * ROW;
+    const top = Math.max(0, lastIndexWhere(hits.length, (at) => hits[at] <= pos)) * ROW_HEIGHT;
     const { scrollTop, clientHeight } = this.scroll;
-    if (top < scrollTop + ROW || top > scrollTop + clientHeight - 3 * ROW) {
+    if (top < scrollTop + ROW_HEIGHT || top > scrollTop + clientHeight - 3 * ROW_HEIGHT) {
       this.scroll.scrollTop = top - clientHeight / 2;
     }
     this.draw();

@@ -1,5 +1,5 @@
-// What went wrong? The one colour of the page that nothing else has: outlines, numbers that the text
-// beside the picture repeats, a thick line from step to step, and a filled label.
+// Highlights the violation in a color that is used for nothing else. Its steps are outlined, joined
+// by lines, and numbered as in the side panel.
 
 function drawViolation(pen, nodes, clients, top) {
   const { axis, ink } = pen;
@@ -8,7 +8,7 @@ function drawViolation(pen, nodes, clients, top) {
   const marks = axis.run.steps.map((step) => markOf(pen, step, nodes, clients)).filter(Boolean);
   for (let at = 1; at < marks.length; at++) {
     const [one, next] = [marks[at - 1], marks[at]];
-    // An operation that is still open when the next step begins is left there.
+    // If this operation overlaps the next step, start the line where the next step begins.
     const from = [Math.min(one.to, next.from), one.y];
     if (one.step.operation && next.step.operation) drawLink(pen, from, [next.from, next.y]);
     else pen.line(ink.bad, 1.5, [2, 3], from, [next.from, next.y]);
@@ -18,19 +18,21 @@ function drawViolation(pen, nodes, clients, top) {
   if (x < pen.left || x > pen.right) return;
   pen.line(ink.bad, 1.5, [], [x, top + 10], [x, pen.height - 4]);
   pen.label(`✗ ${violation.kind.replaceAll('-', ' ')} ${shortTime(violation.at)}`, x - 8, top,
-    { fill: ink.bad, colour: ink['bad-ink'], bold: true, size: 13, rank: 200, keep: true });
+    { fill: ink.bad, color: ink['bad-ink'], bold: true, size: 13, rank: 200, keep: true });
 }
 
-/** Where a step is drawn: an operation at its client, an event at its node. */
+/**
+ * Returns where a step is drawn: on its client's lane for an operation, or else on its node's lane.
+ */
 function markOf(pen, step, nodes, clients) {
   const { run } = pen.axis;
   if (step.operation) {
     const lane = clients.get(step.operation.client);
     return lane && { step, ...boxOf(pen, step.operation, lane) };
   }
-  const event = run.events[step.place];
+  const event = run.events[step.pos];
   const lane = nodes.get(event.node) ?? clients.get(event.client);
-  const x = pen.xOf(step.place);
+  const x = pen.xOf(step.pos);
   return lane && { step, from: x, to: x, y: lane.y };
 }
 
@@ -56,27 +58,27 @@ function drawMark(pen, { step, from, to, y, isOpen }) {
     c.strokeStyle = ink.bad;
     c.lineWidth = 2.5;
     c.strokeRect(from, y - 9, Math.min(to, pen.right + 20) - from, 18);
-    text = `${operation.id} ${asked(operation)}${answered(operation)}`;
+    text = `${operation.id} ${formatCall(operation)}${formatResult(operation)}`;
   } else {
-    text = what(axis.run, step.place);
+    text = describe(axis.run, step.pos);
   }
-  if (pen.page.hasOrder) return;
+  if (pen.page.showsPrefix) return;
   const x = operation ? Math.max(from, pen.left + 2) : from;
   drawNumber(pen, number, x, operation ? y - 9 : y);
-  const places = operation ? [[12, -18], [-12, -18], [12, 18], [-12, 18]]
+  const offsets = operation ? [[12, -18], [-12, -18], [12, 18], [-12, 18]]
     : [[8, 19], [-8, 19], [8, -19], [-8, -19], [8, 33], [-8, 33]];
-  pen.label(cut(text, 64), x, y, { colour: ink.bad, bold: true, size: 12, rank: 140 - number / 100, places });
+  pen.label(truncate(text, 64), x, y, { color: ink.bad, bold: true, size: 12, rank: 140 - number / 100, offsets });
 }
 
-/** The number of a step, on a disc. */
-function drawNumber(pen, number, x, y, colour = pen.ink.bad) {
+/** Draws a number in a circle, on top of the labels. */
+function drawNumber(pen, number, x, y, color = pen.ink.bad) {
   const { c, ink } = pen;
   pen.last.push(() => {
     c.fillStyle = ink.paper;
     c.beginPath();
     c.arc(x, y, 11, 0, 7);
     c.fill();
-    c.fillStyle = colour;
+    c.fillStyle = color;
     c.beginPath();
     c.arc(x, y, 9, 0, 7);
     c.fill();
@@ -88,12 +90,12 @@ function drawNumber(pen, number, x, y, colour = pen.ink.bad) {
   });
 }
 
-/** Lines from an operation to the node that was asked, and back from the one that answered. */
+/** Connects an operation to the node that received its last attempt and the node that responded. */
 function drawServed(pen, operation, y) {
   const lane = (id) => pen.nodes.get(id);
-  const last = operation.tries.at(-1);
-  const asked = last && lane(last.node);
-  const answered = lane(operation.node);
-  if (asked) pen.line(pen.ink.bad, 1.5, [], [pen.xOf(last.place), y - 9], [pen.xOf(last.place), asked.y + 9]);
-  if (answered) pen.line(pen.ink.bad, 1.5, [4, 3], [pen.xOf(operation.end), answered.y + 9], [pen.xOf(operation.end), y - 9]);
+  const last = operation.attempts.at(-1);
+  const receiver = last && lane(last.node);
+  const responder = lane(operation.node);
+  if (receiver) pen.line(pen.ink.bad, 1.5, [], [pen.xOf(last.pos), y - 9], [pen.xOf(last.pos), receiver.y + 9]);
+  if (responder) pen.line(pen.ink.bad, 1.5, [4, 3], [pen.xOf(operation.end), responder.y + 9], [pen.xOf(operation.end), y - 9]);
 }

@@ -122,21 +122,21 @@ pub fn render(found: &Difference<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -
     let mut out = String::new();
     let _ = write!(out, "    same  {} events", found.same);
     if let Some(last) = found.same.checked_sub(1).and_then(|last| a.get(last)) {
-        let _ = write!(out, ", to sim {}", text::exact_time(last.at));
+        let _ = write!(out, ", up to {}", text::exact_time(last.at));
     }
-    let _ = writeln!(out, "  (A has {}, B {})", a.len(), b.len());
+    let _ = writeln!(out, "  (A has {}, B has {})", a.len(), b.len());
     if found.is_none() {
         return out;
     }
     let line = |event: Option<&Event>| match event {
         Some(event) => text::event_line(event),
-        None => "the run is over".to_owned(),
+        None => "the run has ended".to_owned(),
     };
     let [first, second] = found.first.map(line);
     let _ = writeln!(out, "   first  A  {first}\n          B  {second}");
     let width = found.then.iter().take(lines_max).map(|(name, _)| name.len()).max().unwrap_or(0);
-    for (place, (name, ends)) in found.then.iter().take(lines_max).enumerate() {
-        let label = if place == 0 { "then" } else { "" };
+    for (index, (name, ends)) in found.then.iter().take(lines_max).enumerate() {
+        let label = if index == 0 { "then" } else { "" };
         let [a, b] = ends.clone().map(|end| end.unwrap_or_else(|| "-".to_owned()));
         let _ =
             writeln!(out, "{label:>8}  {name:<width$}  A  {a}\n{:width$}            B  {b}", "");
@@ -145,8 +145,8 @@ pub fn render(found: &Difference<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -
         let _ = writeln!(out, "          and {more} more");
     }
     let totals = found.totals.iter().map(|(kind, [a, b])| format!("{kind} {a} / {b}"));
-    for (place, chunk) in totals.collect::<Vec<_>>().chunks(3).enumerate() {
-        let label = if place == 0 { "totals" } else { "" };
+    for (index, chunk) in totals.collect::<Vec<_>>().chunks(3).enumerate() {
+        let label = if index == 0 { "totals" } else { "" };
         let _ = writeln!(out, "{label:>8}  {}", chunk.join("   "));
     }
     out
@@ -180,12 +180,12 @@ mod tests {
         assert!(found.is_none() && found.then.is_empty() && found.totals.is_empty(), "{found:?}");
         assert_eq!(
             render(&found, [&a, &b], 9),
-            "    same  3 events, to sim 0.002s  (A has 3, B 3)\n"
+            "    same  3 events, up to 0.002s  (A has 3, B has 3)\n"
         );
     }
 
     #[test]
-    fn what_follows_has_its_name_and_both_ends() {
+    fn diff_lists_differing_outcomes_of_both_runs() {
         let (a, b) = (run(Some("7"), 1), run(None, 3));
         let found = diff(&a, &b);
         assert_eq!(found.same, 1);

@@ -24,14 +24,14 @@ const LINES_MAX: usize = 40;
 
 /// The search budget for the counterexample. The verdict is already known, so giving up only omits
 /// a drawing.
-const CONFIGURATIONS_MAX: u64 = 2_000_000;
+const SEARCH_BUDGET: u64 = 2_000_000;
 
 /// The number of most recent terms to include for each log. The report draws only the end of a log.
-const TERMS_MAX: usize = 8;
+const MAX_TERMS: usize = 8;
 
 /// Returns the document for a comparison: that of `a`, with the document of `b` nested under
 /// `other`.
-pub(crate) fn comparison(a: &Subject, b: &Subject, compared: Compared) -> String {
+pub(crate) fn comparison(a: &Subject, b: &Subject, compared: Comparison) -> String {
     let moment = moment(a);
     let mut about_both = about(a, moment);
     about_both["verdict"] = compared.verdict.into();
@@ -55,15 +55,15 @@ fn run(subject: &Subject, moment: Nanos, mut about: Value) -> String {
     let elided = elide(&subject.events, last, EVENTS_MAX, &subject.commands.inspect);
     let mut lines = String::new();
     let mut texts = String::new();
-    let mut states = States::default();
+    let mut states = StateChanges::default();
     let mut count = 0;
-    for (event, stays) in subject.events.iter().zip(&elided.stays) {
-        if *stays {
+    for (event, keep) in subject.events.iter().zip(&elided.keep) {
+        if *keep {
             let comma = if count == 0 { "" } else { ",\n" };
             lines.push_str(comma);
             write_line(event, &mut lines);
             texts.push_str(comma);
-            texts.push_str(&Value::from(people_read(event)).to_string());
+            texts.push_str(&Value::from(event_text(event)).to_string());
             count += 1;
         }
         states.observe(event, usize::max(count, 1) - 1);
@@ -74,7 +74,7 @@ fn run(subject: &Subject, moment: Nanos, mut about: Value) -> String {
 }
 
 /// Returns the text form of an event without its timestamp.
-fn people_read(event: &Event) -> String {
+fn event_text(event: &Event) -> String {
     format!("{:<3} {}", text::who(&event.kind), text::what(&event.kind))
 }
 
@@ -141,9 +141,9 @@ fn tree(reasons: &[Reason]) -> Value {
 fn moment(subject: &Subject) -> Nanos {
     let end = subject.events.last().map_or(0, |event| event.at);
     let Some(found) = subject.violations.first() else { return end };
-    let place = |seq| subject.events.binary_search_by_key(&seq, |event| event.seq).ok();
-    let last = found.core.iter().max().and_then(|seq| place(*seq));
-    last.map_or(found.at, |place| subject.events[place].at.max(found.at))
+    let index = |seq| subject.events.binary_search_by_key(&seq, |event| event.seq).ok();
+    let last = found.core.iter().max().and_then(|seq| index(*seq));
+    last.map_or(found.at, |index| subject.events[index].at.max(found.at))
 }
 
 /// Returns the names of the clients that invoked an operation, in numerical order.
@@ -157,7 +157,7 @@ fn clients(events: &[Event]) -> Vec<String> {
 }
 
 /// The text of a report that compares two runs.
-pub(crate) struct Compared {
+pub(crate) struct Comparison {
     /// Either `same` or `differ`.
     pub(crate) verdict: &'static str,
     /// The signature or verdict of each run.
@@ -168,8 +168,8 @@ pub(crate) struct Compared {
     pub(crate) about: Value,
 }
 
-impl Compared {
-    pub(crate) fn of(a: &Subject, b: &Subject) -> Compared {
+impl Comparison {
+    pub(crate) fn of(a: &Subject, b: &Subject) -> Comparison {
         let found = diff(&a.events, &b.events);
         let end = |subject: &Subject| match subject.violations.first() {
             Some(violation) => violation.signature(),
@@ -177,13 +177,13 @@ impl Compared {
         };
         let first = |position: usize| match found.first[position] {
             Some(event) => format!("{} {}", text::who(&event.kind), text::what(&event.kind)),
-            None => "the run is over".to_owned(),
+            None => "the run has ended".to_owned(),
         };
         let at = found.first.iter().flatten().map(|event| event.at).min();
         let sentence = match at {
-            None => "Both runs have the same events.".to_owned(),
+            None => "The two runs have identical events.".to_owned(),
             Some(at) => format!(
-                "Equal for {} events, until {}. Then in A: {}. In B: {}.",
+                "The runs are identical for {} events and diverge at {}. Run A: {}. Run B: {}.",
                 found.same,
                 text::time(at),
                 first(0),
@@ -191,7 +191,7 @@ impl Compared {
             ),
         };
         let end_of_all = a.events.last().map_or(0, |event| event.at);
-        Compared {
+        Comparison {
             verdict: if found.is_none() { "same" } else { "differ" },
             signature: format!("A: {}  B: {}", end(a), end(b)),
             about: json!({
@@ -211,8 +211,8 @@ pub(crate) fn proof(events: &[Event], violation: &Violation) -> Value {
     if violation.check != "linearizable" {
         return Value::Null;
     }
-    let history = of_key(events, &violation.ops);
-    let Explained::No(proof) = explain(&history, Limits::new(CONFIGURATIONS_MAX), &mut |_, _| true)
+    let history = key_history(events, &violation.ops);
+    let Explained::No(proof) = explain(&history, Limits::new(SEARCH_BUDGET), &mut |_, _| true)
     else {
         return Value::Null;
     };
@@ -228,7 +228,7 @@ pub(crate) fn proof(events: &[Event], violation: &Violation) -> Value {
 }
 
 /// Returns the history of the key that the first of `ops` accesses.
-fn of_key(events: &[Event], ops: &[OpId]) -> History {
+fn key_history(events: &[Event], ops: &[OpId]) -> History {
     let mut builder = HistoryBuilder::new();
     events.iter().for_each(|event| squall_trace::recorded::observe(&mut builder, event));
     let key = ops.first().and_then(|id| builder.find(*id)).map(|found| found.op.key().clone());
@@ -243,16 +243,16 @@ type Fields = Map<String, Value>;
 /// Records each node's state as a list of changes, so that the report's script doesn't have to
 /// interpret events.
 #[derive(Default)]
-pub(crate) struct States {
+pub(crate) struct StateChanges {
     table: StateTable,
     last: BTreeMap<NodeId, Fields>,
     changes: BTreeMap<NodeId, Vec<Value>>,
 }
 
-impl States {
+impl StateChanges {
     /// Processes the next event. `index` is its position among the report's events or, if it is
     /// omitted from the report, the position of the last event before it.
-    pub(crate) fn observe(&mut self, event: &Event, place: usize) {
+    pub(crate) fn observe(&mut self, event: &Event, index: usize) {
         self.table.observe(event);
         let Some(node) = event.kind.about().node else { return };
         let Some(state) = self.table.node(node) else { return };
@@ -262,7 +262,7 @@ impl States {
         let change: Fields =
             now.iter().filter(is_new).map(|(key, value)| (key.clone(), value.clone())).collect();
         if !change.is_empty() {
-            self.changes.entry(node).or_default().push(json!([place, change]));
+            self.changes.entry(node).or_default().push(json!([index, change]));
             *before = now;
         }
     }
@@ -286,13 +286,13 @@ fn fields(state: &NodeState) -> Fields {
         "commit": state.commit,
         "applied": state.applied,
         "last": state.last(),
-        "terms": state.terms[state.terms.len().saturating_sub(TERMS_MAX)..],
+        "terms": state.terms[state.terms.len().saturating_sub(MAX_TERMS)..],
         "synced": state.synced,
         "snapshot": state.snapshot_index,
         "error": state.disk_error.map(|error| error.name()),
     });
     match fields {
         Value::Object(fields) => fields,
-        _ => unreachable!("an object was written"),
+        _ => unreachable!("`json!` was given an object"),
     }
 }

@@ -13,44 +13,44 @@ pub const EVENTS_MAX: usize = 200_000;
 /// The selection of events for a report.
 pub(crate) struct Elided {
     /// Whether each event is kept.
-    pub(crate) stays: Vec<bool>,
+    pub(crate) keep: Vec<bool>,
     /// A notice that describes the omitted events, or an empty string if there are none.
     pub(crate) banner: String,
 }
 
 /// Selects at most `limit` events. `focus` is the index of the event at which the run failed, and
 /// `inspect` is a command that prints all events.
-pub(crate) fn elide(events: &[Event], moment: usize, most: usize, inspect: &str) -> Elided {
-    if events.len() <= most {
-        return Elided { stays: vec![true; events.len()], banner: String::new() };
+pub(crate) fn elide(events: &[Event], focus: usize, limit: usize, inspect: &str) -> Elided {
+    if events.len() <= limit {
+        return Elided { keep: vec![true; events.len()], banner: String::new() };
     }
-    let mut stays: Vec<bool> = events.iter().map(|event| !is_frequent(&event.kind)).collect();
-    let rare = stays.iter().filter(|stays| **stays).count();
-    if rare > most {
+    let mut keep: Vec<bool> = events.iter().map(|event| !is_frequent(&event.kind)).collect();
+    let rare = keep.iter().filter(|keep| **keep).count();
+    if rare > limit {
         // Even the rare events exceed the limit, so drop the earliest ones.
-        stays.iter_mut().filter(|stays| **stays).take(rare - most).for_each(|stays| *stays = false);
+        keep.iter_mut().filter(|keep| **keep).take(rare - limit).for_each(|keep| *keep = false);
     }
     let frequent: Vec<usize> =
         (0..events.len()).filter(|at| is_frequent(&events[*at].kind)).collect();
-    let room = most.saturating_sub(rare).min(frequent.len());
+    let room = limit.saturating_sub(rare).min(frequent.len());
     // Put four fifths of the window before the violation.
-    let before = frequent.partition_point(|at| *at <= moment);
+    let before = frequent.partition_point(|at| *at <= focus);
     let first = before.saturating_sub(room / 5 * 4).min(frequent.len() - room);
     let window = &frequent[first..first + room];
-    window.iter().for_each(|at| stays[*at] = true);
-    let missing = events.len() - stays.iter().filter(|stays| **stays).count();
+    window.iter().for_each(|at| keep[*at] = true);
+    let missing = events.len() - keep.iter().filter(|keep| **keep).count();
     let kept = match (window.first(), window.last()) {
         (Some(from), Some(to)) => {
-            format!("are here from {} to {} only", time(events[*from].at), time(events[*to].at))
+            format!("are shown only from {} to {}", time(events[*from].at), time(events[*to].at))
         }
-        _ => "are not here".to_owned(),
+        _ => "are not shown".to_owned(),
     };
     let banner = format!(
-        "Of {} events, {missing} are left out: messages, disk writes and entries of the log {kept}. \
-         All of them: {inspect}",
+        "This run has {} events, and {missing} of them are omitted: messages, disk writes and \
+         log entries {kept}. To see all events, run: {inspect}",
         events.len()
     );
-    Elided { stays, banner }
+    Elided { keep, banner }
 }
 
 /// Returns `true` for routine events, which make up most of a long run.
@@ -93,26 +93,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_rare_stays_and_the_rest_around_the_moment() {
+    fn keeps_rare_events_and_window_around_violation() {
         let events = events(1000);
         let elided = elide(&events, 700, 300, "look");
-        let kept: Vec<usize> = (0..1000).filter(|at| elided.stays[*at]).collect();
+        let kept: Vec<usize> = (0..1000).filter(|at| elided.keep[*at]).collect();
         assert_eq!(kept.len(), 300);
-        assert!((0..1000).step_by(10).all(|at| elided.stays[at]));
-        assert!((600..720).all(|at| elided.stays[at]));
-        assert!(elided.banner.contains("700 are left out") && elided.banner.ends_with("look"));
+        assert!((0..1000).step_by(10).all(|at| elided.keep[at]));
+        assert!((600..720).all(|at| elided.keep[at]));
+        assert!(
+            elided.banner.contains("700 of them are omitted") && elided.banner.ends_with("look")
+        );
     }
 
     #[test]
-    fn the_end_is_never_cut() {
+    fn keeps_latest_events_when_rare_ones_exceed_limit() {
         let elided = elide(&events(1000), 999, 50, "look");
-        assert_eq!(elided.stays.iter().filter(|stays| **stays).count(), 50);
-        assert!(elided.stays[990]);
+        assert_eq!(elided.keep.iter().filter(|keep| **keep).count(), 50);
+        assert!(elided.keep[990]);
     }
 
     #[test]
-    fn a_short_run_is_whole() {
+    fn short_run_is_not_elided() {
         let elided = elide(&events(30), 3, 30, "look");
-        assert!(elided.stays.iter().all(|stays| *stays) && elided.banner.is_empty());
+        assert!(elided.keep.iter().all(|keep| *keep) && elided.banner.is_empty());
     }
 }

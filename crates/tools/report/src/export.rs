@@ -95,19 +95,19 @@ mod tests {
 
     fn text(write: fn(&[Event], &mut dyn std::io::Write) -> std::io::Result<()>) -> String {
         let mut out = Vec::new();
-        write(&events(), &mut out).expect("a Vec takes everything");
+        write(&events(), &mut out).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("UTF-8")
     }
 
     #[test]
-    fn clocks_count_their_host_and_know_their_causes() {
+    fn shiviz_clocks_are_contiguous_and_causal() {
         let text = text(shiviz::write);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 2 * 9, "{text}");
         let mut own: BTreeMap<String, u64> = BTreeMap::new();
         let mut clocks = Vec::new();
         for pair in lines.chunks(2) {
-            let (host, clock) = pair[1].split_once(' ').expect("a host and a clock");
+            let (host, clock) = pair[1].split_once(' ').expect("the line has a host and a clock");
             let clock: BTreeMap<String, u64> = serde_json::from_str(clock).expect("JSON");
             // ShiViz rejects a log in which a host's own counter skips a value.
             let count = own.entry(host.to_owned()).or_default();
@@ -117,13 +117,16 @@ mod tests {
         }
         let (send, receive) = (&clocks[4], &clocks[7]);
         assert!(send.iter().all(|(host, count)| receive[host] >= *count), "{text}");
-        assert_eq!(receive["c2"], 2, "the receiver knows what the client did: {text}");
+        assert_eq!(
+            receive["c2"], 2,
+            "the receiver's clock must include the client's events: {text}"
+        );
     }
 
     #[test]
-    fn arrows_have_two_ends_and_slices_to_stand_on() {
+    fn perfetto_flows_are_paired_and_bound_to_slices() {
         let document: Value = serde_json::from_str(&text(perfetto::write)).expect("JSON");
-        let entries = document["traceEvents"].as_array().expect("a list");
+        let entries = document["traceEvents"].as_array().expect("`traceEvents` is an array");
         let of =
             |phase: &str| entries.iter().filter(|entry| entry["ph"] == phase).collect::<Vec<_>>();
         let [begins, ends] = [of("s"), of("f")];
@@ -134,13 +137,16 @@ mod tests {
                 |slice: &&&Value| slice["tid"] == arrow["tid"] && slice["ts"] == arrow["ts"];
             assert!(of("X").iter().any(|slice| holds(&slice)), "{arrow}");
         }
-        assert_eq!((of("b").len(), of("e").len()), (1, 1), "the operation begins and ends");
-        let role = of("X").into_iter().find(|slice| slice["name"] == "leader T1").expect("a role");
+        assert_eq!((of("b").len(), of("e").len()), (1, 1), "the operation has a start and an end");
+        let role = of("X")
+            .into_iter()
+            .find(|slice| slice["name"] == "leader in term 1")
+            .expect("the leader has a role slice");
         assert_eq!(role["dur"], 8_004);
     }
 
     #[test]
-    fn a_diagram_names_its_participants_and_has_no_sign_of_its_own_language() {
+    fn mermaid_declares_participants_and_escapes_labels() {
         let text = text(mermaid::write);
         let mut lines = text.lines();
         assert_eq!(lines.next(), Some("sequenceDiagram"));

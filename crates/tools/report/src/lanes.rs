@@ -21,11 +21,11 @@ pub const ROWS_MAX: usize = 60;
 /// The width of a lane in small and in large clusters.
 const LANE_WIDTHS: [usize; 2] = [7, 5];
 /// The largest cluster that gets wide lanes.
-const FEW: usize = 5;
+const MAX_WIDE_LANES: usize = 5;
 /// The target width of a row, in characters.
 const ROW_WIDTH: usize = 80;
 /// The minimum width of the event description.
-const WHAT_WIDTH_MIN: usize = 24;
+const MIN_TEXT_WIDTH: usize = 24;
 
 /// Draws one row for each event that matches `query`. Without a query, draws role changes, crashes,
 /// faults and other significant events.
@@ -41,10 +41,10 @@ pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String
     let (mut rows, mut until) = (Vec::new(), 0);
     for event in events {
         drawn.observe(event);
-        let is_proof = core.contains(&event.seq);
-        let wanted = query.map_or(matters(&event.kind), |query| query.matches(event));
-        if wanted || is_proof && query.is_none() {
-            rows.push(drawn.row(event, is_proof));
+        let is_evidence = core.contains(&event.seq);
+        let wanted = query.map_or(is_significant(&event.kind), |query| query.matches(event));
+        if wanted || is_evidence && query.is_none() {
+            rows.push(drawn.row(event, is_evidence));
             until = if event.seq <= last { rows.len() } else { until };
         }
     }
@@ -71,7 +71,7 @@ fn core(events: &[Event]) -> Vec<u64> {
 }
 
 /// Returns `true` if an event is significant enough to be drawn by default.
-fn matters(kind: &Kind) -> bool {
+fn is_significant(kind: &Kind) -> bool {
     match kind {
         Kind::Note { note, .. } => matches!(
             note,
@@ -140,7 +140,7 @@ impl Lanes {
 
     /// Returns the width of each lane, in characters.
     fn width(&self) -> usize {
-        LANE_WIDTHS[usize::from(self.states.len() > FEW)]
+        LANE_WIDTHS[usize::from(self.states.len() > MAX_WIDE_LANES)]
     }
 
     fn head(&self) -> String {
@@ -155,7 +155,7 @@ impl Lanes {
         Some(lane * self.width() + (self.width() - 1) / 2)
     }
 
-    fn row(&self, event: &Event, is_proof: bool) -> String {
+    fn row(&self, event: &Event, is_evidence: bool) -> String {
         let width = self.width();
         let lanes: String = self.states.values().map(|state| format!("{state:^width$}")).collect();
         let mut lanes: Vec<char> = lanes.chars().collect();
@@ -163,15 +163,15 @@ impl Lanes {
             self.arrow(*message, &mut lanes);
         }
         let lanes: String = lanes.into_iter().collect();
-        let words = format!("{} {}", text::who(&event.kind), text::what(&event.kind));
-        let mark = if is_proof { '!' } else { ' ' };
+        let description = format!("{} {}", text::who(&event.kind), text::what(&event.kind));
+        let mark = if is_evidence { '!' } else { ' ' };
         let row = format!("{:>9}{mark}{lanes} ", text::time(event.at));
-        let room = ROW_WIDTH.saturating_sub(row.len()).max(WHAT_WIDTH_MIN);
-        let words = match words.chars().count() > room {
-            true => words.chars().take(room - 2).chain("..".chars()).collect(),
-            false => words,
+        let room = ROW_WIDTH.saturating_sub(row.len()).max(MIN_TEXT_WIDTH);
+        let description = match description.chars().count() > room {
+            true => description.chars().take(room - 2).chain("..".chars()).collect(),
+            false => description,
         };
-        format!("{row}{words}\n")
+        format!("{row}{description}\n")
     }
 
     /// Draws the arrow for a message across the lanes between its sender and receiver.
@@ -182,8 +182,8 @@ impl Lanes {
         let is_lost = self.lost.contains(&message);
         // A dropped message stops halfway.
         let end = if is_lost { (from + to) / 2 } else { to };
-        for place in from.min(end)..=from.max(end) {
-            if let Some(cell) = lanes.get_mut(place) {
+        for index in from.min(end)..=from.max(end) {
+            if let Some(cell) = lanes.get_mut(index) {
                 *cell = '-';
             }
         }
@@ -192,8 +192,8 @@ impl Lanes {
             (false, true) => '>',
             (false, false) => '<',
         };
-        for (place, mark) in [(from, 'o'), (end, head)] {
-            if let Some(cell) = lanes.get_mut(place) {
+        for (index, mark) in [(from, 'o'), (end, head)] {
+            if let Some(cell) = lanes.get_mut(index) {
                 *cell = mark;
             }
         }

@@ -4,27 +4,26 @@
 //! data is compressed with gzip, which browsers can decompress natively, and encoded as base64, so
 //! that no value from a run can be interpreted as markup.
 
-use std::io;
-use std::io::{Write, Write as _};
+use std::io::{self, Write};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use squall_system::Digest;
 use squall_trace::hash_text;
 
-use crate::document::Compared;
+use crate::document::Comparison;
 use crate::document::{comparison, document};
 use crate::subject::Subject;
 
 /// The HTML template, in which `{name}` is a placeholder.
-const MARKUP: &str = include_str!("../page/page.html");
+const TEMPLATE: &str = include_str!("../page/page.html");
 
 const STYLE: &str = include_str!("../page/page.css");
 
 /// The script files, which are concatenated into one module. The top-level code of each file may
 /// use only the files before it.
 const SCRIPT: [&str; 19] = [
-    include_str!("../page/words.js"),
+    include_str!("../page/format.js"),
     include_str!("../page/run.js"),
     include_str!("../page/axis.js"),
     include_str!("../page/pen.js"),
@@ -34,14 +33,14 @@ const SCRIPT: [&str; 19] = [
     include_str!("../page/faults.js"),
     include_str!("../page/operations.js"),
     include_str!("../page/violation.js"),
-    include_str!("../page/twin.js"),
-    include_str!("../page/picture.js"),
+    include_str!("../page/compare.js"),
+    include_str!("../page/timeline.js"),
     include_str!("../page/overview.js"),
     include_str!("../page/query.js"),
     include_str!("../page/table.js"),
     include_str!("../page/panel.js"),
     include_str!("../page/page.js"),
-    include_str!("../page/keys.js"),
+    include_str!("../page/input.js"),
     include_str!("../page/main.js"),
 ];
 
@@ -67,7 +66,7 @@ pub fn write_page(subject: &Subject, out: &mut dyn Write) -> io::Result<()> {
 ///
 /// Returns any I/O error from `out`.
 pub fn write_comparison(a: &Subject, b: &Subject, out: &mut dyn Write) -> io::Result<()> {
-    let compared = Compared::of(a, b);
+    let compared = Comparison::of(a, b);
     let title = format!("{} and {}: {}", a.name, b.name, compared.sentence);
     write(&title, &comparison(a, b, compared), out)
 }
@@ -78,17 +77,18 @@ fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
     // The content security policy allows only scripts with this nonce. It is a hash of the run's
     // data, which keeps the output deterministic and means that no value in the run can contain it.
     let nonce = hash_text(Digest::new().bytes(data.as_bytes()).finish());
-    let mut rest = MARKUP;
+    let mut rest = TEMPLATE;
     while let Some((before, behind)) = rest.split_once('{') {
-        let (name, after) = behind.split_once('}').expect("a place in the markup is closed");
+        let (name, after) =
+            behind.split_once('}').expect("every placeholder in the template is closed");
         out.write_all(before.as_bytes())?;
         match name {
-            "title" => out.write_all(escaped(title).as_bytes())?,
+            "title" => out.write_all(escape_html(title).as_bytes())?,
             "nonce" => out.write_all(nonce.as_bytes())?,
             "style" => out.write_all(STYLE.as_bytes())?,
             "script" => SCRIPT.iter().try_for_each(|file| out.write_all(file.as_bytes()))?,
             "data" => out.write_all(data.as_bytes())?,
-            _ => panic!("the markup has no place {name}"),
+            _ => panic!("unknown placeholder `{name}` in the template"),
         }
         rest = after;
     }
@@ -96,15 +96,15 @@ fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
 }
 
 /// Escapes `text` for use as HTML text content.
-fn escaped(text: &str) -> String {
+fn escape_html(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 /// Compresses `text` with gzip and encodes it as base64. The output is deterministic.
 pub(crate) fn pack(text: &str) -> String {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-    encoder.write_all(text.as_bytes()).expect("a Vec takes everything");
-    base64(&encoder.finish().expect("a Vec takes everything"))
+    encoder.write_all(text.as_bytes()).expect("writing to a Vec cannot fail");
+    base64(&encoder.finish().expect("writing to a Vec cannot fail"))
 }
 
 fn base64(bytes: &[u8]) -> String {
@@ -113,8 +113,8 @@ fn base64(bytes: &[u8]) -> String {
         let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
         let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
         for digit in 0..4 {
-            let place = (bits >> (18 - 6 * digit) & 63) as usize;
-            text.push(if digit <= chunk.len() { char::from(DIGITS[place]) } else { '=' });
+            let index = (bits >> (18 - 6 * digit) & 63) as usize;
+            text.push(if digit <= chunk.len() { char::from(DIGITS[index]) } else { '=' });
         }
     }
     text
@@ -125,14 +125,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_itself_is_small() {
+    fn report_assets_are_small() {
         let bytes =
-            MARKUP.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
-        assert!(bytes < 120_000, "markup, style and script have {bytes} bytes");
+            TEMPLATE.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
+        assert!(bytes < 120_000, "the template, style sheet and script total {bytes} bytes");
     }
 
     #[test]
-    fn base64_is_that_of_the_rfc() {
+    fn base64_matches_rfc_test_vectors() {
         let pairs = [
             ("", ""),
             ("f", "Zg=="),

@@ -53,7 +53,7 @@ impl Subject {
             _ => None,
         });
         let violations: Vec<Violation> = found.collect();
-        let cut = "the trace is cut: its end, and with it the verdict, is missing";
+        let cut = "the trace is truncated, so its verdict is missing";
         let (verdict, reason) = footer
             .as_ref()
             .map_or(("unknown", cut), |footer| (footer.verdict.as_str(), footer.reason.as_str()));

@@ -50,7 +50,13 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
 
 /// Returns the participants and the diagram line for an event, or `None` if it isn't shown.
 fn line(event: &Event) -> Option<(Vec<String>, String)> {
-    let what = plain(&format!("{} {}", text::time(event.at), text::what(&event.kind)));
+    let what = match &event.kind {
+        // The arrow already shows the sender and the receiver.
+        Kind::Receive { kind, .. } => kind.name().to_owned(),
+        Kind::Drop { kind, why, .. } => format!("{} dropped: {}", kind.name(), why.name()),
+        other => text::what(other),
+    };
+    let what = plain(&format!("{} {what}", text::time(event.at)));
     match &event.kind {
         Kind::Receive { message, .. } => {
             let [from, to] = [format!("n{}", message.from), format!("n{}", message.to)];

@@ -64,7 +64,7 @@ impl Timeline<'_> {
         let text = fields.to_string();
         let comma = if self.is_first { "" } else { "," };
         self.is_first = false;
-        let rest = text.strip_prefix('{').expect("an object");
+        let rest = text.strip_prefix('{').expect("`fields` is a JSON object");
         write!(self.out, "{comma}\n{{\"ts\":{}.{:03},{rest}", at / 1_000, at % 1_000)
     }
 
@@ -77,7 +77,7 @@ impl Timeline<'_> {
         match &event.kind {
             Kind::Note { node, note: Note::Role { role, term, .. } } => {
                 self.end_role(*node, at)?;
-                self.roles.insert(*node, (at, format!("{} T{term}", role.name())));
+                self.roles.insert(*node, (at, format!("{} in term {term}", role.name())));
                 self.count(*node, at, "term", *term)
             }
             Kind::Note { node, note: Note::Commit { index } } => {
@@ -99,13 +99,17 @@ impl Timeline<'_> {
             Kind::Drop { message, .. } if !is_routine(event) => {
                 self.instant(at, message_track(message.from), &event.kind)
             }
-            Kind::Invoke { id, .. } => self.lasting(at, "b", "operation", id.to_string(), event),
-            Kind::Return { id, .. } => self.lasting(at, "e", "operation", id.to_string(), event),
+            Kind::Invoke { id, .. } => {
+                self.async_event(at, "b", "operation", id.to_string(), event)
+            }
+            Kind::Return { id, .. } => {
+                self.async_event(at, "e", "operation", id.to_string(), event)
+            }
             Kind::FaultStart { fault, .. } => {
-                self.lasting(at, "b", "fault", format!("f{fault}"), event)
+                self.async_event(at, "b", "fault", format!("f{fault}"), event)
             }
             Kind::FaultEnd { fault, .. } => {
-                self.lasting(at, "e", "fault", format!("f{fault}"), event)
+                self.async_event(at, "e", "fault", format!("f{fault}"), event)
             }
             Kind::Violation { .. } => self.instant(at, 0, &event.kind),
             _ => Ok(()),
@@ -145,7 +149,7 @@ impl Timeline<'_> {
         self.put(at, end, arrow)
     }
 
-    fn lasting(
+    fn async_event(
         &mut self,
         at: Nanos,
         end: &str,

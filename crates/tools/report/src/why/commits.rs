@@ -41,13 +41,14 @@ fn counted_alone(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) -> W
     let start = past.start(node, commit.seq).map_or(0, |event| event.seq);
     let known: Vec<_> = past.notes(node, start..commit.seq).filter_map(past::members).collect();
     let description =
-        |members: &past::Members<'_>| format!("{} (of index {})", members.voters, members.index);
+        |members: &past::Members<'_>| format!("{} (index {})", members.voters, members.index);
     let sentence = format!(
-        "n{node} had no acknowledgement of entry {index} by a majority of the members that are in force \
-         there. Since its start it went through the members {}, and counted by older ones.",
+        "n{node} committed entry {index} without acknowledgements from a majority of the \
+         configuration in effect at that index. Since it started, it has had the voters {}, and \
+         it counted against an outdated set.",
         past::listed(known.iter().map(description))
     );
-    let absent = Reason::absent(format!("n{node}"), format!("no other node has {index}"));
+    let absent = Reason::absent(format!("n{node}"), format!("no other node has entry {index}"));
     let reasons = known.iter().rev().map(|members| Reason::of(members.event));
     Why::new(sentence, [Reason::of(commit), absent].into_iter().chain(reasons).collect())
 }
@@ -73,8 +74,8 @@ fn acknowledged_early(
 ) -> Why {
     let who = nodes(early.iter().map(|ack| ack.from));
     let sentence = format!(
-        "{who} acknowledged entry {index} before it was on {} disk, and n{leader} counted {} for the \
-         majority.",
+        "{who} acknowledged entry {index} before it was on {} disk, and n{leader} counted {} \
+         toward the quorum.",
         if early.len() == 1 { "its" } else { "their" },
         if early.len() == 1 { "it" } else { "them" },
     );
@@ -86,11 +87,14 @@ fn acknowledged_early(
         );
         let later = match later {
             Some((event, _)) => {
-                Reason::described(event, format!("has {index} on its disk only now"))
+                Reason::described(event, format!("persists entry {index} only now"))
             }
-            None => Reason::absent(format!("n{}", ack.from), format!("{index} never gets durable")),
+            None => Reason::absent(
+                format!("n{}", ack.from),
+                format!("entry {index} is never persisted"),
+            ),
         };
-        let description = format!("acknowledges {index}, and has {synced} on its disk");
+        let description = format!("acknowledges entry {index}, but has only synced up to {synced}");
         let appended = past
             .notes(ack.from, 0..ack.sent.seq)
             .rev()
@@ -113,8 +117,8 @@ fn without_message(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) ->
         return None;
     }
     let sentence = format!(
-        "n{node} is a follower, and took entry {index} for committed as soon as it had it. The \
-         highest commit index that a leader had sent it is {highest}."
+        "Follower n{node} treated entry {index} as committed as soon as it had the entry. The \
+         highest commit index that any leader had sent it was {highest}."
     );
     let appended = past
         .notes(node, 0..commit.seq)
@@ -124,7 +128,7 @@ fn without_message(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) ->
         Some(Reason::of(commit)),
         Some(Reason::absent(
             format!("n{node}"),
-            format!("no message with a commit index of {index} or more"),
+            format!("no message with a commit index of at least {index}"),
         )),
         appended
             .map(|(event, _)| Reason::of(event).because(past.event(event.cause).map(Reason::of))),

@@ -29,7 +29,7 @@ pub(crate) fn panicked(past: &Past<'_>, violation: &Violation) -> Option<Why> {
     let mut why = why.unwrap_or_else(|| {
         let last = past.event(panic.cause).map(Reason::of);
         Why::new(
-            format!("n{node} panicked over what it was given last."),
+            format!("n{node} panicked while handling its most recent input."),
             last.into_iter().collect(),
         )
     });
@@ -56,7 +56,7 @@ fn shorter(past: &Past<'_>, node: NodeId, panic: &Event) -> Option<Why> {
         _ => None,
     })?;
     let mut why = loss::forgotten(past, node, held, start.seq)?;
-    let more = format!(" Its log had reached {had}, and now ends at {now}.");
+    let more = format!(" Its log had reached index {had}, but now ends at index {now}.");
     why.sentence.push_str(&more);
     why.reasons.push(Reason::of(held));
     Some(why)
@@ -81,7 +81,8 @@ pub(crate) fn unreadable(past: &Past<'_>, violation: &Violation) -> Option<Why> 
     };
     let all = nodes(refusals.iter().map(|(_, node, _)| *node));
     let disks = if refusals.len() == 1 { "its disk" } else { "their disks" };
-    why.sentence = format!("At the end {all} cannot read {disks}. {}", why.sentence);
+    why.sentence =
+        format!("At the end of the run, {all} cannot recover from {disks}. {}", why.sentence);
     let read = refusals.iter().rev().map(|(event, ..)| Reason::of(event));
     why.reasons.splice(0..0, read);
     Some(why)

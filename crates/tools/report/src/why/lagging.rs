@@ -38,21 +38,23 @@ impl Scene<'_, '_> {
         let what = summary.kind.name();
         let lost = |event: &Event| matches!(event.kind, Kind::Drop { .. });
         let how = match (fate, answer) {
-            (Some(fate), _) if lost(fate) => format!("that {what} was lost"),
-            (_, Some((_, fate))) if lost(fate) => format!("the answer to that {what} was lost"),
-            (_, None) => format!("that {what} was never answered"),
-            _ => format!("that {what} was answered"),
+            (Some(fate), _) if lost(fate) => format!("that {what} was dropped"),
+            (_, Some((_, fate))) if lost(fate) => {
+                format!("the response to that {what} was dropped")
+            }
+            (_, None) => format!("that {what} got no response"),
+            _ => format!("that {what} got a response"),
         };
         let sentence = format!(
-            "n{leader} has sent no entries to n{node} since its {what} of {}: {how}, and n{leader} waits \
-             for a report on it for ever. n{node} stays at {last}.",
+            "n{leader} has sent no entries to n{node} since its {what} at {}: {how}, and \
+             n{leader} is still waiting for the result. n{node} is stuck at index {last}.",
             squall_trace::text::time(event.at)
         );
         let reasons = [
             self.sent(leader, node).next().map(|(event, _)| Reason::of(event)),
             Some(Reason::absent(
                 format!("n{leader}"),
-                format!("no entries for n{node} since then"),
+                format!("no entries sent to n{node} since then"),
             )),
             answer.map(|(event, fate)| Reason::of(fate).because([Reason::of(event)])),
             fate.map(Reason::of),
@@ -78,14 +80,14 @@ impl Scene<'_, '_> {
         });
         let why = match then {
             Some(members) => format!(
-                " n{leader} took its own last snapshot when the members were {}, without n{node}; a node \
-                 refuses a snapshot that does not name it.",
+                " When n{leader} took its latest snapshot, the voters were {} and n{node} was \
+                 not a member. A node rejects a snapshot whose configuration does not include it.",
                 members.voters
             ),
             None => String::new(),
         };
         let sentence = format!(
-            "n{node} gets a snapshot from n{leader} again and again and installs none of them.{why}"
+            "n{node} keeps receiving snapshots from n{leader} but never installs one.{why}"
         );
         let reasons = [
             Some(Reason::of(last.event).and_others(snapshots.len() - 1)),

@@ -58,12 +58,15 @@ impl Scene<'_, '_> {
             matches!(event.kind, Kind::Note { note: Note::Role { .. } | Note::Vote { .. }, .. })
         });
         let sentence = format!(
-            "n{node} ({role}) sends its messages only when a client's request arrives: until then its \
-             votes, answers and heartbeats wait."
+            "n{node} ({role}) sends messages only when a client request arrives, so its votes, \
+             responses and heartbeats are delayed until then."
         );
         let reasons = [
             decided.map(Reason::of),
-            Some(Reason::absent(format!("n{node}"), "no message before the next request")),
+            Some(Reason::absent(
+                format!("n{node}"),
+                "no message sent until the next client request",
+            )),
             Some(Reason::of(sent).because(self.past.event(sent.cause).map(Reason::of))),
         ];
         Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
@@ -90,10 +93,10 @@ impl Scene<'_, '_> {
         let elections: Vec<(NodeId, &Event)> = running().filter_map(began).collect();
         let (node, _) = *elections.first()?;
         let sentence = format!(
-            "n{node} began an election and has sent no message since then. Neither has any other node \
-             that runs, so no node is asked for a vote."
+            "n{node} started an election but has not sent any message since. Neither has any \
+             other running node, so no votes are requested."
         );
-        let absent = Reason::absent(format!("n{node}"), "no request for a vote after that");
+        let absent = Reason::absent(format!("n{node}"), "no vote request is sent afterwards");
         let reasons = elections.iter().map(|(_, event)| Reason::of(event)).chain([absent]);
         Some(Why::new(sentence, reasons.collect()))
     }
@@ -117,14 +120,15 @@ impl Scene<'_, '_> {
             return None;
         }
         let sentence = format!(
-            "n{node} stops at every start because its own log still ends with the entry that removed it. \
-             It is a member again since index {}, but it stops before it can learn that from the leader.",
+            "n{node} halts on every start because its log still ends with the entry that removed \
+             it. It was added back at index {}, but it halts before the leader can replicate that \
+             entry.",
             members.index
         );
         let starts = state.incarnation;
         let reasons = vec![
             Reason::of(halt).and_others(usize::try_from(starts).unwrap_or_default()),
-            Reason::absent(format!("n{node}"), "no entry after its removal reaches it"),
+            Reason::absent(format!("n{node}"), "no entry after its removal is replicated to it"),
             Reason::of(members.event),
         ];
         Some(Why::new(sentence, reasons))
@@ -139,13 +143,13 @@ impl Scene<'_, '_> {
         let commit = notes().find(|(_, note)| matches!(note, Note::Commit { .. }));
         let last = notes().find(|(_, note)| matches!(note, Note::Append { .. }))?;
         let sentence = format!(
-            "n{node} leads and has {waiting} entries that are not committed (from {} on). It still \
-             takes requests, and refuses none.",
+            "Leader n{node} has {waiting} uncommitted entries, starting at index {}, and keeps \
+             accepting requests without applying backpressure.",
             state.commit + 1
         );
         let others = usize::try_from(waiting - 1).unwrap_or_default();
         let reasons = [
-            Some(Reason::absent(format!("n{node}"), "no request refused as too much")),
+            Some(Reason::absent(format!("n{node}"), "no request is rejected because of overload")),
             Some(Reason::of(last.0).and_others(others)),
             commit.map(|(event, _)| Reason::of(event)),
         ];
@@ -173,26 +177,28 @@ impl Scene<'_, '_> {
             });
         let role = self.past.role(node, taken.seq);
         let who = format!("n{node}");
-        let mut reasons =
-            vec![Reason::absent(&*who, format!("no answer to {op}, and no second question"))];
+        let mut reasons = vec![Reason::absent(
+            &*who,
+            format!("no response to op {op}, and no retry of the ReadIndex request"),
+        )];
         let sentence = match question {
             Some((event, message)) => {
                 let fate = self.past.fate(message);
                 reasons.extend(fate.map(Reason::of));
                 reasons.push(Reason::of(event));
                 format!(
-                    "n{node} asked n{} once for an index to answer {op} at. {} It never asked again, and \
-                     waits for the answer for ever.",
+                    "n{node} sent n{} a single ReadIndex request for op {op}. {} n{node} never \
+                     retried, so the read waits forever.",
                     message.to,
                     match fate.map(|event| &event.kind) {
-                        Some(Kind::Drop { .. }) => "The question was lost.",
-                        _ => "No answer came.",
+                        Some(Kind::Drop { .. }) => "The request was dropped.",
+                        _ => "No response arrived.",
                     }
                 )
             }
             None => format!(
-                "n{node} ({role}) took {op} when it knew no leader that could confirm the read. It did not \
-                 ask one later, and waits for ever."
+                "n{node} ({role}) received op {op} while it knew of no leader that could confirm \
+                 the read. It never contacted one later, so the read waits forever."
             ),
         };
         reasons.push(Reason::of(taken));

@@ -36,16 +36,16 @@ pub(crate) fn cause_of(past: &Past<'_>, event: &Event) -> Option<Reason> {
 /// The words for how a life ended: `f20 cut its power`.
 pub(crate) fn ended_by(past: &Past<'_>, node: NodeId, start: u64) -> String {
     let Some(event) = past.end(node, start) else {
-        return "It ended".into();
+        return "It stopped".into();
     };
     match (&event.kind, fault(event)) {
         (Kind::Crash { how: CrashKind::Power, .. }, Some(fault)) => {
-            format!("{fault} cut its power")
+            format!("Fault {fault} cut its power")
         }
-        (Kind::Crash { how: CrashKind::Power, .. }, None) => "Its power was cut".into(),
-        (Kind::Crash { .. }, Some(fault)) => format!("{fault} killed it"),
+        (Kind::Crash { how: CrashKind::Power, .. }, None) => "It lost power".into(),
+        (Kind::Crash { .. }, Some(fault)) => format!("Fault {fault} killed it"),
         (Kind::Crash { .. }, None) => "It was killed".into(),
-        (Kind::Autopsy { .. }, _) => "The power was cut at the end".into(),
+        (Kind::Autopsy { .. }, _) => "It lost power at the end of the run".into(),
         _ => "It stopped".into(),
     }
 }
@@ -55,10 +55,10 @@ pub(crate) fn wiped(past: &Past<'_>, node: NodeId, from: u64, start: u64) -> Opt
     let is_wipe =
         |event: &&Event| matches!(event.kind, Kind::DiskFault { what: DiskFault::Wipe, .. });
     let wipe = past.at_node(node, from..start).rev().find(is_wipe)?;
-    let who = fault(wipe).unwrap_or_else(|| "A fault".into());
+    let who = fault(wipe).map_or("A fault".into(), |fault| format!("Fault {fault}"));
     let sentence = format!(
-        "{who} emptied the disk of n{node}, and n{node} started again under its old name as if it \
-         were new: all that it had promised is forgotten."
+        "{who} wiped the disk of n{node}. n{node} then restarted under its old ID as if it were \
+         a new node, without its vote or its log."
     );
     Some(Why::new(sentence, vec![Reason::of(wipe).because(cause_of(past, wipe))]))
 }
@@ -71,22 +71,26 @@ pub(crate) fn ignored(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> 
     };
     let (act, error) = (act.name(), error.name());
     let failed = Reason::of(event).because(strike(past, node, event));
-    let what = format!("The {act} of {path} failed on n{node} ({error})");
+    let what = format!("A disk {act} of {path} failed on n{node} ({error})");
     Some(match (believed, went_on) {
         (Some(sync), _) => Why::new(
             format!(
-                "{what} and dropped what was to be saved. n{node} did not write it again: the next \
-                 sync succeeded and saved nothing."
+                "{what} and discarded the pending writes. n{node} did not write the data again, \
+                 so the next sync succeeded without persisting it."
             ),
             vec![
-                Reason::described(sync, format!("syncs {path} again, and it succeeds")),
-                Reason::absent(format!("n{node}"), format!("no new write to {path} in between")),
+                Reason::described(sync, format!("syncs {path} again, successfully")),
+                Reason::absent(format!("n{node}"), format!("no write to {path} in between")),
                 failed,
             ],
         ),
         (None, Some(next)) => Why::new(
-            format!("{what}, and n{node} went on as if it had succeeded."),
-            vec![Reason::of(next), Reason::absent(format!("n{node}"), "no end, no retry"), failed],
+            format!("{what}, but n{node} continued as if it had succeeded."),
+            vec![
+                Reason::of(next),
+                Reason::absent(format!("n{node}"), "neither halts nor retries"),
+                failed,
+            ],
         ),
         (None, None) => return None,
     })
@@ -111,15 +115,15 @@ pub(crate) fn never_synced(past: &Past<'_>, node: NodeId, from: u64, start: u64)
     let note = believed?;
     let synced = last_sync(past, node, path, cut.seq);
     let what = decided(past, node, write.seq, note);
-    let ever = if synced.is_some() { "" } else { ", nor ever synced that file" };
+    let ever = if synced.is_some() { "" } else { " (it had never synced that file)" };
     let by = match (&cut.kind, fault(cut)) {
-        (Kind::Autopsy { .. }, _) => "When the power was cut at the end".to_owned(),
-        (_, Some(fault)) => format!("When {fault} cut the power"),
-        (_, None) => "When the power was cut".to_owned(),
+        (Kind::Autopsy { .. }, _) => "the power failed at the end of the run".to_owned(),
+        (_, Some(fault)) => format!("fault {fault} cut the power"),
+        (_, None) => "the power failed".to_owned(),
     };
     let sentence = format!(
-        "n{node} took {what} for durable, and had not synced what it wrote to {path}{ever}. {by}, it \
-         was lost."
+        "n{node} reported {what} as durable without syncing its write to {path}{ever}. The write \
+         was lost when {by}."
     );
     let reasons = [
         Some(Reason::of(cut).because(cause_of(past, cut))),
@@ -134,7 +138,7 @@ pub(crate) fn never_synced(past: &Past<'_>, node: NodeId, from: u64, start: u64)
 /// What a node called durable by a note, of what it had decided since the note before, in words.
 fn decided(past: &Past<'_>, node: NodeId, write: u64, note: &Event) -> String {
     if let Kind::Note { note: Note::SnapshotTaken { index, .. }, .. } = note.kind {
-        return format!("its snapshot up to {index}");
+        return format!("its snapshot at index {index}");
     }
     let before = past
         .notes(node, 0..write)
@@ -166,7 +170,7 @@ fn decided(past: &Past<'_>, node: NodeId, write: u64, note: &Event) -> String {
     }
     let entries = entries.map(|(first, last)| match first == last {
         true => format!("entry {first}"),
-        false => format!("the entries {first} to {last}"),
+        false => format!("entries {first} to {last}"),
     });
     match (vote, entries) {
         (Some(vote), Some(entries)) => format!("{vote} and {entries}"),
@@ -202,8 +206,8 @@ fn sent_first(past: &Past<'_>, node: NodeId, promise: &Event, start: u64) -> Opt
     }
     let what = summary.kind.name();
     let sentence = format!(
-        "n{node} sent its {what} of term {} to n{} before what it promises was on the disk. {} \
-         before the sync, and it started again without it.",
+        "n{node} sent its {what} for term {} to n{} before persisting the state that the message \
+         depends on. {} before the sync, and it restarted without that state.",
         summary.term,
         message.to,
         ended_by(past, node, next),
@@ -225,17 +229,18 @@ pub(crate) fn cut(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
     let mut notes = past.notes(node, from..after.end);
     let tail = notes.find(|(_, note)| matches!(note, Note::TailCut { .. }));
     let (strike, what) = disk::damage(past, node, after.end)?;
-    let by = fault(strike).map_or("chance".into(), |fault| fault);
+    let by = fault(strike).map_or("random error".into(), |fault| format!("fault {fault}"));
     let what = what.name();
     let (cut, how) = match tail {
-        Some((event, Note::TailCut { bytes })) => {
-            (Some(Reason::of(event)), format!("cut its log there, {bytes} bytes in all,"))
-        }
-        _ => (None, "read its log only up to there".to_owned()),
+        Some((event, Note::TailCut { bytes })) => (
+            Some(Reason::of(event)),
+            format!("truncated its log at the damage, discarding {bytes} bytes,"),
+        ),
+        _ => (None, "read its log only up to the damage".to_owned()),
     };
     let sentence = format!(
-        "The disk of n{node} was damaged ({what}, {by}). n{node} {how} and took part again, without \
-         what it had promised."
+        "The disk of n{node} was corrupted ({what}, {by}). n{node} {how} and rejoined the \
+         cluster without data that it had acknowledged."
     );
     let reasons = cut.into_iter().chain([Reason::of(strike).because(cause_of(past, strike))]);
     Some(Why::new(sentence, reasons.collect()))

@@ -19,15 +19,16 @@ pub(crate) fn stale(past: &Past<'_>, node: NodeId, seq: u64) -> Option<Why> {
         return None;
     }
     let sentence = format!(
-        "n{node} started again with the members {} of index {}, although it had known {} since index \
-         {}. It counts votes and copies by the old ones.",
+        "n{node} restarted with the voters {} from index {}, although it had already adopted the \
+         voters {} at index {}. It now counts votes and replicas against the outdated \
+         configuration.",
         now.voters, now.index, known.voters, known.index
     );
     let reasons = vec![
         Reason::of(now.event),
         Reason::absent(
             format!("n{node}"),
-            format!("the change of index {} is not applied when it starts", known.index),
+            format!("the membership change at index {} is not applied on restart", known.index),
         ),
         Reason::of(start).because(loss::end(past, node, start.seq)),
         Reason::of(known.event),
@@ -60,8 +61,8 @@ pub(crate) fn diverged(past: &Past<'_>, violation: &Violation) -> Option<Why> {
         reasons.push(Reason::of(installed).because(past.event(installed.cause).map(Reason::of)));
         reasons.extend(reported);
         let sentence = format!(
-            "The snapshot up to {} that n{node} took from {from} has the members {}, which were no \
-             longer in force at that index.",
+            "The snapshot at index {} that n{node} received from {from} lists the voters {}, \
+             which were already outdated at that index.",
             now.index, now.voters
         );
         return Some(Why::new(sentence, reasons));
@@ -71,13 +72,13 @@ pub(crate) fn diverged(past: &Past<'_>, violation: &Violation) -> Option<Why> {
     let is_new = past.at_node(node, 0..start.seq).next().is_none();
     let how = match (is_new, now.index) {
         (true, 0) => format!(
-            "n{node} joined the cluster and took itself for one of its founders: it begins with the \
-             members {} instead of learning them from the leader.",
+            "n{node} joined the cluster but bootstrapped as an initial member: it started with \
+             the voters {} instead of learning them from the leader.",
             now.voters
         ),
         _ => format!(
-            "n{node} works out the members {} from the change at index {}, because it did not know \
-             the members before it.",
+            "n{node} derived the voters {} from the change at index {} because it did not know \
+             the preceding configuration.",
             now.voters, now.index
         ),
     };
@@ -100,8 +101,8 @@ pub(crate) fn two_at_once(past: &Past<'_>, violation: &Violation) -> Option<Why>
     let node = second.kind.about().node?;
     let index = |event: &Event| event.kind.about().index.unwrap_or_default();
     let sentence = format!(
-        "n{node} proposed the change of members at {} while the one at {} was not committed yet; it \
-         should have refused until then.",
+        "n{node} proposed a membership change at index {} while the change at index {} was still \
+         uncommitted. It should have rejected the second change.",
         index(second),
         index(first),
     );
@@ -109,7 +110,7 @@ pub(crate) fn two_at_once(past: &Past<'_>, violation: &Violation) -> Option<Why>
         matches!(&event.kind, Kind::AdminInvoke { admin, .. }
             if matches!(**admin, Admin::Reconfigure { .. }))
     });
-    let absent = format!("no commit of {} in between", index(first));
+    let absent = format!("index {} is not committed in between", index(first));
     let mut reasons =
         vec![Reason::of(second), Reason::absent(format!("n{node}"), absent), Reason::of(first)];
     reasons.extend(asked.take(2).map(Reason::of));
@@ -146,13 +147,13 @@ pub(crate) fn answered(past: &Past<'_>, violation: &Violation) -> Option<Why> {
         .any(|(_, note)| matches!(note, Note::Persisted { last_index, .. } if last_index >= index));
     reasons.extend(end.map(|event| Reason::of(event).because(loss::cause_of(past, event))));
     let voters = past.members(node, entry.seq).map_or(NodeSet::EMPTY, |members| members.voters);
-    let what = if synced { "committed" } else { "on its own disk" };
+    let what = if synced { "committed" } else { "persisted locally" };
     let sentence = format!(
-        "n{node} answered that the change was done before its entry {index} was {what}; the voters \
-         were {}. Then the entry was lost.",
+        "n{node} reported the membership change as successful before its entry {index} was \
+         {what} (voters: {}). The entry was then lost.",
         nodes(voters.iter())
     );
-    let absent = format!("entry {index} was not {what} before the answer");
+    let absent = format!("entry {index} is not {what} before the response");
     reasons.push(Reason::absent(format!("n{node}"), absent));
     reasons.extend([Reason::of(entry), Reason::of(taken), Reason::of(asked)]);
     Some(Why::new(sentence, reasons))

@@ -63,7 +63,8 @@ pub fn why(events: &[Event], target: &Target) -> Result<Why, String> {
         Target::Entry(node, index) => (target.to_string(), walk::entry(&past, *node, *index)),
         Target::Operation(op) => (target.to_string(), walk::operation(&past, *op)),
     };
-    let mut why = found.ok_or_else(|| format!("the trace has no {target}"))?.in_order();
+    let mut why =
+        found.ok_or_else(|| format!("`{target}` does not occur in the trace"))?.in_order();
     why.about = reason::short(&about);
     Ok(why)
 }
@@ -81,7 +82,7 @@ fn violation<'a>(
     let Some(signature) = signature else {
         let first =
             all.iter().min_by_key(|(_, found)| found.core.last().copied().unwrap_or(u64::MAX));
-        return first.copied().ok_or_else(|| "the trace has no violation".to_owned());
+        return first.copied().ok_or_else(|| "the trace contains no violation".to_owned());
     };
     // The place after `#` may be left out.
     let is_wanted = |found: &Violation| {
@@ -92,7 +93,7 @@ fn violation<'a>(
     wanted.copied().ok_or_else(|| {
         let names: BTreeSet<String> = all.iter().map(|(_, found)| found.signature()).collect();
         let names: Vec<String> = names.into_iter().collect();
-        format!("the trace has no violation {signature}; there are: {}", names.join(", "))
+        format!("the trace has no violation `{signature}`; it contains: {}", names.join(", "))
     })
 }
 

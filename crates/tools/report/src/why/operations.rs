@@ -98,29 +98,30 @@ fn early(past: &Past<'_>, op: OpId, end: &Event) -> Option<Why> {
     if index != 0 && state.applied >= index {
         return None;
     }
-    let what =
-        if state.synced >= index && index > 0 { "committed" } else { "on any majority's disks" };
+    let what = if state.synced >= index && index > 0 { "committed" } else { "durable on a quorum" };
     let sentence = match index {
         0 => format!(
-            "n{node} acknowledged {op} as soon as it had proposed it, before the entry was committed."
+            "n{node} acknowledged op {op} as soon as it had proposed it, before the entry was \
+             committed."
         ),
         _ if state.commit >= index => format!(
-            "n{node} acknowledged {op} before it had applied its entry {index}: it had applied only {}.",
+            "n{node} acknowledged op {op} before applying its entry {index}: it had only applied \
+             up to index {}.",
             state.applied
         ),
         _ => format!(
-            "n{node} acknowledged {op} before its entry {index} was {what}: it had synced its log up \
-             to {} and committed up to {}.",
+            "n{node} acknowledged op {op} before its entry {index} was {what}: it had synced up \
+             to index {} and committed up to index {}.",
             state.synced, state.commit
         ),
     };
     let missing = match index > 0 && state.commit >= index {
-        true => "the entry was not applied",
-        false => "the entry was not committed",
+        true => "the entry is not applied",
+        false => "the entry is not committed",
     };
     let mut reasons = vec![
         Reason::of(end),
-        Reason::absent(format!("n{node}"), format!("{missing} before the answer")),
+        Reason::absent(format!("n{node}"), format!("{missing} before the response")),
     ];
     reasons.extend(proposed.map(|(event, _)| fate_of_proposal(past, node, event)));
     reasons.push(Reason::of(taken));
@@ -131,7 +132,7 @@ fn early(past: &Past<'_>, op: OpId, end: &Event) -> Option<Why> {
     let sentence = match lost {
         Some(event) if index > state.synced => {
             reasons.insert(0, Reason::of(event).because(loss::cause_of(past, event)));
-            format!("{sentence} Then n{node} ended, and the entry was lost.")
+            format!("{sentence} n{node} then went down, and the entry was lost.")
         }
         _ => sentence,
     };
@@ -153,6 +154,7 @@ fn fate_of_proposal(past: &Past<'_>, node: NodeId, proposed: &Event) -> Reason {
         return Reason::of(proposed);
     };
     let fate = past.fate(message).map(Reason::of);
-    let fate = fate.unwrap_or_else(|| Reason::absent(message.to_string(), "it never arrives"));
+    let fate = fate
+        .unwrap_or_else(|| Reason::absent(message.to_string(), "the message is never delivered"));
     Reason::of(proposed).because([fate, Reason::of(event)])
 }

@@ -156,10 +156,10 @@ impl<'a> Past<'a> {
         let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
         notes
             .find_map(|(_, note)| match note {
-                Note::Role { role, term, .. } => Some(format!("{} of term {term}", role.name())),
+                Note::Role { role, term, .. } => Some(format!("{} in term {term}", role.name())),
                 _ => None,
             })
-            .unwrap_or_else(|| "in no role".into())
+            .unwrap_or_else(|| "role unknown".into())
     }
 
     /// The members that a node knew just after an event, in the life that it had then.
@@ -251,7 +251,7 @@ pub(crate) fn nodes(nodes: impl IntoIterator<Item = NodeId>) -> String {
 pub(crate) fn listed(names: impl IntoIterator<Item = String>) -> String {
     let names: Vec<String> = names.into_iter().collect();
     match names.split_last() {
-        None => "nobody".into(),
+        None => "no node".into(),
         Some((last, [])) => last.clone(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),
     }

@@ -34,12 +34,13 @@ impl Scene<'_, '_> {
             return None;
         }
         let sentence = format!(
-            "n{node} led until entry {} removed it, and stopped at once. n{voter} never learned that {} \
-             is committed (it knows of {}), so it still needs n{node} to elect a leader.",
+            "Leader n{node} was removed by entry {} and halted immediately. n{voter} never \
+             learned that entry {} was committed (its commit index is {}), so it still needs the \
+             vote of n{node} to elect a leader.",
             left.index, left.index, state.commit
         );
         let last_sent = self.sent(node, voter).next().map(|(event, _)| Reason::of(event));
-        let absent = format!("no message to n{voter} with a commit index of {}", left.index);
+        let absent = format!("no message to n{voter} with commit index {}", left.index);
         let own = self.past.members(voter, self.seq).map(|members| Reason::of(members.event));
         let reasons = [
             own,
@@ -54,8 +55,9 @@ impl Scene<'_, '_> {
     /// The only voter that is left does not know that it is one.
     fn unaware(&self, halt: &Event, left: Members<'_>, (gone, voter): (NodeId, NodeId)) -> Why {
         let sentence = format!(
-            "n{gone} led until entry {} removed it, and stopped. n{voter} is a voter since then and does \
-             not know it: it takes itself for a learner and never asks for votes.",
+            "Leader n{gone} was removed by entry {} and halted. That configuration has n{voter} \
+             as a voter, but n{voter} still considers itself a learner and never starts an \
+             election.",
             left.index
         );
         let own = self.past.members(voter, self.seq).map(|members| Reason::of(members.event));
@@ -88,8 +90,8 @@ impl Scene<'_, '_> {
             .collect();
         let last = ends.last()?;
         let sentence = format!(
-            "The cluster is in a joint configuration since index {} ({} from {}). {} entries that should \
-             end it were committed, and none took effect.",
+            "The cluster has been in a joint configuration since index {} (voters {}, outgoing \
+             {}). {} entries that should have ended it were committed, but none took effect.",
             members.index,
             members.voters,
             members.outgoing,
@@ -116,8 +118,9 @@ impl Scene<'_, '_> {
             .collect();
         if let Some(&first) = later.first() {
             let sentence = format!(
-                "n{leader} leads term {}, and {} are in term {}: they drop the messages of the earlier \
-                 term without an answer, and n{leader} never learns that its term is over.",
+                "n{leader} is leader in term {}, but {} moved on to term {}. Messages from the \
+                 older term are dropped without a response, so n{leader} never learns that it \
+                 must step down.",
                 state.term,
                 nodes(later.iter().copied()),
                 self.state(first)?.term
@@ -130,7 +133,7 @@ impl Scene<'_, '_> {
             let ignored = self.sent(leader, first).next();
             let reasons = [
                 ignored.map(|(event, _)| Reason::of(event)),
-                Some(Reason::absent(format!("n{first}"), format!("no answer to n{leader}"))),
+                Some(Reason::absent(format!("n{first}"), format!("no response to n{leader}"))),
                 raised.map(|(event, _)| Reason::of(event)),
             ];
             return Some(Why::new(sentence, reasons.into_iter().flatten().collect()));
@@ -151,15 +154,19 @@ impl Scene<'_, '_> {
             |event| matches!(&event.kind, Kind::Drop { message, .. } if message.to == leader),
         );
         let sentence = format!(
-            "n{leader} leads term {} and hears no majority: nothing of {} arrives. It does not step \
-             down, and its heartbeats keep the others from electing a leader that they could hear.",
+            "n{leader} is leader in term {} but cannot reach a quorum, because no messages from \
+             {} arrive. It does not step down, and its heartbeats prevent the other nodes from \
+             electing a new leader.",
             state.term,
             nodes(silent.iter()),
         );
         let beat = self.sent(leader, voter).next().map(|(event, _)| Reason::of(event));
         let reasons = [
             beat,
-            Some(Reason::absent(format!("n{leader}"), "no step back without a majority")),
+            Some(Reason::absent(
+                format!("n{leader}"),
+                "does not step down after losing its quorum",
+            )),
             lost.map(|event| Reason::of(event).because(loss::cause_of(self.past, event))),
         ];
         Some(Why::new(sentence, reasons.into_iter().flatten().collect()))

@@ -48,7 +48,7 @@ impl<'a> Read<'a> {
 
     /// The operation, where the node took it.
     fn reason(&self) -> Reason {
-        let what = format!("answers {} from the state at {}", self.op, self.index);
+        let what = format!("serves op {} from its state at index {}", self.op, self.index);
         Reason::described(self.event, what).because([Reason::of(self.taken)])
     }
 }
@@ -83,14 +83,16 @@ fn local(past: &Past<'_>, read: &Read<'_>, committed: u64) -> Why {
     let Read { node, op, index, .. } = *read;
     let role = past.role(node, read.event.seq);
     let newer = match committed > index {
-        true => format!(" {committed} was committed before that, and n{node} had not applied it."),
+        true => format!(
+            " Index {committed} had already been committed, but n{node} had not applied it."
+        ),
         false => String::new(),
     };
     let sentence = format!(
-        "n{node} ({role}) answered {op} from its own state at {index} without asking whether that \
-         is the latest.{newer}"
+        "n{node} ({role}) served op {op} from its local state at index {index} without checking \
+         that this state was current.{newer}"
     );
-    let absent = "no question to the leader, and no round of heartbeats, before the answer";
+    let absent = "no ReadIndex request or heartbeat round before the response";
     Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
 }
 
@@ -102,21 +104,22 @@ fn follower(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
     let confirmed = answer.summary.index;
     if answer.sent.seq < read.taken.seq {
         let sentence = format!(
-            "n{node} took an old answer of n{} for the answer to {op}: n{} sent it before the client \
-             asked. The two questions have the same number.",
+            "n{node} mistook an old ReadIndex response from n{} for the response to op {op}: n{} \
+             sent it before the read arrived. Both requests had the same ID.",
             answer.from, answer.from
         );
-        let absent = format!("no answer to a question for {op} itself");
+        let absent = format!("no ReadIndex response for op {op} itself");
         let reasons = vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)];
         return Some(Why::new(sentence, reasons));
     }
     (confirmed > index).then(|| {
         let sentence = format!(
-            "n{} confirmed index {confirmed} for {op}, but n{node} answered from its state at {index}: it \
-             did not wait until it had applied {confirmed}.",
+            "n{} confirmed read index {confirmed} for op {op}, but n{node} served the read from \
+             its state at index {index} instead of waiting until it had applied index \
+             {confirmed}.",
             answer.from
         );
-        let absent = format!("{confirmed} was not applied before the answer");
+        let absent = format!("index {confirmed} is not applied before the response");
         Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)])
     })
 }
@@ -131,11 +134,11 @@ fn leader(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
     let state = past.state(node, read.event.seq);
     (state.commit > index).then(|| {
         let sentence = format!(
-            "n{node} knew that {} was committed and answered {op} from the state at {index}: it did \
-             not wait until it had applied the rest.",
+            "n{node} had commit index {}, but served op {op} from its state at index {index} \
+             instead of waiting until it had applied the remaining entries.",
             state.commit
         );
-        let absent = format!("{} was not applied before the answer", state.commit);
+        let absent = format!("index {} is not applied before the response", state.commit);
         Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
     })
 }
@@ -159,14 +162,16 @@ pub(crate) fn unconfirmed(past: &Past<'_>, violation: &Violation) -> Option<Why>
     let silent = super::past::nodes(silent);
     let learner = members.learners.iter().find_map(|id| Some((id, answer(id)?)));
     let other = match learner {
-        Some((id, _)) => format!(" n{id} did, but it is a learner and counts for no majority."),
+        Some((id, _)) => {
+            format!(" n{id} did respond, but it is a learner and does not count toward a quorum.")
+        }
         None => String::new(),
     };
     let sentence = format!(
-        "n{node} answered {op} without a majority that still followed it: {silent} sent it nothing \
-         after it had taken the request.{other}"
+        "n{node} served op {op} without confirming its leadership with a quorum: it heard \
+         nothing from {silent} after the request arrived.{other}"
     );
-    let absent = format!("no message of {silent} that left after the request had arrived");
+    let absent = format!("no message from {silent} that was sent after the request arrived");
     let mut reasons = vec![read.reason(), Reason::absent(format!("n{node}"), absent)];
     reasons.push(Reason::of(members.event));
     reasons.extend(learner.map(|(_, event)| Reason::of(event)));
@@ -191,8 +196,8 @@ fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
         .find(|(_, note)| matches!(note, Note::Transfer { .. }));
     if let Some((event, _)) = transfer {
         let sentence = format!(
-            "n{node} had itself begun to hand the leadership to n{other}, and went on to answer reads \
-             by its lease. A transfer does not wait until the lease is over."
+            "n{node} kept serving lease reads after it started a leadership transfer to \
+             n{other}. A transfer does not wait for the lease to expire."
         );
         return Some(Why::new(sentence, vec![leads, Reason::of(event)]));
     }
@@ -207,8 +212,9 @@ fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
         && last.is_none_or(|last| heard.event.at <= last.at.max(heard.event.at))
     {
         let sentence = format!(
-            "n{voter} voted for n{other} {} after a message from n{node}, although the lease of n{node} \
-             relies on its not voting. It had restarted in between and forgotten its promise.",
+            "n{voter} voted for n{other} only {} after hearing from n{node}, whose lease relies \
+             on n{voter} not voting that soon. n{voter} had restarted in between and forgotten \
+             about the lease.",
             gap(heard.event, vote)
         );
         let restart = Reason::of(start).because(loss::end(past, voter, start.seq));
@@ -220,7 +226,7 @@ fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
     let clock = match clocks.is_empty() {
         true => String::new(),
         false => format!(
-            ": its clock was wrong ({})",
+            ", because of a clock fault ({})",
             clocks
                 .iter()
                 .filter_map(|event| super::past::fault(event))
@@ -229,11 +235,11 @@ fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
         ),
     };
     let sentence = format!(
-        "n{node} still believed in its lease {} after a majority had last answered it{clock}. n{other} \
-         led term {term} by then.",
+        "n{node} still relied on its lease {} after it last heard from a quorum{clock}. By then, \
+         n{other} was leader in term {term}.",
         gap(since, read.event)
     );
-    let absent = "no answer of a majority to a heartbeat since then";
+    let absent = "no heartbeat responses from a quorum since then";
     let mut reasons = vec![leads, Reason::absent(format!("n{node}"), absent), Reason::of(since)];
     reasons.extend(clocks.into_iter().map(Reason::of));
     Some(Why::new(sentence, reasons))

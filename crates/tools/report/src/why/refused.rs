@@ -59,10 +59,10 @@ fn ahead(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why>
             _ => None,
         })?;
         let sentence = format!(
-            "n{node} saved a snapshot up to {index} while the commit index on its disk was still \
-             {commit}. {when}, and the two do not fit together."
+            "n{node} saved a snapshot at index {index} while its persisted commit index was \
+             still {commit}. {when}, leaving the two inconsistent."
         );
-        let absent = format!("no write of a commit index of {index} or more before that");
+        let absent = format!("no commit index of at least {index} is written before that");
         let reasons = vec![ended, Reason::absent(format!("n{node}"), absent), Reason::of(taken)];
         return Some(Why::new(sentence, reasons));
     }
@@ -73,10 +73,10 @@ fn ahead(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why>
     })?;
     let write = past.at_node(node, first_report.seq..end.seq).find(|event| is_write(event));
     let sentence = format!(
-        "n{node} wrote to its disk that {commit} is committed before it wrote {what} itself, which \
-         reaches {commit}: the disk has the log only up to {first}. {when} in between."
+        "n{node} wrote commit index {commit} to disk before writing {what} for index {commit}, \
+         so the log on disk ends at index {first}. {when} between the two writes."
     );
-    let absent = Reason::absent(format!("n{node}"), format!("no write of {what} before that"));
+    let absent = Reason::absent(format!("n{node}"), format!("{what} is not written before that"));
     let reasons =
         [Some(ended), Some(absent), write.map(Reason::of), Some(Reason::of(first_report))];
     Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
@@ -108,10 +108,10 @@ fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Wh
         && named.difference(&gone).next().is_none()
     {
         let sentence = format!(
-            "n{node} removed {path}, the only snapshot that it had, before the next one was complete. \
+            "n{node} deleted {path}, its only snapshot, before the next snapshot was complete. \
              {when} in between."
         );
-        let absent = Reason::absent(who, "no other snapshot with its final name on the disk");
+        let absent = Reason::absent(who, "no other complete snapshot is on disk");
         return Some(Why::new(sentence, vec![ended, absent, Reason::of(event)]));
     }
     let installed = past.notes(node, 0..end.seq).rev().find_map(|(event, note)| match note {
@@ -124,20 +124,20 @@ fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Wh
         && detail_index(detail) == Some(index)
     {
         let sentence = format!(
-            "n{node} took a snapshot up to {index} from the leader and began its log after it before \
-             the file of the snapshot was on the disk. {when} in between."
+            "n{node} received a snapshot at index {index} from the leader, and reset its log to \
+             start after that index before the snapshot file was durable. {when} in between."
         );
-        let absent = Reason::absent(who, format!("no snapshot file up to {index} before that"));
+        let absent = Reason::absent(who, format!("no snapshot file for index {index} before that"));
         return Some(Why::new(sentence, vec![ended, absent, Reason::of(event)]));
     }
     if renamed.is_none() {
         let (event, path) = acts(EffectKind::Remove).next()?;
         let others = acts(EffectKind::Remove).count() - 1;
         let sentence = format!(
-            "n{node} removed old parts of its log, {path} the last, before a snapshot that replaces \
-             them was on the disk. {when} in between."
+            "n{node} deleted old log segments, most recently {path}, before a snapshot that \
+             covers them was durable. {when} in between."
         );
-        let absent = Reason::absent(who, "no snapshot was ever complete on this disk");
+        let absent = Reason::absent(who, "no snapshot is ever completed on this disk");
         let reasons = vec![ended, absent, Reason::of(event).and_others(others)];
         return Some(Why::new(sentence, reasons));
     }
@@ -153,9 +153,9 @@ fn detail_index(detail: &str) -> Option<u64> {
 /// A fault took what was durable.
 fn damaged(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
     let (event, what) = disk::damage(past, node, start)?;
-    let by = fault(event).map_or("chance".into(), |fault| fault);
+    let by = fault(event).map_or("random error".into(), |fault| format!("fault {fault}"));
     let sentence = format!(
-        "The disk of n{node} was damaged ({}, {by}), and n{node} refuses to start on it.",
+        "The disk of n{node} was corrupted ({}, {by}), and n{node} refuses to start.",
         what.name()
     );
     Some(Why::new(sentence, vec![Reason::of(event).because(loss::cause_of(past, event))]))
@@ -172,14 +172,15 @@ fn torn(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
     }
     let last = disk::unsynced(past, node, end.seq).into_iter().next_back()?;
     let sentence = format!(
-        "{} in the middle of a write to {}, of which nothing was promised yet. A start has to cut off \
-         such a tail; n{node} takes it for damage and refuses to start.",
+        "{} in the middle of a write to {} that had not been reported as durable. Recovery \
+         should discard such a torn tail, but n{node} treats it as corruption and refuses to \
+         start.",
         loss::ended_by(past, node, start),
         last.path,
     );
     let reasons = vec![
         Reason::of(end).because(loss::cause_of(past, end)),
-        Reason::absent(format!("n{node}"), "nothing that was lost had been called durable"),
+        Reason::absent(format!("n{node}"), "none of the lost data had been reported as durable"),
         Reason::of(last.write),
     ];
     Some(Why::new(sentence, reasons))
@@ -189,7 +190,7 @@ fn torn(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
 fn nothing_lost(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Why {
     let who = format!("n{node}");
     let end = loss::end(past, node, start);
-    let absent = Reason::absent(&*who, "no fault of this disk, and no bytes lost");
+    let absent = Reason::absent(&*who, "no disk fault and no lost data");
     let taken = past.notes(node, 0..start).rev().find_map(|(event, note)| match note {
         Note::SnapshotTaken { index, .. } | Note::SnapshotInstalled { index, .. } => {
             Some((event, *index))
@@ -198,8 +199,8 @@ fn nothing_lost(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Why 
     });
     if let Some((event, index)) = taken.filter(|_| detail.contains("no snapshot reaches")) {
         let sentence = format!(
-            "n{node} does not use its own snapshot: the one up to {index} is complete on the disk, and the \
-             start reads the log as if there were none."
+            "n{node} ignores its own snapshot: the snapshot at index {index} is complete on \
+             disk, but recovery reads the log as if it did not exist."
         );
         let reasons = end.into_iter().chain([absent, Reason::of(event)]).collect();
         return Why::new(sentence, reasons);
@@ -221,12 +222,13 @@ fn nothing_lost(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Why 
     });
     let sentence = match refused {
         Some((_, bytes, path)) => format!(
-            "The disk of n{node} lost nothing. n{node} refuses a record of {path} that it wrote itself, \
-             {bytes} bytes long: its recovery accepts less than it writes."
+            "The disk of n{node} lost no data. n{node} rejects a {bytes}-byte record that it \
+             wrote to {path} itself, so its recovery code has a lower size limit than its write \
+             path."
         ),
         None => format!(
-            "The disk of n{node} lost nothing: all that n{node} wrote and synced is there, and its \
-             recovery does not accept it."
+            "The disk of n{node} lost no data. Everything that n{node} wrote and synced is \
+             present, but its recovery code rejects it."
         ),
     };
     let refused = refused.map(|(event, ..)| Reason::of(event));

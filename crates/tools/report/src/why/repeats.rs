@@ -75,14 +75,15 @@ fn explain(past: &Past<'_>, op: OpId, entries: &[Proposed<'_>]) -> Why {
     let places: BTreeSet<u64> = entries.iter().map(|entry| entry.index).collect();
     let places = listed(places.iter().map(u64::to_string));
     let sentence = format!(
-        "The client got no answer to {op} and sent it again. {who} put it into the log each time, as \
-         entries {places}. Nothing recognised the repetition: the answer is that of the last one."
+        "The client got no response to op {op} and retried it. {who} appended it to the log each \
+         time, as entries {places}. The retry was not deduplicated, and the response came from \
+         the last entry."
     );
     let reasons = entries.iter().rev().map(|entry| {
-        let what = format!("proposes {op}, which becomes entry {}", entry.index);
+        let what = format!("proposes op {op}, which becomes entry {}", entry.index);
         Reason::described(entry.event, what).because(past.event(entry.event.cause).map(Reason::of))
     });
-    let absent = Reason::absent("--", format!("no answer from a session to the repeated {op}"));
+    let absent = Reason::absent("--", format!("no session deduplicates the retry of op {op}"));
     Why::new(sentence, [absent].into_iter().chain(reasons).collect())
 }
 

@@ -73,9 +73,11 @@ fn first_mismatch<'a>(past: &Past<'a>, until: u64) -> Option<Mismatch<'a>> {
 fn base<'a>(past: &Past<'a>, state: &ReportedState<'_>) -> Option<(&'a Event, u64, &'static str)> {
     let from = past.start(state.node, state.event.seq).map_or(0, |event| event.seq);
     past.notes(state.node, from..state.event.seq).rev().find_map(|(event, note)| match *note {
-        Note::SnapshotInstalled { index, .. } => Some((event, index, "took a snapshot up to")),
+        Note::SnapshotInstalled { index, .. } => {
+            Some((event, index, "installed a snapshot at index"))
+        }
         Note::Recovered { snapshot_index, .. } if snapshot_index > 0 => {
-            Some((event, snapshot_index, "started again with its snapshot up to"))
+            Some((event, snapshot_index, "restarted from its snapshot at index"))
         }
         _ => None,
     })
@@ -95,18 +97,19 @@ pub(crate) fn diverged(past: &Past<'_>, until: u64) -> Option<Why> {
         (Kind::Note { note: Note::SnapshotTaken { .. }, .. }, Some(twin)) => {
             reasons.push(same_state(twin));
             let then = match twin.index < index {
-                true => format!("a node that starts from it lacks entry {index}"),
-                false => format!("a node that starts from it applies {} a second time", index + 1),
+                true => format!("a node that restores it will miss entry {index}"),
+                false => format!("a node that restores it will apply entry {} twice", index + 1),
             };
             format!(
-                "The snapshot of n{node} says that it reaches {index}, and holds the state of {}: \
-                 {then}.",
+                "The snapshot of n{node} is labeled with index {index} but contains the state at \
+                 index {}, so {then}.",
                 twin.index
             )
         }
         (Kind::Note { note: Note::SnapshotInstalled { .. }, .. }, _) => format!(
-            "n{node} took the snapshot up to {index} from the leader and has another state than n{} \
-             had at {index}: a part of the state is not in the snapshot, or was not restored from it.",
+            "After installing the leader's snapshot at index {index}, n{node} has a different \
+             state than n{} had at index {index}. Part of the state is either missing from the \
+             snapshot or not restored from it.",
             first.node
         ),
         _ => applied(past, &wrong, twin, &mut reasons),
@@ -118,7 +121,7 @@ pub(crate) fn diverged(past: &Past<'_>, until: u64) -> Option<Why> {
 }
 
 fn same_state(twin: ReportedState<'_>) -> Reason {
-    Reason::described(twin.event, format!("the same state, at {}", twin.index))
+    Reason::described(twin.event, format!("has the same state at index {}", twin.index))
 }
 
 /// A state that went back to that of the snapshot, with entries applied in between: seen without any
@@ -162,14 +165,16 @@ fn applied(
 ) -> String {
     let ReportedState { node, index, .. } = *wrong;
     let Some((since, snapshot, how)) = base(past, wrong) else {
-        return format!("n{node} applied {index} and got another state than others did.");
+        return format!(
+            "n{node} applied entry {index} and reached a different state than the other nodes."
+        );
     };
     reasons.push(Reason::of(since).because(loss::end(past, node, since.seq)));
     if let Some(twin) = twin.filter(|twin| twin.index < index) {
         reasons.push(same_state(twin));
         return format!(
-            "n{node} {how} {snapshot}, and after entry {index} it has the state of {}: it applied the \
-             entries in between and then put the older snapshot over them.",
+            "n{node} {how} {snapshot}, and after entry {index} it has the state from index {}. \
+             It applied the entries in between and then overwrote them with the older snapshot.",
             twin.index
         );
     }
@@ -182,13 +187,14 @@ fn applied(
         Some((event, last)) if last > snapshot => {
             reasons.push(Reason::of(event));
             format!(
-                "n{node} {how} {snapshot} and applied the log up to {last} as others did. After the next \
-                 entry it has another state: in between something had put the older snapshot over it."
+                "n{node} {how} {snapshot} and matched the other nodes up to index {last}. Its \
+                 state differs after the next entry, which suggests that the older snapshot was \
+                 restored in between."
             )
         }
         _ => format!(
-            "n{node} {how} {snapshot}, and {index} is the first entry after which it has another state \
-             than others: the snapshot was not all of the state, or holds more than it says."
+            "n{node} {how} {snapshot}, and its state first differs from the other nodes after \
+             entry {index}. The snapshot is either incomplete or newer than its index says."
         ),
     }
 }
@@ -220,14 +226,14 @@ pub(crate) fn accepted_damage(past: &Past<'_>, until: u64) -> Option<Why> {
     }
     let (damage, event, message) = found?;
     let sentence = format!(
-        "Bits of the message {message} were changed on its way, and n{} accepted it: nothing \
-         checked what arrived.",
+        "Message {message} was corrupted in transit, and n{} accepted it without verifying a \
+         checksum.",
         message.to
     );
     let sent = past.sent(message).map(|(event, _)| Reason::of(event));
     let reasons = vec![
-        Reason::described(event, format!("{} taken as it came", message)),
-        Reason::absent(format!("n{}", message.to), "no check of what arrived"),
+        Reason::described(event, format!("accepts the corrupted message [{}]", message)),
+        Reason::absent(format!("n{}", message.to), "no checksum is verified"),
         Reason::of(damage).because(sent),
     ];
     Some(Why::new(sentence, reasons))

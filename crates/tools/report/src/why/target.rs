@@ -28,9 +28,8 @@ pub enum Target {
 
 impl Target {
     /// The forms that [`Target::parse`] reads, for people.
-    pub const FORMS: &str = "`violation`, a signature (vote-kept/forgotten), an event (its seq), a fault \
-                             (f3), a node (n2), a message (n1>n3#42), an entry (n3@17) or an operation \
-                             (c2.5)";
+    pub const FORMS: &str = "`violation`, a signature (vote-kept/forgotten), an event (its seq), a fault (f3), a \
+         node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5)";
 
     /// Reads a target.
     ///
@@ -53,7 +52,7 @@ impl Target {
             .or_else(|| MessageId::parse(text).map(Target::Message))
             .or_else(|| text.split_once('@').and_then(entry))
             .or_else(|| parse_op_id(text).map(Target::Operation))
-            .ok_or_else(|| format!("`{text}` is nothing to explain; there are {}", Target::FORMS))
+            .ok_or_else(|| format!("cannot explain `{text}`; expected {}", Target::FORMS))
     }
 }
 

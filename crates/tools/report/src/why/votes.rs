@@ -49,7 +49,7 @@ pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why>
         let start = past.start(voter, later).filter(|start| start.seq > vote.seq);
         let why = start.and_then(|start| loss::forgotten(past, voter, vote, start.seq));
         let sentence = format!(
-            "n{voter} voted for n{} and for n{} in term {}.",
+            "n{voter} voted for both n{} and n{} in term {}.",
             one.node, other.node, one.term
         );
         return Some(match why {
@@ -65,8 +65,8 @@ pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why>
         .into_iter()
         .find_map(|(election, (event, _))| members::stale(past, election.node, event.seq));
     let mut sentence = format!(
-        "n{} was elected by {}, and n{} by {}: no node voted twice, but they counted the votes of \
-         different clusters.",
+        "n{} was elected by {}, and n{} by {}. No node voted twice, but the two leaders counted \
+         votes against different configurations.",
         one.node,
         nodes(one.voters().iter()),
         other.node,
@@ -91,7 +91,7 @@ pub(crate) fn too_few(past: &Past<'_>, violation: &Violation) -> Option<Why> {
     }
     let known = past.members(election.node, leads.seq);
     let sentence = format!(
-        "n{} became leader of term {} with the votes of {}, which are not a majority of {}.",
+        "n{} became leader in term {} with votes from {}, which is not a majority of {}.",
         election.node,
         election.term,
         nodes(election.voters().iter()),
@@ -138,7 +138,8 @@ impl<'a> Election<'a> {
         let (from, given) = (vote.from, vote.summary.term);
         let is_cause = vote.event.seq == leads.cause && !vote.summary.reject;
         let sentence = format!(
-            "n{node} became leader of term {term} by a vote that n{from} had given in term {given}."
+            "n{node} became leader in term {term} by counting a vote that n{from} had granted in \
+             term {given}."
         );
         (is_cause && (1..term).contains(&given))
             .then(|| Why::new(sentence, vec![Reason::of(vote.sent)]))
@@ -153,16 +154,15 @@ impl<'a> Election<'a> {
     pub(crate) fn reason(&self, past: &Past<'_>, leads: &Event) -> Reason {
         let Election { node, term, .. } = *self;
         let members = past.members(node, leads.seq);
-        let counted = members.map(|members| {
-            let of = Reason::of(members.event);
-            Reason { what: format!("counts votes of the {}", of.what), ..of }
-        });
+        let counted = members.map(|members| Reason::of(members.event));
         let mut votes: Vec<Reason> = self.votes.values().map(|event| Reason::of(event)).collect();
         votes.sort_by_key(|vote| std::cmp::Reverse(vote.seq));
         // Without a vote of another node, the messages of the system may have no kinds.
         let elected = match self.voters().len() {
-            1 => format!("leads term {term}; no vote of another node is known"),
-            _ => format!("leads term {term}, elected by {}", nodes(self.voters().iter())),
+            1 => format!("becomes leader in term {term}, with no known vote from another node"),
+            _ => {
+                format!("becomes leader in term {term}, elected by {}", nodes(self.voters().iter()))
+            }
         };
         Reason::described(leads, elected).because(votes).because(counted)
     }
@@ -214,8 +214,9 @@ fn outdated(past: &Past<'_>, election: &Election<'_>, leads: &Event) -> Option<W
     };
     let (voter, (its_term, its_index, held)) = election.votes.iter().find_map(newer)?;
     let sentence = format!(
-        "n{voter} voted for n{node} although its own log is newer: it ended with entry {its_index} of \
-         term {its_term}, and that of n{node} with entry {index} of term {term}."
+        "n{voter} voted for n{node} although its own log was more up to date: it ended with \
+         entry {its_index} (term {its_term}), while the log of n{node} ended with entry {index} \
+         (term {term})."
     );
     Some(Why::new(sentence, vec![Reason::of(held), Reason::of(own)]))
 }

@@ -67,7 +67,8 @@ pub(crate) fn event(past: &Past<'_>, event: &Event) -> Why {
     let state = node.map_or(String::new(), |node| {
         let state = past.state(node, event.seq);
         format!(
-            "n{node} was {} then, with a log up to {} (synced {}, committed {}, applied {}).",
+            "At that time, n{node} was {}, and its log ended at index {} (synced {}, committed \
+             {}, applied {}).",
             past.role(node, event.seq),
             past.last_index(node, event.seq),
             state.synced,
@@ -75,11 +76,11 @@ pub(crate) fn event(past: &Past<'_>, event: &Event) -> Why {
             state.applied
         )
     });
-    let began = first
-        .filter(|first| first.seq != Some(event.seq))
-        .map_or(String::new(), |first| format!("Its first cause: {} {}.", first.who, first.what));
+    let began = first.filter(|first| first.seq != Some(event.seq)).map_or(String::new(), |first| {
+        format!("The earliest cause shown is: {} {}.", first.who, first.what)
+    });
     let sentence = match state.is_empty() && began.is_empty() {
-        true => "No other event caused it.".to_owned(),
+        true => "This event has no recorded cause.".to_owned(),
         false => [state, began].join(" ").trim().to_owned(),
     };
     Why::new(sentence, chain(past, event))
@@ -92,7 +93,7 @@ pub(crate) fn core(past: &Past<'_>, violation: &Violation) -> Why {
         .map(|event| with_detail(past, event).because(past.event(event.cause).map(Reason::of)))
         .collect();
     let sentence = match reasons.is_empty() {
-        true => "No event of the trace proves it alone.",
+        true => "The violation cites no events in this trace.",
         false => "These events contradict each other.",
     };
     Why::new(sentence, reasons)
@@ -125,18 +126,18 @@ pub(crate) fn fault(past: &Past<'_>, id: FaultId) -> Option<Why> {
         .collect();
     let mut effects = Vec::new();
     if lost > 0 {
-        effects.push(format!("took {lost} messages"));
+        effects.push(format!("dropped {lost} messages"));
     }
     if !ended.is_empty() {
-        effects.push(format!("ended {}", nodes(ended)));
+        effects.push(format!("crashed {}", nodes(ended)));
     }
     let effects = match effects.is_empty() {
-        true => "began, and no other event names it".to_owned(),
+        true => "started, but no other event refers to it".to_owned(),
         false => effects.join(" and "),
     };
     let reasons = done.into_values().map(|(event, others)| Reason::of(event).and_others(others));
     let reasons: Vec<Reason> = reasons.collect();
-    (!reasons.is_empty()).then(|| Why::new(format!("f{id} {effects}."), reasons))
+    (!reasons.is_empty()).then(|| Why::new(format!("Fault f{id} {effects}."), reasons))
 }
 
 /// Why a node is as it is at the end.
@@ -161,14 +162,14 @@ pub(crate) fn message(past: &Past<'_>, message: MessageId) -> Option<Why> {
     let what = summary.kind.name();
     let sentence = match fate.map(|event| &event.kind) {
         Some(Kind::Drop { why, fault, .. }) if *fault != 0 => {
-            format!("The {what} was lost ({}, f{fault}).", why.name())
+            format!("The {what} was dropped ({}, fault f{fault}).", why.name())
         }
-        Some(Kind::Drop { why, .. }) => format!("The {what} was lost ({}).", why.name()),
+        Some(Kind::Drop { why, .. }) => format!("The {what} was dropped ({}).", why.name()),
         Some(_) => {
             let effects = fate.map_or(0, |event| effects(past, event).count());
-            format!("The {what} arrived, and n{} did {effects} things because of it.", message.to)
+            format!("The {what} was delivered to n{} and caused {effects} events.", message.to)
         }
-        None => format!("The {what} was still on its way at the end."),
+        None => format!("The {what} was still in flight at the end of the run."),
     };
     let effects = fate.into_iter().flat_map(|event| effects(past, event)).take(8).map(Reason::of);
     let mut reasons: Vec<Reason> = effects.collect();
@@ -194,10 +195,13 @@ pub(crate) fn operation(past: &Past<'_>, op: OpId) -> Option<Why> {
     reasons.extend(own().rev().take(SHOWN_MAX).map(Reason::of));
     let sentence = match &last.kind {
         Kind::Return { node, .. } if *node != 0 => {
-            format!("n{node} ({}) answered {op}.", past.role(*node, last.seq))
+            format!("n{node} ({}) responded to op {op}.", past.role(*node, last.seq))
         }
-        Kind::Return { .. } => format!("No node answered {op}, and the client gave up."),
-        _ => format!("{op} has not ended: {}.", squall_trace::text::what(&last.kind)),
+        Kind::Return { .. } => format!("No node responded to op {op}, and the client gave up."),
+        _ => format!(
+            "Op {op} has not completed. Its last event is: {}.",
+            squall_trace::text::what(&last.kind)
+        ),
     };
     Some(Why::new(sentence, reasons))
 }
@@ -239,10 +243,10 @@ pub(crate) fn entry(past: &Past<'_>, node: NodeId, index: u64) -> Option<Why> {
             changes.push(event);
         }
     }
-    let end = if held { "has it" } else { "does not have it" };
+    let end = if held { "has the entry" } else { "does not have the entry" };
     let sentence = match changes.is_empty() {
-        true => format!("n{node} never had an entry {index}."),
-        false => format!("n{node} {end} at the end."),
+        true => format!("n{node} never had an entry at index {index}."),
+        false => format!("n{node} {end} at the end of the run."),
     };
     let mut reasons: Vec<Reason> =
         changes.iter().rev().take(SHOWN_MAX).map(|e| Reason::of(e)).collect();

@@ -21,15 +21,17 @@ use squall_trace::{Event, Kind, Query, Recording, StateTable};
 /// Loads one of the repository's golden traces.
 fn golden(name: &str) -> Recording {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces/golden").join(name);
-    let file = File::open(path).expect("the trace is there");
-    squall_trace::reader(file).and_then(squall_trace::Reader::read_all).expect("it is a trace")
+    let file = File::open(path).expect("the golden trace exists");
+    squall_trace::reader(file)
+        .and_then(squall_trace::Reader::read_all)
+        .expect("the golden trace is valid")
 }
 
-/// Writes the report for `subject` to a temporary file and returns its path.
+/// Writes the report for `input` to a temporary file and returns its path.
 fn write(subject: &Subject, name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.html"));
-    let mut file = File::create(&path).expect("a file is made");
-    write_page(subject, &mut file).expect("it is written");
+    let mut file = File::create(&path).expect("failed to create the report file");
+    write_page(subject, &mut file).expect("failed to write the report");
     path
 }
 
@@ -39,8 +41,9 @@ fn failing() -> Subject {
 }
 
 #[test]
-fn the_page_agrees_with_the_program() {
-    let Some(mut browser) = Browser::start("agreement") else { return };
+#[ignore = "needs Chromium"]
+fn script_agrees_with_rust_implementation() {
+    let mut browser = Browser::start("agreement");
     for name in ["raftexample-stale-read.jsonl.zst", "chaos.jsonl.zst"] {
         let recording = golden(name);
         let events = recording.events.clone();
@@ -49,7 +52,7 @@ fn the_page_agrees_with_the_program() {
         states_agree(&mut browser, &events);
         searches_agree(&mut browser, &events);
     }
-    assert_eq!(browser.complaints, [""; 0]);
+    assert_eq!(browser.errors, [""; 0]);
     assert_eq!(browser.requests.len(), 1, "{:?}", browser.requests);
 }
 
@@ -99,7 +102,7 @@ fn searches_agree(browser: &mut Browser, events: &[Event]) {
         "t:>300ms index:>12",
     ];
     for text in queries {
-        let query = Query::parse(text).expect("it is a query");
+        let query = Query::parse(text).expect("the filter is valid");
         let expected = events.iter().filter(|event| query.matches(event)).count();
         let found = browser.evaluate(&format!("squall.filter({})", json!(text)));
         assert_eq!(found, expected, "{text}");
@@ -107,17 +110,19 @@ fn searches_agree(browser: &mut Browser, events: &[Event]) {
 }
 
 #[test]
-fn the_network_is_forbidden() {
-    let Some(mut browser) = Browser::start("network") else { return };
+#[ignore = "needs Chromium"]
+fn network_access_is_blocked() {
+    let mut browser = Browser::start("network");
     browser.open(&write(&failing(), "network"), "");
     let fetched = "fetch('https://example.org/').then(() => 'fetched', () => 'refused')";
     assert_eq!(browser.evaluate(fetched), "refused");
-    assert!(browser.complaints.iter().any(|text| text.contains("Content Security Policy")));
+    assert!(browser.errors.iter().any(|text| text.contains("Content Security Policy")));
 }
 
 #[test]
-fn keys_lead_to_the_violation_and_along_the_events() {
-    let Some(mut browser) = Browser::start("keys") else { return };
+#[ignore = "needs Chromium"]
+fn keyboard_shortcuts_navigate_the_run() {
+    let mut browser = Browser::start("keys");
     let subject = failing();
     let page = write(&subject, "keys");
     browser.open(&page, "");
@@ -134,15 +139,16 @@ fn keys_lead_to_the_violation_and_along_the_events() {
     assert_eq!(browser.evaluate("squall.selected"), 100);
     let hash = browser.evaluate("location.hash");
     browser.press("v");
-    browser.open(&page, hash.as_str().expect("it is a text"));
+    browser.open(&page, hash.as_str().expect("`location.hash` is a string"));
     assert_eq!(browser.evaluate("squall.selected"), 100);
     browser.press("/");
     assert_eq!(browser.evaluate("document.activeElement.id"), "query");
 }
 
 #[test]
-fn what_a_run_says_is_never_markup() {
-    let Some(mut browser) = Browser::start("hostile") else { return };
+#[ignore = "needs Chromium"]
+fn run_data_is_never_parsed_as_html() {
+    let mut browser = Browser::start("hostile");
     let values = [
         "</script><script>window.broken = 1</script>",
         "<img src=x onerror='window.broken = 1'>",
@@ -162,15 +168,16 @@ fn what_a_run_says_is_never_markup() {
     browser.evaluate("squall.select(squall.events.find((event) => event.k === 'op.invoke').seq)");
     assert_eq!(browser.evaluate("window.broken ?? 0"), 0);
     assert_eq!(browser.evaluate("document.images.length"), 0);
-    assert_eq!(browser.complaints, [""; 0]);
+    assert_eq!(browser.errors, [""; 0]);
 }
 
 #[test]
-fn every_control_has_a_name() {
-    let Some(mut browser) = Browser::start("names") else { return };
+#[ignore = "needs Chromium"]
+fn every_control_has_an_accessible_name() {
+    let mut browser = Browser::start("names");
     browser.open(&write(&failing(), "names"), "");
     let tree = browser.call("Accessibility.getFullAXTree", json!({}));
-    let nodes = tree["nodes"].as_array().expect("there is a tree");
+    let nodes = tree["nodes"].as_array().expect("the response has a node list");
     let has_role = |role: &str| nodes.iter().filter(|node| node["role"]["value"] == role).count();
     for node in nodes {
         let role = node["role"]["value"].as_str().unwrap_or_default();
@@ -182,11 +189,12 @@ fn every_control_has_a_name() {
 }
 
 #[test]
-fn the_curve_leads_to_its_jumps() {
-    let Some(mut browser) = Browser::start("curve") else { return };
+#[ignore = "needs Chromium"]
+fn clicking_a_jump_selects_its_event() {
+    let mut browser = Browser::start("curve");
     let mut subject = failing();
-    let moment = |place: usize, percent: u64| Moment {
-        at: subject.events[place].at,
+    let moment = |index: usize, percent: u64| Moment {
+        at: subject.events[index].at,
         percent,
         interval: (percent.saturating_sub(9), (percent + 9).min(100)),
     };
@@ -204,17 +212,19 @@ fn the_curve_leads_to_its_jumps() {
     browser.evaluate("document.querySelector('#jumps button').click()");
     assert_eq!(browser.evaluate("squall.selected"), 140);
     assert_eq!(browser.evaluate("document.querySelector('#parts').textContent"), "links40%");
-    assert_eq!(browser.complaints, [""; 0]);
+    assert_eq!(browser.errors, [""; 0]);
 }
 
 #[test]
-fn two_runs_are_drawn_in_one_view() {
-    let Some(mut browser) = Browser::start("two") else { return };
+#[ignore = "needs Chromium"]
+fn comparison_draws_both_runs() {
+    let mut browser = Browser::start("two");
     let (a, mut b) = (failing(), failing());
     // Make the second run diverge by removing one event.
     let lost = b.events.remove(150);
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("two.html");
-    write_comparison(&a, &b, &mut File::create(&path).expect("a file is made")).expect("written");
+    write_comparison(&a, &b, &mut File::create(&path).expect("failed to create the report file"))
+        .expect("written");
     browser.open(&path, "");
     let text = browser.evaluate("document.querySelector('#compared pre').textContent");
     let first = squall_trace::text::exact_time(lost.at);
@@ -224,13 +234,14 @@ fn two_runs_are_drawn_in_one_view() {
     assert_eq!(browser.evaluate(sizes), json!([true, true]));
     browser.press("f");
     browser.press("}");
-    assert_eq!(browser.complaints, [""; 0]);
+    assert_eq!(browser.errors, [""; 0]);
 }
 
 /// Prints the load time instead of asserting on it, so that a busy machine can't fail the test.
 #[test]
-fn long_runs_are_ready_soon() {
-    let Some(mut browser) = Browser::start("long") else { return };
+#[ignore = "needs Chromium"]
+fn long_runs_load() {
+    let mut browser = Browser::start("long");
     for count in [10_000, 200_000] {
         let mut subject = failing();
         subject.events = long_run(&subject.events, count);
@@ -240,7 +251,7 @@ fn long_runs_are_ready_soon() {
         eprintln!("{count} events: {} kB, ready after {ready} ms", bytes / 1000);
         assert_eq!(browser.evaluate("squall.events.length"), count);
     }
-    assert_eq!(browser.complaints, [""; 0]);
+    assert_eq!(browser.errors, [""; 0]);
 }
 
 /// Repeats `events` back to back until there are `count` of them.

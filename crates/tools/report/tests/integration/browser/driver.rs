@@ -23,7 +23,7 @@ pub(crate) struct Browser {
     session: Option<String>,
     calls: u64,
     /// The exceptions, console messages and browser log entries so far.
-    pub(crate) complaints: Vec<String>,
+    pub(crate) errors: Vec<String>,
     /// The URLs that were requested since the last call to `open`.
     pub(crate) requests: Vec<String>,
 }
@@ -34,14 +34,12 @@ impl Browser {
     /// # Panics
     ///
     /// Panics if Chromium is not installed.
-    pub(crate) fn start(test: &str) -> Option<Browser> {
+    pub(crate) fn start(test: &str) -> Browser {
         let paths = std::env::var_os("PATH").unwrap_or_default();
         let mut programs = std::env::split_paths(&paths)
             .flat_map(|directory| NAMES.map(|name| directory.join(name)));
         let Some(program) = programs.find(|program| program.is_file()) else {
-            assert!(std::env::var_os("SQUALL_REQUIRE_BROWSER").is_none(), "no browser was found");
-            eprintln!("skipped: there is no {} on this machine", NAMES.join(", "));
-            return None;
+            panic!("Chromium is not installed: none of {} is in PATH", NAMES.join(", "));
         };
         let profile = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("browser-{test}"));
         // Chromium reads from file descriptor 3 and writes to 4. `Command` can only set up 0 to 2,
@@ -57,28 +55,21 @@ impl Browser {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("a shell starts");
-        let input = process.stdin.take().expect("it is a pipe");
-        let output = BufReader::new(process.stdout.take().expect("it is a pipe"));
-        let (complaints, requests) = (Vec::new(), Vec::new());
-        let mut browser = Browser {
-            process,
-            input,
-            output,
-            profile,
-            session: None,
-            calls: 0,
-            complaints,
-            requests,
-        };
+            .expect("failed to start `sh`");
+        let input = process.stdin.take().expect("stdin is piped");
+        let output = BufReader::new(process.stdout.take().expect("stdout is piped"));
+        let (errors, requests) = (Vec::new(), Vec::new());
+        let mut browser =
+            Browser { process, input, output, profile, session: None, calls: 0, errors, requests };
         browser.attach();
-        Some(browser)
+        browser
     }
 
     fn attach(&mut self) {
         let targets = self.call("Target.getTargets", json!({}));
-        let targets = targets["targetInfos"].as_array().expect("there are targets");
-        let page = targets.iter().find(|target| target["type"] == "page").expect("there is a page");
+        let targets = targets["targetInfos"].as_array().expect("the response has a target list");
+        let page =
+            targets.iter().find(|target| target["type"] == "page").expect("the browser has a tab");
         let wanted = json!({"targetId": page["targetId"], "flatten": true});
         let attached = self.call("Target.attachToTarget", wanted);
         self.session = attached["sessionId"].as_str().map(str::to_owned);
@@ -99,7 +90,11 @@ impl Browser {
             if let Some(ready) = ready.as_str().and_then(|text| text.parse().ok()) {
                 return ready;
             }
-            assert!(begun.elapsed() < TIMEOUT, "the page is not ready: {:?}", self.complaints);
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "timed out waiting for the report to load: {:?}",
+                self.errors
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -127,12 +122,13 @@ impl Browser {
         if let Some(session) = &self.session {
             message["sessionId"] = json!(session);
         }
-        write!(self.input, "{message}\0").expect("the browser listens");
+        write!(self.input, "{message}\0").expect("failed to write to the browser");
         loop {
             let mut bytes = Vec::new();
-            self.output.read_until(0, &mut bytes).expect("the browser answers");
-            assert_eq!(bytes.pop(), Some(0), "the browser is gone");
-            let mut message: Value = serde_json::from_slice(&bytes).expect("it answers in JSON");
+            self.output.read_until(0, &mut bytes).expect("failed to read from the browser");
+            assert_eq!(bytes.pop(), Some(0), "the browser exited unexpectedly");
+            let mut message: Value =
+                serde_json::from_slice(&bytes).expect("the browser sends valid JSON");
             if message["id"] == self.calls {
                 assert!(message.get("error").is_none(), "{method}: {message}");
                 return message["result"].take();
@@ -146,9 +142,9 @@ impl Browser {
         let params = &message["params"];
         match message["method"].as_str() {
             Some("Runtime.exceptionThrown" | "Runtime.consoleAPICalled") => {
-                self.complaints.push(params.to_string());
+                self.errors.push(params.to_string());
             }
-            Some("Log.entryAdded") => self.complaints.push(params["entry"]["text"].to_string()),
+            Some("Log.entryAdded") => self.errors.push(params["entry"]["text"].to_string()),
             Some("Network.requestWillBeSent") => {
                 self.requests
                     .push(params["request"]["url"].as_str().unwrap_or_default().to_owned());

@@ -160,7 +160,7 @@ impl Made {
         let ops: Vec<String> = ops.iter().map(|op| format!("\"{op}\"")).collect();
         let ops = ops.join(",");
         let line = format!(
-            r#"{{"seq":{seq},"t":{at},"k":"check.violation","check":"{check}","sig":"{check}/{kind}","msg":"a promise is broken","at":{at},"ops":[{ops}],"nodes":[],"indexes":[],"core":{core:?}}}"#
+            r#"{{"seq":{seq},"t":{at},"k":"check.violation","check":"{check}","sig":"{check}/{kind}","msg":"a check failed","at":{at},"ops":[{ops}],"nodes":[],"indexes":[],"core":{core:?}}}"#
         );
         let event = squall_trace::parse_line(&line).expect("a line").expect("a known kind");
         self.events.push(event);

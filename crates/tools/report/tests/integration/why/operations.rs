@@ -33,7 +33,7 @@ fn a_read_that_asked_nobody() {
     made.ask(READ, get(), 2);
     read(&mut made, ReadPath::Local);
     let sentence = made.sentence();
-    assert!(sentence.contains("from its own state at 1 without asking"), "{sentence}");
+    assert!(sentence.contains("from its local state at index 1 without checking"), "{sentence}");
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_read_that_did_not_wait_for_its_index() {
     made.deliver((1, 2), MessageKind::ReadIndexResponse, 1, 2);
     read(&mut made, ReadPath::FollowerReadIndex);
     let sentence = made.sentence();
-    assert!(sentence.contains("did not wait until it had applied 2"), "{sentence}");
+    assert!(sentence.contains("instead of waiting until it had applied index 2"), "{sentence}");
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_read_that_took_the_answer_to_another_one() {
     made.receive(old, MessageKind::ReadIndexResponse);
     read(&mut made, ReadPath::FollowerReadIndex);
     let sentence = made.sentence();
-    assert!(sentence.contains("sent it before the client asked"), "{sentence}");
+    assert!(sentence.contains("sent it before the read arrived"), "{sentence}");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_question_that_was_lost_and_never_asked_again() {
         found.nodes = vec![2];
     }
     let sentence = made.sentence();
-    assert!(sentence.contains("The question was lost. It never asked again"), "{sentence}");
+    assert!(sentence.contains("The request was dropped. n2 never retried"), "{sentence}");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_write_that_was_acknowledged_when_it_was_proposed() {
     made.violation("linearizable", "lost-update", &[answered], &[WRITE]);
     let sentence = made.sentence();
     assert!(
-        sentence.starts_with("n1 acknowledged c2.1 as soon as it had proposed it"),
+        sentence.starts_with("n1 acknowledged op c2.1 as soon as it had proposed it"),
         "{sentence}"
     );
 }
@@ -119,6 +119,6 @@ fn a_read_that_only_a_learner_confirmed() {
     made.answer(READ, 1, path, 2);
     made.violation("read-quorum", "unconfirmed", &[read], &[]);
     let sentence = made.sentence();
-    assert!(sentence.contains("n2 and n3 sent it nothing"), "{sentence}");
-    assert!(sentence.contains("n4 did, but it is a learner"), "{sentence}");
+    assert!(sentence.contains("it heard nothing from n2 and n3"), "{sentence}");
+    assert!(sentence.contains("n4 did respond, but it is a learner"), "{sentence}");
 }

@@ -30,7 +30,7 @@ fn a_vote_that_left_before_its_sync() {
     made.disk(1, Append, LOG);
     start_without_vote(&mut made, sent);
     let sentence = made.sentence();
-    assert!(sentence.starts_with("n1 sent its VoteResp of term 2 to n2 before"), "{sentence}");
+    assert!(sentence.starts_with("n1 sent its VoteResp for term 2 to n2 before"), "{sentence}");
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_vote_that_was_called_durable_and_never_synced() {
     let promise = made.persisted(1, 2, 0);
     start_without_vote(&mut made, promise);
     let sentence = made.sentence();
-    assert!(sentence.contains("nor ever synced that file"), "{sentence}");
+    assert!(sentence.contains("it had never synced that file"), "{sentence}");
 }
 
 #[test]
@@ -52,7 +52,10 @@ fn an_election_in_which_nobody_is_asked() {
     }
     made.violation("liveness", "no-leader", &[], &[]);
     let sentence = made.sentence();
-    assert!(sentence.starts_with("n1 began an election and has sent no message"), "{sentence}");
+    assert!(
+        sentence.starts_with("n1 started an election but has not sent any message"),
+        "{sentence}"
+    );
 }
 
 #[test]
@@ -65,7 +68,7 @@ fn a_sync_that_failed_and_was_believed_the_second_time() {
     let promise = made.persisted(1, 2, 0);
     start_without_vote(&mut made, promise);
     let sentence = made.sentence();
-    assert!(sentence.contains("the next sync succeeded and saved nothing"), "{sentence}");
+    assert!(sentence.contains("the next sync succeeded without persisting it"), "{sentence}");
 }
 
 #[test]
@@ -76,7 +79,7 @@ fn a_write_that_failed_and_was_ignored() {
     let promise = made.persisted(1, 2, 0);
     start_without_vote(&mut made, promise);
     let sentence = made.sentence();
-    assert!(sentence.contains("went on as if it had succeeded"), "{sentence}");
+    assert!(sentence.contains("continued as if it had succeeded"), "{sentence}");
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn a_disk_that_was_emptied() {
     made.struck(1, DiskFault::Wipe);
     start_without_vote(&mut made, promise);
     let sentence = made.sentence();
-    assert!(sentence.contains("emptied the disk of n1"), "{sentence}");
+    assert!(sentence.contains("wiped the disk of n1"), "{sentence}");
 }
 
 #[test]
@@ -121,7 +124,7 @@ fn a_commit_that_nobody_told_of() {
     let commit = made.note(2, Note::Commit { index: 1 });
     made.violation("commit-quorum", "not-durable", &[commit], &[]);
     let sentence = made.sentence();
-    assert!(sentence.contains("that a leader had sent it is 0"), "{sentence}");
+    assert!(sentence.contains("that any leader had sent it was 0"), "{sentence}");
 }
 
 #[test]
@@ -139,7 +142,7 @@ fn a_snapshot_that_was_removed_before_the_next_one() {
     let halt = made.add(Kind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
     made.violation("sut", "halt#corrupt", &[halt], &[]);
     let sentence = made.sentence();
-    assert!(sentence.contains("removed snap/1.snap, the only snapshot"), "{sentence}");
+    assert!(sentence.contains("deleted snap/1.snap, its only snapshot"), "{sentence}");
 }
 
 #[test]
@@ -154,7 +157,7 @@ fn a_disk_that_lost_nothing_and_is_refused() {
     let halt = made.add(Kind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
     made.violation("sut", "halt#corrupt", &[halt], &[]);
     let sentence = made.sentence();
-    assert!(sentence.starts_with("The disk of n1 lost nothing"), "{sentence}");
+    assert!(sentence.starts_with("The disk of n1 lost no data"), "{sentence}");
 }
 
 #[test]
@@ -172,8 +175,8 @@ fn a_vote_for_an_older_log() {
     let leads = made.role(1, Role::Leader, 3);
     made.violation("leader-completeness", "missing-committed", &[commit, leads], &[]);
     let sentence = made.sentence();
-    let expected = "n2 voted for n1 although its own log is newer: it ended with entry 2 of term 2, and \
-                    that of n1 with entry 3 of term 1.";
+    let expected = "n2 voted for n1 although its own log was more up to date: it ended with entry 2 (term \
+         2), while the log of n1 ended with entry 3 (term 1).";
     assert_eq!(sentence, expected);
 }
 
@@ -195,7 +198,7 @@ fn two_leaders_of_which_one_knows_old_members() {
     let second = made.role(1, Role::Leader, 2);
     made.violation("election-safety", "two-leaders-one-term", &[first, second], &[]);
     let sentence = made.sentence();
-    assert!(sentence.contains("n1 started again with the members {n1} of index 0"), "{sentence}");
+    assert!(sentence.contains("n1 restarted with the voters {n1} from index 0"), "{sentence}");
 }
 
 #[test]
@@ -216,5 +219,5 @@ fn a_snapshot_whose_answer_was_lost() {
     }
     made.violation("liveness", "not-converged", &[], &[]);
     let sentence = made.sentence();
-    assert!(sentence.contains("the answer to that Snapshot was lost"), "{sentence}");
+    assert!(sentence.contains("the response to that Snapshot was dropped"), "{sentence}");
 }

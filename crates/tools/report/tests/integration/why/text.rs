@@ -117,10 +117,10 @@ fn lanes_are_drawn_side_by_side() {
     made.crash(3, CrashKind::Kill);
     let query = squall_trace::Query::parse("seq:>11").expect("a query");
     let expected = "            n1     n2     n3
-   0.012s    |     L1      |    n2 leader of term 1
-   0.013s    |  x---o      |    n2>n1#1 Append term 1 at 1 +1
-   0.014s    |     L1      |    n2>n1#1 Append dropped: loss
-   0.015s    |     L1      x    n3 crashes: kill, 40 bytes lost
+   0.012s    |     L1      |    n2 is leader in term 1
+   0.013s    |  x---o      |    n2 sends Append to n1: term 1, index 1, 1 entr..
+   0.014s    |     L1      |    n2 Append to n1 dropped: packet loss [n2>n1#1]
+   0.015s    |     L1      x    n3 crashes: killed, 40 bytes lost
 ";
     assert_eq!(squall_report::lanes::lanes(&made.events, Some(&query), 9), expected);
     assert!(squall_report::lanes::lanes(&made.events, None, 1).contains("earlier rows"));

@@ -1,26 +1,27 @@
-// Where do two runs part? The second one is drawn below the first, in the same view: what they have in
-// common is pale, the first difference is a line, and a node is hatched while it is not the same in both.
+// Compares two runs. Run B is drawn below run A on the same time scale. Their common prefix is
+// faded, a line marks the first difference, and a lane is hatched while the node's state differs.
 
 /**
- * The other run of a comparison. What it does not have itself, such as the view, is that of the page;
- * both go by time, without pauses, so that coordinates mean the same in both.
+ * Creates the view state for run B. It inherits from `page`, so both runs pan and zoom together.
+ * Idle periods aren't collapsed, which keeps the coordinates of the two runs aligned.
  */
-function readTwin(page, document) {
+function createTwin(page, document) {
   const run = readRun(document);
   const twin = Object.create(page);
-  const steps = run.steps.flatMap(({ place, operation }) => [place, operation?.end ?? -1]);
-  const past = pastOf(run, [...placesOfReasons(run, run.about.why?.reasons ?? []), ...steps]);
-  Object.assign(twin, { run, twin: page, letter: 'B', axis: new Axis(run, Infinity), past, near: faultsNear(run),
-    hits: [], query: '', wanted: undefined, hasOrder: false, selected: -1,
+  const steps = run.steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? -1]);
+  const causes = withCauses(run, [...reasonPositions(run, run.about.why?.reasons ?? []), ...steps]);
+  Object.assign(twin, { run, twin: page, letter: 'B', axis: new Axis(run, Infinity),
+    causes, relatedFaults: activeFaults(run), hits: [],
+    query: '', matches: undefined, showsPrefix: false, selected: -1,
     canvas: find('#other-lanes'), stage: find('#other') });
-  // The lanes of both have the same order.
+  // Use the same lane order for both runs.
   twin.nodeOrder = () => page.nodeOrder().filter((id) => run.nodes.has(id));
-  Object.defineProperty(twin, 'cursor', { get: () => placeAt(run, page.run.time[page.cursor] ?? 0) });
+  Object.defineProperty(twin, 'cursor', { get: () => posAtTime(run, page.run.time[page.cursor] ?? 0) });
   page.axis.reach = twin.axis.reach = Math.max(page.axis.end, twin.axis.end);
   return twin;
 }
 
-/** Hatches the lane of each node for as long as its role or term is not that of the other run. */
+/** Hatches each lane while the node's role, term or liveness differs between the runs. */
 function drawDifferences(pen) {
   const { page, ink } = pen;
   if (!page.twin) return;
@@ -34,26 +35,26 @@ function drawDifferences(pen) {
   }
 }
 
-/** The stretches of time in which a node is not the same in two runs. */
+/** Returns the time intervals in which a node's role, term or liveness differs between two runs. */
 function differences(run, other, id) {
-  const timesOf = (run) => (run.nodes.get(id) ?? []).map(({ place }) => run.time[place]);
+  const timesOf = (run) => (run.nodes.get(id) ?? []).map(({ pos }) => run.time[pos]);
   const times = [...new Set([...timesOf(run), ...timesOf(other)])].sort((one, next) => one - next);
   const at = (run, time) => {
-    const state = run.nodes.has(id) && time <= run.end ? stateAfter(run, id, placeAt(run, time)) : undefined;
+    const state = run.nodes.has(id) && time <= run.end ? stateAfter(run, id, posAtTime(run, time)) : undefined;
     return state && `${state.up} ${state.role} ${state.term}`;
   };
   const found = [];
-  times.forEach((time, place) => {
+  times.forEach((time, pos) => {
     if (at(run, time) === at(other, time)) return;
-    const end = times[place + 1] ?? Math.max(run.end, other.end);
+    const end = times[pos + 1] ?? Math.max(run.end, other.end);
     if (found.at(-1)?.[1] === time) found.at(-1)[1] = end;
     else found.push([time, end]);
   });
   return found;
 }
 
-/** Makes pale what both runs have in common, and marks where they part. */
-function drawParting(pen) {
+/** Fades the common prefix and marks the first difference. */
+function drawDivergence(pen) {
   const { page, ink, c } = pen;
   const { compared } = (page.letter === 'B' ? page.twin : page).run.about;
   if (!compared) return;
@@ -66,11 +67,11 @@ function drawParting(pen) {
   }
   if (x < pen.left || x >= pen.right) return;
   pen.line(ink.pick, 2, [], [x, 16], [x, pen.height]);
-  pen.label('first difference', x, 24, { colour: ink.pick, bold: true, rank: 130, places: [[-6, 0], [6, 0]] });
+  pen.label('first difference', x, 24, { color: ink.pick, bold: true, rank: 130, offsets: [[-6, 0], [6, 0]] });
 }
 
-/** What the two runs have in common, and what follows from the first difference, in words. */
-function fillCompared(page) {
+/** Shows the text diff in the side panel if two runs are being compared. */
+function renderCompared(page) {
   const { compared } = page.run.about;
   find('#compared').hidden = !compared;
   find('#other').hidden = !compared;

@@ -1,15 +1,16 @@
-// How does the picture come together? From top to bottom: the axis, the faults, the probability of the
-// failure, the nodes, the clients. What matters most is drawn last.
+// Lays out and draws the timeline. From top to bottom, it shows the axis, faults, failure
+// probability, nodes and clients. The most important elements are drawn last, so that they end up
+// on top.
 
-/** Pixels on the left for the names of lanes. */
+/** The width of the left margin that holds the lane names, in pixels. */
 const GUTTER = 76;
 const FAULT_ROWS_MAX = 4;
 
-function drawPicture(page) {
+function drawTimeline(page) {
   const { run, canvas, stage } = page;
   const clients = page.clients();
   const probe = { axis: page.axis, left: GUTTER, right: canvas.clientWidth - 12 };
-  probe.xOf = (place) => GUTTER + ((page.axis.at[place] - page.from) / (page.to - page.from)) * (probe.right - GUTTER);
+  probe.xOf = (pos) => GUTTER + ((page.axis.at[pos] - page.from) / (page.to - page.from)) * (probe.right - GUTTER);
   const faults = rowsOfFaults(probe, FAULT_ROWS_MAX);
   const faultsEnd = 26 + faults.count * 18;
   const top = faultsEnd + heightOfCurve(run) + (run.about.violation ? 24 : 4);
@@ -31,21 +32,21 @@ function drawPicture(page) {
   drawCurve(pen, faultsEnd);
   drawDifferences(pen);
   for (const [id, { y }] of pen.nodes) drawLane(pen, id, y);
-  drawCuts(pen, pen.nodes);
+  drawPartitionLines(pen, pen.nodes);
   page.drawn = { pen, messages: drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id))) };
   drawDiskFaults(pen, pen.nodes);
   drawOperations(pen, pen.clients);
   drawHits(pen);
   drawViolation(pen, pen.nodes, pen.clients, top - 14);
-  if (page.hasOrder) drawOrder(pen, pen.clients);
+  if (page.showsPrefix) drawLinearization(pen, pen.clients);
   drawCursor(pen);
-  drawParting(pen);
+  drawDivergence(pen);
   pen.c.restore();
   drawNames(pen);
   pen.drawLabels();
 }
 
-/** The heights of the lanes of nodes and of clients. Where there is room, nodes get it. */
+/** Returns the heights of a node lane and a client lane. Spare space goes to the nodes. */
 function heightsOf(room, nodes, clients) {
   const step = Math.max(29, Math.min(38, room / Math.max(1, clients + 1.2 * nodes)));
   return [Math.max(35, Math.min(96, (room - step * clients) / Math.max(1, nodes))), step];
@@ -55,16 +56,16 @@ function drawAxis(pen) {
   const { page, ink } = pen;
   for (const [at, text] of pen.axis.marks(page.from, page.to, pen.right - pen.left)) {
     pen.line(ink.line, 1, [], [pen.x(at), 4], [pen.x(at), pen.height]);
-    pen.label(text, pen.x(at) + 4, 11, { colour: ink.soft, rank: 90, inside: pen.right + 12 });
+    pen.label(text, pen.x(at) + 4, 11, { color: ink.soft, rank: 90, inside: pen.right + 12 });
   }
   for (const pause of pen.axis.isOrder ? [] : pen.axis.pauses) {
-    const x = pen.x(pause.at + REST / 2);
+    const x = pen.x(pause.at + COLLAPSED_GAP / 2);
     const turns = Array.from({ length: 12 }, (_, at) => [x + (at % 2 ? 4 : -4), 16 + at * 5]);
     if (x > pen.left && x < pen.right) pen.line(ink.soft, 1.5, [], ...turns);
   }
 }
 
-/** The names of the lanes, and the sides of a partition at the cursor. */
+/** Draws the lane names, and each node's side of the partition at the cursor. */
 function drawNames(pen) {
   const { c, ink, page } = pen;
   const { run } = page;
@@ -76,7 +77,7 @@ function drawNames(pen) {
     c.fillText(`run ${page.letter}`, 8, 12);
   }
   for (const [id, { y }] of [...pen.nodes, ...pen.clients]) {
-    const isNamed = page.isConcerned(id);
+    const isNamed = page.isInvolved(id);
     c.font = `${isNamed ? '700' : '500'} 13px ${SANS}`;
     c.fillStyle = isNamed ? ink.bad : ink.ink;
     c.fillText(isNamed ? `✗ ${id}` : id, isNamed ? 22 : 36, y);
@@ -88,14 +89,14 @@ function drawNames(pen) {
   }
 }
 
-/** Ticks on the lanes for the events that a search has found. */
+/** Marks the events that match the search. */
 function drawHits(pen) {
   const { page, ink } = pen;
   if (!page.query) return;
   let reach = new Map();
-  for (const place of page.hits) {
-    const x = pen.xOf(place);
-    const event = page.run.events[place];
+  for (const pos of page.hits) {
+    const x = pen.xOf(pos);
+    const event = page.run.events[pos];
     const lane = pen.nodes.get(event.node) ?? pen.clients.get(event.client);
     if (!lane || x < pen.left || x > pen.right || x < (reach.get(lane) ?? -1) + 1) continue;
     reach.set(lane, x);
