@@ -40,7 +40,7 @@ pub struct Reached {
     pub faults: Vec<Word>,
 }
 
-/// The entry in [`CoverageHits::faults`] that stands for a hit while no fault was active.
+/// The entry in [`ReachedPoint::faults`] that stands for a hit while no fault was active.
 pub const NO_FAULT: &str = "none";
 
 /// Counts the coverage points that one run reaches.

@@ -197,7 +197,7 @@ fn violation_cites_request_and_response() {
     let mut run = configured();
     run.request_change(&add).done();
     assert_eq!(run.proof(), (vec![], vec![4, 5]));
-    assert_eq!(run.judge.violations()[0].ops, [ID]);
+    assert_eq!(run.checker.violations()[0].ops, [ID]);
     let proof = Run::new().lead(1, 5).start_transfer(1, 2).end_transfer(1, 2, true).proof();
     assert_eq!(proof, (vec![1, 2], vec![4, 5]));
 }

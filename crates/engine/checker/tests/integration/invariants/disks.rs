@@ -163,7 +163,7 @@ fn acknowledged(index: u64) -> History {
 #[test]
 fn verdict_includes_linearizability() {
     let mut history = acknowledged(0);
-    let verdict = Run::new().judge.finish(&history, Limits::new(1000));
+    let verdict = Run::new().checker.finish(&history, Limits::new(1000));
     assert_eq!(verdict, Verdict::Pass);
     let mut read = history.operations[0].clone();
     read.id = OpId { client: 2, number: 1 };
@@ -171,7 +171,7 @@ fn verdict_includes_linearizability() {
     (read.invoked_seq, read.returned_seq) = (3, 4);
     read.outcome = Outcome::Ok { output: Output::Value(None), path: ReadPath::Log, index: 0 };
     history.operations.push(read);
-    let Verdict::Fail(found) = Run::new().judge.finish(&history, Limits::new(1000)) else {
+    let Verdict::Fail(found) = Run::new().checker.finish(&history, Limits::new(1000)) else {
         panic!("the lost write was not detected");
     };
     let found: Vec<String> = found.iter().map(|found| found.signature()).collect();
@@ -185,18 +185,18 @@ fn committed_run() -> Run {
 }
 
 fn signature(run: Run, index: u64) -> Option<String> {
-    run.judge.finish(&acknowledged(index), Limits::new(1000)).signature()
+    run.checker.finish(&acknowledged(index), Limits::new(1000)).signature()
 }
 
 #[test]
 fn acknowledged_write_must_be_on_quorum_of_disks() {
     let mut run = committed_run();
     run.autopsy(1, &[(1, 101)]).autopsy(2, &[(1, 101)]).autopsy(3, &[]);
-    assert_eq!(run.judge.finish(&acknowledged(1), Limits::new(1000)), Verdict::Pass);
+    assert_eq!(run.checker.finish(&acknowledged(1), Limits::new(1000)), Verdict::Pass);
     let lost = Some("durability/acked-write-lost".to_owned());
     let mut run = committed_run();
     run.autopsy(1, &[(1, 101)]).autopsy(2, &[]).autopsy(3, &[]);
-    let verdict = run.judge.finish(&acknowledged(1), Limits::new(1000));
+    let verdict = run.checker.finish(&acknowledged(1), Limits::new(1000));
     assert_eq!(verdict.signature(), lost);
     let Verdict::Fail(found) = verdict else {
         unreachable!("a verdict with a signature is a failure")

@@ -34,13 +34,13 @@ fn found(turns: &[&[Note]]) -> Vec<String> {
     for (at, turn) in (10..).zip(turns) {
         for note in *turn {
             let kind = Kind::Note { node: 1, note: *note };
-            run.judge.observe(&Event { seq, at, cause: Event::NO_CAUSE, kind });
+            run.checker.observe(&Event { seq, at, cause: Event::NO_CAUSE, kind });
             seq += 1;
         }
         // Leave a gap, as if an unrelated event occurred between the two steps.
         seq += 1;
     }
-    run.judge.violations().iter().map(squall_history::Violation::signature).collect()
+    run.checker.violations().iter().map(squall_history::Violation::signature).collect()
 }
 
 #[test]

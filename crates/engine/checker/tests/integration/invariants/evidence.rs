@@ -85,7 +85,8 @@ fn evidence_for_reads() {
     let mut run = Run::new();
     run.lead(1, 1).lead(2, 2).request_read(1, 7).answer(1, 7, ReadPath::Lease, 0);
     assert_eq!(run.proof(), (vec![1, 2], vec![4, 5, 6]));
-    let ops: Vec<String> = run.judge.violations()[0].ops.iter().map(ToString::to_string).collect();
+    let ops: Vec<String> =
+        run.checker.violations()[0].ops.iter().map(ToString::to_string).collect();
     assert_eq!(ops, ["c1.7"]);
 }
 

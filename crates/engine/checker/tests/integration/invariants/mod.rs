@@ -278,7 +278,7 @@ fn replicas_must_converge_after_healing() {
     Run::new().apply(1, 1, 1, 5).apply(2, 1, 1, 5).apply(2, 2, 1, 6).event(phase()).assert_ok();
     let mut run = Run::new();
     run.apply(1, 1, 1, 5).apply(2, 1, 1, 6).event(phase());
-    let found: Vec<String> = run.judge.violations().iter().map(|v| v.signature()).collect();
+    let found: Vec<String> = run.checker.violations().iter().map(|v| v.signature()).collect();
     assert_eq!(found, ["state-machine-safety/apply-mismatch", "convergence/diverged"]);
 }
 
@@ -307,6 +307,6 @@ fn panics_and_unexpected_halts_are_violations() {
 
 #[test]
 fn run_without_successful_operation_is_unknown() {
-    let verdict = Run::new().judge.finish(&History::default(), Limits::new(1000));
+    let verdict = Run::new().checker.finish(&History::default(), Limits::new(1000));
     assert_eq!(verdict.name(), "unknown");
 }

@@ -35,8 +35,8 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
             history.end(id, &Outcome::Ok { output, path: ReadPath::Log, index }, 2 * number + 1, 0);
         }
         if index % 100 == 0 {
-            run.judge.fold(&mut history, Limits::new(1000), 0);
-            assert!(run.judge.retained() < 1300 && history.retained() < 3300, "at {index}");
+            run.checker.fold(&mut history, Limits::new(1000), 0);
+            assert!(run.checker.retained() < 1300 && history.retained() < 3300, "at {index}");
         }
     }
     (run, history)
@@ -48,7 +48,7 @@ fn unknown_reason((mut run, history): (Run, HistoryBuilder), found: &Autopsy) ->
     for node in 1..=2 {
         run.event(Kind::Autopsy { node, found: Box::new(found.clone()) });
     }
-    match run.judge.finish(&history.finish(), Limits::new(1000)) {
+    match run.checker.finish(&history.finish(), Limits::new(1000)) {
         Verdict::Pass => String::new(),
         Verdict::Unknown(why) => why,
         Verdict::Fail(found) => panic!("a pruned checker must not fail a run: {found:?}"),

@@ -55,7 +55,7 @@ impl HistoryScript {
 
     fn violations(&self) -> Vec<Violation> {
         let history = History { initial: None, operations: self.0.clone() };
-        let verdict = Run::new().judge.finish(&history, Limits::new(100_000));
+        let verdict = Run::new().checker.finish(&history, Limits::new(100_000));
         let squall_trace::Verdict::Fail(found) = verdict else { return Vec::new() };
         found.into_iter().filter(|v| v.check == "exactly-once").collect()
     }

@@ -11,14 +11,14 @@ fn set(ids: &[NodeId]) -> NodeSet {
 
 /// A scripted run of a three-node cluster.
 pub(crate) struct Run {
-    pub(crate) judge: Judge,
+    pub(crate) checker: Judge,
     seq: u64,
 }
 
 impl Run {
     pub(crate) fn new() -> Run {
-        let judge = Judge::new(Founding { voters: NodeSet::first(3), learners: NodeSet::EMPTY });
-        let mut run = Run { judge, seq: 0 };
+        let checker = Judge::new(Founding { voters: NodeSet::first(3), learners: NodeSet::EMPTY });
+        let mut run = Run { checker, seq: 0 };
         for node in 1..=3 {
             run.start(node);
         }
@@ -31,7 +31,7 @@ impl Run {
 
     fn caused(&mut self, cause: u64, kind: Kind) -> &mut Self {
         let event = Event { seq: self.seq, at: self.seq, cause, kind };
-        self.judge.observe(&event);
+        self.checker.observe(&event);
         self.seq += 1;
         self
     }
@@ -188,18 +188,18 @@ impl Run {
     }
 
     pub(crate) fn assert_violations(&self, signatures: &[&str]) {
-        let found: Vec<String> = self.judge.violations().iter().map(|v| v.signature()).collect();
+        let found: Vec<String> = self.checker.violations().iter().map(|v| v.signature()).collect();
         assert_eq!(found, signatures);
     }
 
     /// Returns the nodes and sequence numbers that the latest violation cites. Events 0 to 2 are
     /// the starts of the three nodes.
     pub(crate) fn proof(&self) -> (Vec<NodeId>, Vec<u64>) {
-        let newest = self.judge.violations().last().expect("the run has a violation");
+        let newest = self.checker.violations().last().expect("the run has a violation");
         (newest.nodes.clone(), newest.core.clone())
     }
 
     pub(crate) fn assert_ok(&self) {
-        assert_eq!(self.judge.violations(), []);
+        assert_eq!(self.checker.violations(), []);
     }
 }
