@@ -1,18 +1,12 @@
 //! How much happened: proof that the world was not quiet.
 
 use squall_history::Outcome;
-use squall_scenario::ShownBy;
 use squall_system::{DiskFault, EffectKind, Note, ReadPath, Role};
 use squall_trace::{CrashKind, DropReason, Event, Kind};
 
-const NETWORK: &str = "crates/engine/sim/tests/network.rs";
-const TIMES: &str = "crates/systems/tests/tests/integration/storm/times.rs";
-const DISKS: &str = "crates/systems/tests/tests/integration/disks.rs";
-const DISK: &str = "crates/engine/sim/tests/disk_scripts.rs";
-
 macro_rules! counters {
     ($(
-        $(#[$doc:meta])* $field:ident = $name:literal $(shown by $file:tt: $test:literal)?,
+        $(#[$doc:meta])* $field:ident = $name:literal,
     )*) => {
         /// Counts of what happened in a run.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,11 +18,6 @@ macro_rules! counters {
             pub fn each(&self) -> Vec<(&'static str, u64)> {
                 vec![$(($name, self.$field),)*]
             }
-
-            /// Faults that have no beginning of their own, because they strike a message or an
-            /// operation of a disk: the counter of each, and the test that shows it.
-            pub const FAULTS: &[(&'static str, ShownBy)] =
-                &[$($(($name, ShownBy { file: $file, test: $test }),)?)*];
         }
     };
 }
@@ -45,31 +34,31 @@ counters! {
     /// Bytes that a loss of power took.
     lost_bytes = "lost-bytes",
     /// Creations, renames and removals that a loss of power undid.
-    lost_names = "lost-names" shown by "crates/engine/sim/tests/disk_model/main.rs": "every_remainder_of_a_new_file_is_found",
+    lost_names = "lost-names",
     /// Operations that found a disk standing still.
-    disk_stalls = "disk-stall" shown by DISKS: "a_node_with_a_disk_that_stands_still_waits",
+    disk_stalls = "disk-stall",
     /// Disks that became slow.
-    disk_slow = "disk-slow" shown by DISKS: "a_slow_disk_takes_its_time",
+    disk_slow = "disk-slow",
     /// Operations and readings that a disk answered with EIO.
-    disk_io_errors = "disk-io-error" shown by DISK: "scripts",
+    disk_io_errors = "disk-io-error",
     /// Failed syncs that dropped what was dirty.
-    disk_sync_drops = "disk-sync-drops" shown by DISK: "scripts",
+    disk_sync_drops = "disk-sync-drops",
     /// Failed syncs that kept what was dirty.
-    disk_sync_keeps = "disk-sync-keeps" shown by DISK: "scripts",
+    disk_sync_keeps = "disk-sync-keeps",
     /// Writes for which a disk had no room.
-    disk_full = "disk-full" shown by DISK: "scripts",
+    disk_full = "disk-full",
     /// Syncs that did nothing and reported success.
-    disk_lying_syncs = "disk-lying-sync" shown by DISK: "scripts",
+    disk_lying_syncs = "disk-lying-sync",
     /// Bits that flipped at rest.
-    disk_bit_rot = "disk-bit-rot" shown by DISK: "scripts",
+    disk_bit_rot = "disk-bit-rot",
     /// Sectors that became unreadable, and readings that found one.
-    disk_unreadable = "disk-unreadable" shown by DISK: "scripts",
+    disk_unreadable = "disk-unreadable",
     /// Writes that went to another place.
-    disk_misdirected = "disk-misdirect" shown by DISK: "scripts",
+    disk_misdirected = "disk-misdirect",
     /// Disks that were replaced by empty ones.
-    disks_wiped = "disk-wipe" shown by DISK: "scripts",
+    disks_wiped = "disk-wipe",
     /// Disks that got the files of an earlier time, or of another node.
-    disks_restored = "disk-restore" shown by DISKS: "a_backup_brings_an_earlier_log_back",
+    disks_restored = "disk-restore",
     /// Nodes that were kept out because they had lost something and did not know.
     kept_out = "disk-kept-out",
     /// Torn tails that recovery cut off.
@@ -79,21 +68,21 @@ counters! {
     /// Messages sent between nodes.
     sent = "messages-sent",
     /// Messages lost by chance.
-    lost = "messages-lost" shown by NETWORK: "loss_takes_its_share",
+    lost = "messages-lost",
     /// Messages lost in a partition.
     cut = "messages-cut",
     /// Messages lost because the receiver was down.
     undelivered = "messages-undelivered",
     /// Messages whose bits were flipped.
-    corrupted = "messages-corrupted" shown by TIMES: "flipped_bits_are_refused_by_the_checksum",
+    corrupted = "messages-corrupted",
     /// Damaged messages that the receiver's transport refused.
-    refused = "messages-refused" shown by TIMES: "without_a_checksum_damaged_messages_reach_nodes",
+    refused = "messages-refused",
     /// Messages that a full mailbox or send buffer dropped, or that were too large for a transport.
-    overflowed = "messages-overflowed" shown by TIMES: "a_paused_node_has_a_full_mailbox",
+    overflowed = "messages-overflowed",
     /// Messages that arrived twice.
-    duplicated = "messages-duplicated" shown by NETWORK: "duplication_takes_its_share",
+    duplicated = "messages-duplicated",
     /// Messages that overtook an earlier one of their link.
-    reordered = "messages-reordered" shown by NETWORK: "reordering_holds_its_share_back",
+    reordered = "messages-reordered",
     /// Faults of the plan that struck.
     faults = "faults",
     /// Faults of the plan that did nothing.

@@ -38,15 +38,6 @@ impl Timing {
     }
 }
 
-/// A test that shows what a fault does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShownBy {
-    /// Its file, from the root of the repository.
-    pub file: &'static str,
-    /// Its function.
-    pub test: &'static str,
-}
-
 /// Declares every kind of fault. An entry has a sentence, a name, the key in files, what its duration
 /// means, the tests that show it, and its fields: `field: what it is drawn from => what it is`, and
 /// `= how it is read` if its type does not say that. What is drawn from
@@ -54,7 +45,7 @@ pub struct ShownBy {
 macro_rules! faults {
     ($d:tt $(
         #[doc = $about:literal]
-        $name:ident = $key:literal, $timing:expr, shown by [$($file:tt: $test:literal),+ $(,)?], {
+        $name:ident = $key:literal, $timing:expr, {
             $($(#[doc = $doc:literal])+ $field:ident: $range:ty => $one:ty $(= $part:ty)?,)+
         }
     )+) => {
@@ -89,7 +80,6 @@ macro_rules! faults {
             name: $key,
             about: $about.trim_ascii(),
             is_drawn: true $(&& <part!($one $(, $part)?)>::IS_DRAWN)+,
-            shown_by: &[$(ShownBy { file: $file, test: $test }),+],
             variants: || [$(<part!($one $(, $part)?)>::variants()),+].concat(),
             timing: $timing,
             needs: [

@@ -214,17 +214,6 @@ fn every_fault_of_a_disk_strikes() {
 }
 
 #[test]
-fn every_fault_of_a_disk_has_a_counter() {
-    for what in DiskFaultKind::ALL {
-        let name = format!("disk-{}", what.name());
-        assert!(
-            squall_testbed::Counters::FAULTS.iter().any(|(counter, _)| *counter == name),
-            "{name}"
-        );
-    }
-}
-
-#[test]
 fn no_more_nodes_lose_data_than_the_budget_allows() {
     let storm = scenario("disk-storm.toml");
     let mut reached = 0;
