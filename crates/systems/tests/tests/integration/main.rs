@@ -9,6 +9,7 @@ mod disks;
 mod engine;
 mod exercised;
 mod explore;
+mod fault_coverage;
 mod forward;
 #[path = "../../../../tools/squall/examples/keeper/keeper.rs"]
 mod keeper;

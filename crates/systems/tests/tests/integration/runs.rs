@@ -8,7 +8,7 @@ use squall_testbed::Counters;
 use squall_trace::Verdict;
 
 #[expect(clippy::disallowed_methods, reason = "a test reads the files it is about")]
-fn scenarios() -> Vec<Scenario> {
+pub(crate) fn scenarios() -> Vec<Scenario> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     let mut scenarios = Vec::new();
     for dir in [root.clone(), root.join("known")] {
