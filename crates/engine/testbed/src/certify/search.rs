@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use squall_scenario::{
     Crash, CrashHow, CrashPoint, EffectClass, EffectStage, Fault, Plan, ScriptedFault, Target,
+    Trigger, When,
 };
 use squall_sim::{Chance, Stream, StreamName};
 use squall_system::{EffectKind, Nanos, NodeId};
-use squall_trace::{Kind, Verdict};
+use squall_trace::{Kind, Query, Verdict};
 
 use super::{Certificate, Extent};
 use crate::shrink::Run;
@@ -27,10 +28,12 @@ pub fn certify(
 ) -> Certificate {
     let found = Certificate::default();
     let mut search = Search { plan, extent, run, go_on, found };
-    let nodes = plan.scenario.cluster.nodes + plan.scenario.cluster.learners;
-    for node in 1..=nodes {
+    let members = initial_members(plan);
+    for node in 1..=members + plan.scenario.cluster.spares {
         let effects = search.node(node);
-        search.found.effects.insert(node, effects);
+        if node <= members || effects > 0 {
+            search.found.effects.insert(node, effects);
+        }
     }
     search.pairs();
     search.found
@@ -171,7 +174,9 @@ impl Search<'_, '_> {
             return None;
         }
         let mut plan = self.plan.clone();
-        let faults = (1..).zip(points).map(|(number, point)| point.fault(number, self.extent.down));
+        let faults = (1..)
+            .zip(points)
+            .map(|(number, point)| point.fault(self.plan, number, self.extent.down));
         plan.faults.splice(0..0, faults);
         let mut fell = None;
         let report = (self.run)(&plan, &mut |event| {
@@ -228,16 +233,21 @@ impl Point {
         Point { node, effect, place, how: CrashHow::Power, outcome }
     }
 
-    fn fault(self, number: u32, down: Nanos) -> ScriptedFault {
+    fn fault(self, plan: &Plan, number: u32, down: Nanos) -> ScriptedFault {
         let Point { node, effect: n, place, how, outcome } = self;
         let (of, outcome) = (EffectClass::Any, (how == CrashHow::Power).then_some(outcome));
         let point = CrashPoint::Effect { n, of, place, outcome };
         let fault = Fault::Crash(Crash { target: Target::Node(node), how, point });
+        // A crash can only be armed on a running node, and a spare doesn't run until it is added.
+        let when = (node > initial_members(plan)).then(|| {
+            let start = Query::parse(&format!("k:node.start node:n{node}")).expect("valid filter");
+            When { what: Trigger::Event(start), nth: 1, after: 0, times: 1, every: 0 }
+        });
         ScriptedFault {
             id: format!("crash{number}"),
             at: 0,
             lasts: down,
-            when: None,
+            when,
             optional: true,
             fault,
         }
@@ -251,4 +261,9 @@ fn places(kind: EffectKind) -> &'static [EffectStage] {
         kind if kind.is_disk() => &[EffectStage::Inside, EffectStage::After],
         _ => &[],
     }
+}
+
+/// Returns the number of nodes that run from the start.
+fn initial_members(plan: &Plan) -> u64 {
+    plan.scenario.cluster.nodes + plan.scenario.cluster.learners
 }

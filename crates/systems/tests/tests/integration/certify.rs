@@ -96,3 +96,15 @@ fn what_fails_anyway_is_not_certified() {
     assert!(matches!(fails, Err(Unfit::Fails(_))), "{fails:?}");
     assert_eq!(short(0, &[]), Err(Unfit::Idle));
 }
+
+#[test]
+fn nodes_that_join_later_are_crashed_too() {
+    let join = "[{ reconfigure = { at = '10ms', add = ['n2'] } }]";
+    let cluster = [("cluster.nodes", "1"), ("cluster.spares", "2"), ("fault", join)];
+    let mut plan = short(1, &cluster).expect("the run passes without crashes");
+    plan.scenario.limits.storm += 300_000_000;
+    let found = covered(&plan, Extent { outcomes: 1, part: (1, 32), ..EXTENT });
+    // n3 never starts, so it has no effects to list.
+    assert_eq!(found.effects.keys().copied().collect::<Vec<_>>(), [1, 2]);
+    assert!(found.failures.is_empty(), "{:?}", found.failures.keys());
+}
