@@ -52,10 +52,14 @@ pub(crate) fn find(history: &History, findings: &mut Findings) {
             writers.whole.insert(initial, None);
         }
     }
-    for writers in keys.values() {
-        for &(read, value, index) in &writers.reads {
-            writers.judge(read, value, index, findings);
-        }
+    // Only the first violation of each kind is kept. Check the reads in the order in which they
+    // returned, so that the verdict doesn't depend on key names.
+    let reads =
+        keys.values().flat_map(|writers| writers.reads.iter().map(move |read| (writers, *read)));
+    let mut reads: Vec<_> = reads.collect();
+    reads.sort_by_key(|(_, (read, ..))| read.returned_seq);
+    for (writers, (read, value, index)) in reads {
+        writers.judge(read, value, index, findings);
     }
 }
 

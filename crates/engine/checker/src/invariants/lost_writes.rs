@@ -27,7 +27,9 @@ pub(crate) fn find(history: &History, findings: &mut Findings) {
             keys.entry(operation.op.key()).or_default().push(operation);
         }
     }
-    if let Some(violation) = keys.values().find_map(|operations| lost(operations)) {
+    // Report the loss that was visible first, so that the verdict doesn't depend on key names.
+    let losses = keys.values().filter_map(|operations| lost(operations));
+    if let Some(violation) = losses.min_by_key(|violation| violation.core.last().copied()) {
         findings.add(violation);
     }
 }
