@@ -48,7 +48,7 @@ pub(crate) struct Client {
     /// The last of those that it did not complete, and why.
     write_failed: Option<(OpId, Word)>,
     /// Keys still to be read at the end.
-    last_keys: VecDeque<u64>,
+    last_keys: VecDeque<Op>,
     /// A read at the end that did not succeed.
     read_failed: Option<OpId>,
     /// Whether one has failed and is tried again.

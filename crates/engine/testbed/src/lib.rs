@@ -48,5 +48,5 @@ pub use run::run_system;
 pub use scope::{LeftOut, Scope};
 pub use signatures::{checks, signatures};
 pub use twice::{Divergence, twice};
-pub use workload::{DrawnOp, Generator, key_name};
+pub use workload::{DrawnOp, Generator, final_reads, key_name};
 pub use world::Report;

@@ -1,5 +1,6 @@
 //! What the clients do: the n-th operation of a client as a function of the seed.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use bytes::Bytes;
@@ -103,7 +104,7 @@ impl Generator {
         let mut at = self.stream.below(shares.iter().map(|share| u64::from(share.1)).sum()) as u32;
         let name = self.keys[key].clone();
         if self.client <= workload.readers {
-            return look(workload, name);
+            return look(workload.model, name);
         }
         let falls_in = |share: &(OpKind, u32)| {
             let inside = at < share.1;
@@ -134,11 +135,11 @@ impl Generator {
             script => script.iter().any(|scripted| scripted.op.kind() == *kind),
         };
         (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
-        let key = own_key(self.client);
-        if let Some(model) = workload.model {
+        let key = own_key(workload, self.client);
+        if let Some(model) = final_write_model(workload) {
             return Some(self.call(model, key, false, number));
         }
-        let kinds = OpKind::ALL.into_iter().filter(has);
+        let kinds = OpKind::ALL.into_iter().filter(|kind| *kind != OpKind::Call).filter(has);
         let ops = kinds.map(|kind| self.op(kind, key.clone(), None, number));
         // What leaves a value, whatever was there, shows most.
         let rank = |op: &Op| (op.value().is_none(), op.expect().is_some());
@@ -192,9 +193,42 @@ impl Generator {
     }
 }
 
-/// The operation that shows what a key holds.
-pub(crate) fn look(workload: &Workload, key: Key) -> Op {
-    match workload.model {
+/// Returns one read for every key that a workload can use.
+///
+/// A random workload uses `k0`, `k1` and so on. The keys of a script are listed in order of first
+/// use, so that their names don't affect the run, and objects are read through the model that the
+/// script calls on them.
+#[must_use]
+pub fn final_reads(workload: &Workload) -> Vec<Op> {
+    if workload.script.is_empty() {
+        let keys = (0..workload.keys).map(|number| key_name(number, workload.key_bytes));
+        return keys.map(|key| look(workload.model, key)).collect();
+    }
+    let mut seen = BTreeSet::new();
+    let ops = workload.script.iter().map(|scripted| &scripted.op);
+    ops.filter(|op| seen.insert(op.key())).map(|op| look(model_of(op), op.key().clone())).collect()
+}
+
+/// Returns the read of the key that `client` uses for its final write.
+pub(crate) fn final_write_read(workload: &Workload, client: ClientId) -> Op {
+    look(final_write_model(workload), own_key(workload, client))
+}
+
+/// Returns the model of the final writes: the configured one, or else the first that the script
+/// calls.
+fn final_write_model(workload: &Workload) -> Option<&'static dyn Model> {
+    workload.model.or_else(|| workload.script.iter().find_map(|scripted| model_of(&scripted.op)))
+}
+
+/// Returns the model that an operation calls, or `None` for a key-value operation.
+fn model_of(op: &Op) -> Option<&'static dyn Model> {
+    let Op::Call { call, .. } = op else { return None };
+    Some(Call::parse(call)?.model)
+}
+
+/// Returns the operation that reads `key`, which holds an object of `model` or a plain value.
+fn look(model: Option<&dyn Model>, key: Key) -> Op {
+    match model {
         Some(model) => Op::Call { key, call: Call::text(model, READ.name) },
         None => Op::Get { key },
     }
@@ -207,9 +241,16 @@ pub fn key_name(number: u64, bytes: u32) -> Key {
     Bytes::from(format!("k{number:_>width$}"))
 }
 
-/// The name of the key that this client alone writes, at the end: `end1`, `end2`, ...
-pub(crate) fn own_key(client: ClientId) -> Key {
-    Bytes::from(format!("end{client}"))
+/// Returns the key of a client's final write: `end1`, `end2` and so on.
+///
+/// If the script uses that name, underscores are appended. Overwriting a scripted key could hide the
+/// loss of an earlier write.
+fn own_key(workload: &Workload, client: ClientId) -> Key {
+    let mut name = format!("end{client}");
+    while workload.script.iter().any(|scripted| *scripted.op.key() == name) {
+        name.push('_');
+    }
+    Bytes::from(name)
 }
 
 fn weights(workload: &Workload) -> Vec<u64> {

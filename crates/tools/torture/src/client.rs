@@ -110,11 +110,10 @@ impl<'a> Client<'a> {
 
     /// Reads keys at the end, each until it is read or the time is up. Returns those that were
     /// not.
-    pub(crate) fn read_all(&mut self, keys: &[u64], within: Duration) -> Vec<OpId> {
+    pub(crate) fn read_all(&mut self, reads: Vec<Op>, within: Duration) -> Vec<OpId> {
         let until = Instant::now() + within;
         let mut missing = Vec::new();
-        for &key in keys {
-            let op = Op::Get { key: squall_testbed::key_name(key, self.field.workload.key_bytes) };
+        for op in reads {
             let left = until.saturating_duration_since(Instant::now()).as_nanos();
             let left = u64::try_from(left).unwrap_or(u64::MAX);
             if self.operate(op, None, left).is_some() {

@@ -1,6 +1,7 @@
 //! What clients do after the storm: read every key, then complete a write each.
 
 use squall_history::{OpId, Outcome};
+use squall_system::{Op, Refusal};
 
 use super::Client;
 use crate::demand;
@@ -34,17 +35,15 @@ impl Client {
     }
 
     /// Takes in how an operation ended in this phase.
-    pub(super) fn observe_end(
-        &mut self,
-        phase: Phase,
-        (id, key): (OpId, Option<usize>),
-        outcome: &Outcome,
-    ) {
+    pub(super) fn observe_end(&mut self, phase: Phase, (id, op): (OpId, Op), outcome: &Outcome) {
         match (phase, outcome) {
+            // A key that the system rejects as too large cannot hold data that might be lost.
+            (Phase::FinalReads | Phase::Autopsy, Outcome::Failed(why))
+                if *why == Refusal::TooLarge.name() => {}
             // A network may lose some messages all the time, also every one that a member answers.
             (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_)) if !self.reads_again => {
                 self.reads_again = true;
-                self.last_keys.extend(key.map(|key| key as u64));
+                self.last_keys.push_back(op);
             }
             (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_)) => {
                 self.read_failed = Some(id);
@@ -57,17 +56,17 @@ impl Client {
             (Phase::FinalWrites, _) => self.owes_write = false,
             // Nodes that start again may take their time: until then a read is tried again.
             (Phase::Autopsy, Outcome::Failed(_) | Outcome::Unknown(_)) => {
-                self.last_keys.extend(key.map(|key| key as u64));
+                self.last_keys.push_back(op);
             }
             _ => {}
         }
     }
 
-    /// Reads its share of the keys; the clients' own keys are among them if `own` is set.
-    pub(crate) fn begin_last_reads<M>(&mut self, world: &mut World<'_, M>, own: bool) {
-        let (keys, clients) = (world.scenario().workload.keys, world.scenario().cluster.clients);
-        let end = if own { keys + clients } else { keys };
-        self.last_keys = (self.id - 1..end).step_by(clients as usize).collect();
+    /// Starts this client's share of `reads`, which are dealt out to the clients in turn.
+    pub(crate) fn begin_last_reads<M>(&mut self, world: &mut World<'_, M>, reads: &[Op]) {
+        let clients = world.scenario().cluster.clients as usize;
+        self.last_keys =
+            reads.iter().skip(self.id as usize - 1).step_by(clients).cloned().collect();
         self.begin_phase(world);
     }
 

@@ -120,11 +120,11 @@ impl Client {
         outcome: Outcome,
         cause: u64,
     ) {
-        let Operation { id, key, .. } = self.operation.take().expect("an operation is open");
+        let Operation { id, op, .. } = self.operation.take().expect("an operation is open");
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }
-        self.observe_end(world.stage().phase(), (id, key), &outcome);
+        self.observe_end(world.stage().phase(), (id, op), &outcome);
         world.record(cause, Kind::Return { id, outcome: Box::new(outcome), node: from });
         self.rest(world);
     }

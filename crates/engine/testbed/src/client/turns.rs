@@ -7,7 +7,7 @@ use squall_trace::{Event, Kind};
 
 use super::{Awaits, BACKOFF, Client, Operation};
 use crate::stage::Phase;
-use crate::workload::{key_name, look, own_key};
+
 use crate::world::{Due, World, request_id};
 
 impl Client {
@@ -99,14 +99,7 @@ impl Client {
                 let write = self.generator.closing_write(workload, self.number + 1);
                 write.map(|op| (op, None, None))
             }
-            _ => {
-                let number = self.last_keys.pop_front()?;
-                let key = match number.checked_sub(workload.keys) {
-                    Some(client) => own_key(client + 1),
-                    None => key_name(number, workload.key_bytes),
-                };
-                Some((look(workload, key), Some(number as usize), None))
-            }
+            _ => self.last_keys.pop_front().map(|op| (op, None, None)),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::finding::Finding;
 use crate::signatures::Liveness;
 use crate::stage::Phase;
+use crate::workload::{final_reads, final_write_read};
 
 /// How long nodes are down that all lost their power.
 const DARK: Nanos = 100_000_000;
@@ -43,8 +44,13 @@ impl<S: System> Run<'_, S> {
         }
         let tries = 4 * self.world.scenario().workload.op_timeout;
         self.world.allow(DARK + self.world.scenario().limits.settle + tries);
+        let scenario = self.world.scenario();
+        let mut reads = final_reads(&scenario.workload);
+        reads.extend(
+            (1..=scenario.cluster.clients).map(|id| final_write_read(&scenario.workload, id)),
+        );
         for client in &mut self.clients {
-            client.begin_last_reads(&mut self.world, true);
+            client.begin_last_reads(&mut self.world, &reads);
         }
     }
 

@@ -16,6 +16,7 @@ use crate::finding::Finding;
 use crate::progress::Progress;
 use crate::signatures::Liveness;
 use crate::stage::Phase;
+use crate::workload::final_reads;
 use crate::world::Due;
 
 /// How often it is checked whether a phase is over.
@@ -49,8 +50,9 @@ impl<S: System> Run<'_, S> {
                 let now = self.world.now();
                 self.world.stage_mut().converged(now);
                 self.world.enter(Phase::FinalReads);
+                let reads = final_reads(&self.world.scenario().workload);
                 for client in &mut self.clients {
-                    client.begin_last_reads(&mut self.world, false);
+                    client.begin_last_reads(&mut self.world, &reads);
                 }
             }
             Some(_) if self.world.now() < self.world.stage().ends() => {}

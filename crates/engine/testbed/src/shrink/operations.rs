@@ -52,12 +52,9 @@ pub(super) fn write_down(search: &mut Search<'_>) {
 
 /// Gives operations that are written down short keys and values.
 pub(super) fn rename(search: &mut Search<'_>) {
-    let (keys, script) = renamed(&search.best().scenario.workload.script);
+    let script = renamed(&search.best().scenario.workload.script);
     if !script.is_empty() {
-        search.attempt_change(|scenario| {
-            scenario.workload.keys = keys;
-            scenario.workload.script = script;
-        });
+        search.attempt_change(|scenario| scenario.workload.script = script);
     }
 }
 
@@ -86,9 +83,8 @@ pub(crate) fn storm_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -> Vec<
     script.into_iter().map(with_node).collect()
 }
 
-/// The operations with the keys `k0`, `k1` and so on, and the values `1`, `2` and so on, in the order in
-/// which they appear; and how many keys there are.
-fn renamed(script: &[ScriptedOp]) -> (u64, Vec<ScriptedOp>) {
+/// Renames keys to `k0`, `k1`, ... and values to `1`, `2`, ... in order of appearance.
+fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
     let (mut keys, mut values) = (Vec::new(), Vec::new());
     let place = |of: &mut Vec<Bytes>, name: &Bytes| {
         let known = of.iter().position(|known| known == name);
@@ -109,8 +105,7 @@ fn renamed(script: &[ScriptedOp]) -> (u64, Vec<ScriptedOp>) {
         let op = scripted.op.kind().op(key, expect, new);
         ScriptedOp { op, ..scripted.clone() }
     });
-    let renamed: Vec<_> = renamed.collect();
-    (keys.len().max(1) as u64, renamed)
+    renamed.collect()
 }
 
 #[cfg(test)]
@@ -125,9 +120,8 @@ mod tests {
             to: None,
             op: Op::Put { key: key.into(), value: value.into() },
         };
-        let (keys, script) =
-            renamed(&[put(1, "k7", "1.4"), put(2, "k9", "2.1"), put(1, "k7", "2.1")]);
+        let script = renamed(&[put(1, "k7", "1.4"), put(2, "k9", "2.1"), put(1, "k7", "2.1")]);
         let expected = [put(1, "k0", "1"), put(2, "k1", "2"), put(1, "k0", "2")];
-        assert_eq!((keys, script.as_slice()), (2, expected.as_slice()));
+        assert_eq!(script, expected);
     }
 }

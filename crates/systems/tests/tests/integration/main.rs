@@ -10,6 +10,7 @@ mod engine;
 mod exercised;
 mod explore;
 mod fault_coverage;
+mod final_keys;
 mod forward;
 #[path = "../../../../tools/squall/examples/keeper/keeper.rs"]
 mod keeper;

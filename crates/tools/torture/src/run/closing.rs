@@ -14,12 +14,13 @@ impl Run<'_> {
     /// The clients read every key, each its share.
     pub(super) fn final_reads(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, Error> {
         self.phase(Phase::FinalReads);
-        let keys = self.plan.scenario.workload.keys;
+        let reads = squall_testbed::final_reads(&self.plan.scenario.workload);
+        let keys = reads.len();
         let count = clients.len();
         let missing: Vec<OpId> = std::thread::scope(|scope| {
             let readers = clients.iter_mut().enumerate().map(|(place, client)| {
-                let share: Vec<u64> = (place as u64..keys).step_by(count).collect();
-                scope.spawn(move || client.read_all(&share, TIMEOUT))
+                let share = reads.iter().skip(place).step_by(count).cloned().collect();
+                scope.spawn(move || client.read_all(share, TIMEOUT))
             });
             let readers: Vec<_> = readers.collect();
             readers.into_iter().flat_map(|reader| reader.join().expect("no panic")).collect()

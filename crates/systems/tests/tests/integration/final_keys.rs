@@ -1,0 +1,150 @@
+//! Tests that the final checks cover every key of a workload, whatever the keys are called.
+
+use squall_bugs::{Effect, Plant};
+use squall_scenario::{Plan, Scenario, parse_scenario};
+use squall_system::{Op, Refusal, Reply, Response};
+use squall_testbed::Report;
+use squall_trace::{Event, Kind, Phase, Verdict};
+
+/// Hides the recovered log, so that durability has to be checked by reading the keys back.
+const NO_RECOVERY_EVENTS: Plant = Plant::Effects(|_, effects| {
+    effects.retain(|effect| !matches!(effect, Effect::Note(_)));
+});
+
+/// A node acknowledges writes to `$a` and `$b` while it is isolated, and both are lost.
+const LOST_WRITES: &str = r#"
+    profile = "raftexample"
+    cluster = { nodes = 3, clients = 1 }
+    workload = { sessions = false }
+    limits = { storm = "3s" }
+    op = [
+        { client = 1, at = "1010ms", to = "n3", put = { key = "$a", value = "1" } },
+        { client = 1, at = "1020ms", to = "n3", put = { key = "$b", value = "2" } },
+    ]
+    fault = [{ partition = { at = "1s", for = "2s", shape = "isolate-n3" } }]
+"#;
+
+/// Two clients write to `$a` and `$b` across a leader crash.
+const FAILOVER: &str = r#"
+    cluster = { nodes = 3, clients = 2 }
+    limits = { storm = "2s" }
+    op = [
+        { client = 1, at = "500ms", put = { key = "$a", value = "1" } },
+        { client = 2, at = "590ms", append = { key = "$b", value = "2" } },
+        { client = 1, at = "700ms", get = { key = "$b" } },
+    ]
+    fault = [{ crash = { at = "600ms", for = "500ms", target = "leader" } }]
+"#;
+
+/// Names for `$a` and `$b`: generated ones, others in both orders, and those of the final writes.
+const NAMINGS: [[&str; 2]; 6] =
+    [["k0", "k1"], ["k1", "k0"], ["x", "y"], ["y", "x"], ["end1", "end2"], ["end1_", "end1"]];
+
+fn scenario(text: &str, [a, b]: [&str; 2]) -> Scenario {
+    let text = format!("about = 'A test.'\n{text}").replace("$a", a).replace("$b", b);
+    parse_scenario("keys.toml", &text, &[])
+        .unwrap_or_else(|error| panic!("{}", error.render(false)))
+}
+
+fn run(scenario: &Scenario, seed: u64) -> Report {
+    squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {})
+}
+
+/// Runs a plan with a modified node, and returns the verdict and the operations of one phase.
+fn operations_in(phase: Phase, plant: Plant, plan: &Plan) -> (Verdict, Vec<Op>) {
+    let (mut current, mut operations) = (Phase::Storm, Vec::new());
+    let report = squall_bugs::run_with(plant, plan, &mut |event: &Event| match &event.kind {
+        Kind::Phase { name } => current = *name,
+        Kind::Invoke { op, .. } if current == phase => operations.push((**op).clone()),
+        _ => {}
+    });
+    (report.verdict, operations)
+}
+
+fn keys(operations: &[Op]) -> Vec<String> {
+    let mut keys: Vec<_> =
+        operations.iter().map(|op| String::from_utf8_lossy(op.key()).into_owned()).collect();
+    keys.sort();
+    keys.dedup();
+    keys
+}
+
+#[test]
+fn lost_write_to_scripted_key_fails() {
+    let scenario = scenario(LOST_WRITES, ["x", "y"]);
+    let signatures: Vec<_> = (0..4).map(|seed| run(&scenario, seed).verdict.signature()).collect();
+    assert!(signatures.contains(&Some("durability/acked-write-lost".into())), "{signatures:?}");
+}
+
+#[test]
+fn renaming_keys_preserves_verdict_and_signatures() {
+    for text in [LOST_WRITES, FAILOVER] {
+        for seed in 0..4 {
+            let outcomes = NAMINGS.map(|names| {
+                let report = run(&scenario(text, names), seed);
+                let violations = match &report.verdict {
+                    Verdict::Fail(found) => {
+                        found.iter().map(|found| (found.signature(), found.ops.clone())).collect()
+                    }
+                    _ => Vec::new(),
+                };
+                (report.verdict.name(), violations)
+            });
+            for (names, outcome) in NAMINGS.iter().zip(&outcomes) {
+                assert_eq!(*outcome, outcomes[0], "seed {seed} with the keys {names:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn read_back_covers_scripted_keys_and_final_writes_avoid_them() {
+    let plan = squall_testbed::plan(&scenario(FAILOVER, ["end1", "x"]), 1);
+    let (_, writes) = operations_in(Phase::FinalWrites, NO_RECOVERY_EVENTS, &plan);
+    assert_eq!(keys(&writes), ["end1_", "end2"]);
+    let (verdict, reads) = operations_in(Phase::Autopsy, NO_RECOVERY_EVENTS, &plan);
+    assert_eq!(keys(&reads), ["end1", "end1_", "end2", "x"]);
+    assert_eq!(verdict, Verdict::Pass);
+}
+
+#[test]
+fn scripted_objects_are_read_through_their_own_model() {
+    let text = r#"
+        cluster = { nodes = 3, clients = 1 }
+        limits = { storm = "1s" }
+        op = [
+            { client = 1, at = "500ms", call = { key = "$a", value = "queue.enqueue 1" } },
+            { client = 1, at = "600ms", call = { key = "$b", value = "counter.add 2" } },
+        ]
+    "#;
+    let plan = squall_testbed::plan(&scenario(text, ["q", "c"]), 1);
+    let (verdict, reads) = operations_in(Phase::FinalReads, Plant::Effects(|_, _| {}), &plan);
+    let read =
+        |key: &'static str, call: &'static str| Op::Call { key: key.into(), call: call.into() };
+    assert_eq!(reads, [read("q", "queue.read"), read("c", "counter.read")]);
+    assert_eq!(verdict, Verdict::Pass);
+}
+
+#[test]
+fn key_that_is_too_large_to_read_is_not_a_liveness_failure() {
+    let reject_operations = Plant::Effects(|_, effects| {
+        for effect in effects {
+            if let Effect::Reply { reply, .. } = effect
+                && let Reply::Ok { response: Response::Output(output), .. } = reply
+                && *output == squall_system::Output::Value(None)
+            {
+                *reply = Reply::Failed(Refusal::TooLarge);
+            }
+        }
+    });
+    let text = r#"
+        cluster = { nodes = 3, clients = 1 }
+        limits = { storm = "1s" }
+        op = [
+            { client = 1, at = "500ms", put = { key = "$a", value = "1" } },
+            { client = 1, at = "600ms", get = { key = "$b" } },
+        ]
+    "#;
+    let plan = squall_testbed::plan(&scenario(text, ["k0", "k1"]), 1);
+    assert_eq!(operations_in(Phase::FinalReads, reject_operations, &plan).0, Verdict::Pass);
+}
