@@ -9,6 +9,8 @@ mod disks;
 mod engine;
 mod exercised;
 mod explore;
+mod fault_coverage;
+mod final_keys;
 mod forward;
 #[path = "../../../../systems/cli/examples/keeper/keeper.rs"]
 mod keeper;
