@@ -206,7 +206,9 @@ pub fn final_reads(workload: &Workload) -> Vec<Op> {
     }
     let mut seen = BTreeSet::new();
     let ops = workload.script.iter().map(|scripted| &scripted.op);
-    ops.filter(|op| seen.insert(op.key())).map(|op| look(called_model(op), op.key().clone())).collect()
+    ops.filter(|op| seen.insert(op.key()))
+        .map(|op| look(called_model(op), op.key().clone()))
+        .collect()
 }
 
 /// Returns the read of the key that `client` uses for its final write.
@@ -217,7 +219,8 @@ pub(crate) fn final_write_read(workload: &Workload, client: ClientId) -> Op {
 /// Returns the model of the final writes: the configured one, or else the first that the script
 /// calls.
 fn final_write_model(workload: &Workload) -> Option<&'static dyn Model> {
-    model_of(workload).or_else(|| workload.script.iter().find_map(|scripted| called_model(&scripted.op)))
+    model_of(workload)
+        .or_else(|| workload.script.iter().find_map(|scripted| called_model(&scripted.op)))
 }
 
 /// Returns the model that an operation calls, or `None` for a key-value operation.

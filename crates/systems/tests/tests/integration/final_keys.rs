@@ -119,8 +119,11 @@ fn scripted_objects_are_read_through_their_own_model() {
     "#;
     let plan = squall_testbed::plan(&scenario(text, ["q", "c"]), 1);
     let (verdict, reads) = operations_in(Phase::FinalReads, Plant::Effects(|_, _| {}), &plan);
-    let read =
-        |key: &'static str, call: &'static str| Op::Call { key: key.into(), call: call.into() };
+    let read = |key: &'static str, call: &'static str| Op::Call {
+        key: key.into(),
+        call: call.into(),
+        model: Default::default(),
+    };
     assert_eq!(reads, [read("q", "queue.read"), read("c", "counter.read")]);
     assert_eq!(verdict, Verdict::Pass);
 }
