@@ -1,6 +1,6 @@
-//! What the program carries of the repository: its scenarios, and which revision it is.
+//! Embeds the built-in scenarios, the source revision and toolchain information.
 
-// A build script is outside the simulation: it reads files and asks git.
+// The determinism lints don't apply to a build script, which reads files and runs git.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 #[path = "build/revision.rs"]
@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-/// The crates of which `squall` is made.
+/// The source directories, under `crates`, whose changes mark a build as dirty.
 const CRATES: [&str; 6] = ["sdk", "engine", "tools", "systems/node", "systems/bugs", "systems/cli"];
 
-/// Where the scenarios are, from the directory of this package: a link, which becomes a directory in
-/// what `cargo package` makes.
+/// The scenario directory, relative to this package. It is a symbolic link, which `cargo package`
+/// replaces with a copy.
 const SCENARIOS: &str = "scenarios";
 
 fn main() {
@@ -29,8 +29,8 @@ fn main() {
     fs::write(out.join("stock.rs"), stock).expect("OUT_DIR can be written");
 }
 
-/// What a build depends on besides its source: two programs that agree in all of it run the same
-/// events.
+/// Exports the target, the compiler version and a hash of `Cargo.lock`. Together with the source
+/// revision, these identify builds that produce the same traces.
 fn toolchain() {
     let set = |name: &str, value: Option<String>| {
         let value = value.unwrap_or_else(|| "unknown".to_owned());
@@ -42,7 +42,7 @@ fn toolchain() {
     let said = said.and_then(|output| String::from_utf8(output.stdout).ok());
     set("RUSTC", said.and_then(|said| said.split(' ').nth(1).map(str::to_owned)));
     let package = revision::package();
-    // `cargo package` puts the file into the package.
+    // A published package has its own copy of the lock file.
     let locks = [package.join("../../../Cargo.lock"), package.join("Cargo.lock")];
     let lock = locks.iter().find(|path| path.exists()).and_then(|path| {
         println!("cargo::rerun-if-changed={}", path.display());
@@ -51,8 +51,8 @@ fn toolchain() {
     set("LOCK", lock.and_then(|hash| hash.get(..12).map(str::to_owned)));
 }
 
-/// The scenarios in a directory, as a slice of names and texts in Rust. Their paths begin where the
-/// program is compiled: what was built in another checkout names no file of that one.
+/// Generates a Rust slice with the name and source of each scenario. The paths are relative to
+/// `CARGO_MANIFEST_DIR`, so that output cached from another checkout remains valid.
 fn stock(directory: &Path) -> String {
     let entries = fs::read_dir(directory).expect("the repository has scenarios");
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();

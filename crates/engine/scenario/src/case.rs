@@ -1,30 +1,27 @@
-//! A case: one run that is kept, in a file small enough to be reviewed.
+//! Case files: saved runs that are small enough to review and commit.
 //!
-//! A seed alone does not last: when a scenario gains a fault, the same seed gives another run. A
-//! case therefore is a scenario of its own. It has its seed, and where a run has failed, its faults
-//! one by one instead of the chances that they were drawn from.
+//! A seed alone makes a poor regression test, because it produces a different run as soon as the
+//! scenario changes. A case is therefore a scenario of its own, together with a seed. When a
+//! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
 //! squall-case = "1.0"
-//! title = "A read from the local map of a follower that was cut off"
+//! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", sig = "linearizable/stale-read" }
 //! seed = 3
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
-//! name = "raftexample"
-//! profile = "raftexample"
+//! name = "stale-read"
 //!
 //! [[fault]]
 //! crash = { at = "1s", for = "300ms", target = "leader" }
 //! ```
 //!
-//! * It may have every key of a scenario. With `scenario = "chaos"` the case begins with that
-//!   scenario, and its own keys replace those of the scenario: tables key by key, everything else as a whole.
-//! * `[[fault]]` pins the plan: exactly these faults strike, and none is drawn. `fault = []` is a
-//!   run without any.
-//! * `[[op]]` pins the operations, as it does in a scenario.
-//!
-//! **Not done here:** finding the scenario that is named, and running.
+//! * A case accepts every scenario key. With `scenario = "chaos"`, it starts from that scenario and
+//!   overrides it: sections are merged key by key, and all other values are replaced.
+//! * `[[fault]]` pins the plan, so exactly the listed faults are injected. `fault = []` describes a
+//!   fault-free run.
+//! * `[[op]]` pins the client operations, as it does in a scenario.
 
 use std::fmt::Write as _;
 
@@ -34,43 +31,45 @@ use crate::expect::{Expect, RecoveryBounds};
 use crate::faults::{ScriptedFault, fault_document};
 use crate::scenario::Scenario;
 
-/// The version of the format that is written. Readers take every version with the same major.
+/// The version of the case format that is written. The parser accepts any version with the same
+/// major number.
 pub const CASE_VERSION: &str = "1.0";
 
-/// A run that is kept.
+/// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
-    /// What it shows, in a sentence.
+    /// A one-sentence summary of the behavior that the case demonstrates.
     pub title: String,
-    /// How it must end.
+    /// The expected verdict.
     pub expect: CaseExpect,
-    /// The scenario that it begins with, if it names one.
+    /// The name of the base scenario that the case overrides, if any.
     pub based_on: Option<String>,
-    /// The whole scenario: the run is drawn from it with `seed`.
+    /// The complete scenario, with the case's overrides applied.
     pub scenario: Scenario,
-    /// The seed.
+    /// The seed to run the scenario with.
     pub seed: u64,
-    /// The run that it was made from.
+    /// Metadata about the run that the case was saved from.
     pub recorded: Option<Recorded>,
 }
 
-/// How a case must end.
+/// The verdict that a case expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CaseExpect {
-    /// It passes; the signature is that of its former failure.
+    /// The case must pass.
     Pass {
-        /// `check/kind`, if it ever failed.
+        /// The signature (`check/kind`) that the case failed with before the bug was fixed, if any.
         was: Option<String>,
     },
-    /// It fails with this signature: `check/kind`, or `check/*` for every kind.
+    /// The case must fail.
     Fail {
-        /// The signature.
+        /// The expected signature: `check/kind`, or `check/*` to accept any violation of that
+        /// check.
         signature: String,
     },
 }
 
 impl CaseExpect {
-    /// The signature of its failure, present or past.
+    /// Returns the expected failure signature or, for a passing case, the former one.
     #[must_use]
     pub fn signature(&self) -> Option<&str> {
         match self {
@@ -79,7 +78,7 @@ impl CaseExpect {
         }
     }
 
-    /// `pass` or `fail`.
+    /// Returns the verdict as written in case files: `pass` or `fail`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -89,21 +88,22 @@ impl CaseExpect {
     }
 }
 
-/// The run that a case was made from.
+/// Metadata about the run that a case was saved from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recorded {
-    /// The version of the program that ran it.
+    /// The version of Squall that performed the run.
     pub squall: String,
-    /// The system under test and its version: `raft-rs 0.7.0`.
+    /// The name and version of the system under test, such as `raft-rs 0.7.0`.
     pub system: String,
-    /// The hash of its events, as [`squall_trace::hash_text`] writes it.
+    /// The trace hash, formatted as 12 hexadecimal digits.
     pub hash: String,
-    /// How many events it had.
+    /// The number of events in the trace.
     pub events: u64,
 }
 
 impl Case {
-    /// A case of a run: its scenario, with the faults of its plan for those that were drawn.
+    /// Creates a case from a run. The scenario's random faults are replaced by `faults`, the list
+    /// in the run's plan.
     #[must_use]
     pub fn of_run(
         title: String,
@@ -112,7 +112,8 @@ impl Case {
         (seed, faults): (u64, &[ScriptedFault]),
         recorded: Recorded,
     ) -> Case {
-        // A run that was shrunk may end its storm with a fault. A file can have that only if it is optional.
+        // Shrinking can leave a fault that starts just as the fault phase ends. The parser rejects
+        // such a fault unless it is optional.
         let readable = |fault: &ScriptedFault| {
             let optional = fault.optional || fault.at >= scenario.limits.storm;
             ScriptedFault { optional, ..fault.clone() }
@@ -124,15 +125,17 @@ impl Case {
             faults: faults.iter().map(readable).collect(),
             require: Vec::new(),
             expect: scenario_expect(&expect),
-            // Bounds apply to a sweep, and a case is one run.
+            // Recovery bounds apply to a whole sweep, not to a single run.
             recovery: RecoveryBounds::default(),
             ..scenario.clone()
         };
         Case { title, expect, based_on: None, scenario, seed, recorded: Some(recorded) }
     }
 
-    /// The file, as TOML that [`crate::parse_case`] reads back as the same case: what has its
-    /// default is left out. The file is complete, so it names no other scenario.
+    /// Serializes the case as TOML that [`crate::parse_case`] reads back unchanged.
+    ///
+    /// Options that have their default value are omitted. The output is self-contained and doesn't
+    /// refer to a base scenario.
     #[must_use]
     pub fn to_text(&self) -> String {
         let document = self.scenario.to_document();
@@ -158,7 +161,7 @@ impl Case {
         };
         let changed =
             |(key, value): &(&String, &Value)| own(key) && defaults.get(key) != Some(value);
-        // Plain values are written before the first table.
+        // TOML requires top-level values to precede the first table.
         for (key, value) in document.iter().filter(changed).filter(|(_, value)| !value.is_object())
         {
             line(&mut out, key, value);
@@ -185,7 +188,7 @@ impl Case {
     }
 }
 
-/// What the scenario of a case expects: what the case does.
+/// Converts the expectation of a case into the equivalent expectation of a scenario.
 pub(crate) fn scenario_expect(expect: &CaseExpect) -> Expect {
     match expect {
         CaseExpect::Pass { .. } => Expect::Pass,
@@ -213,7 +216,7 @@ fn recorded_document(recorded: &Recorded) -> Value {
     })
 }
 
-/// The keys of a table that do not have their default.
+/// Writes a TOML table, omitting the keys that have their default value.
 fn section(out: &mut String, name: &str, fields: &Map<String, Value>, defaults: &Value) {
     write!(out, "\n[{name}]\n").expect("a String");
     for (key, value) in fields.iter().filter(|(key, value)| defaults.get(key) != Some(value)) {
@@ -221,7 +224,7 @@ fn section(out: &mut String, name: &str, fields: &Map<String, Value>, defaults: 
     }
 }
 
-/// A list of tables, one paragraph each.
+/// Writes a TOML array of tables, with each entry's `id` first.
 fn entries(out: &mut String, name: &str, list: &Value) {
     for entry in list.as_array().expect("a list of tables") {
         write!(out, "\n[[{name}]]\n").expect("a String");

@@ -1,4 +1,4 @@
-//! `[expect]`: how a run ends, and how long recoveries may take.
+//! The `[expect]` section: the expected verdict and the bounds on recovery time.
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
@@ -9,24 +9,23 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, one_of, one_or_more, reference, table as table_of};
 
-/// How a run is expected to end.
+/// The result that a scenario expects from a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Expect {
-    /// Every seed passes.
+    /// Every seed must pass.
     #[default]
     Pass,
-    /// Some seed of the first `within` fails with each of these signatures (`linearizable/*`: any
-    /// kind of that check).
+    /// Each of the signatures must be produced by at least one of the first `within` seeds.
     Fail {
-        /// The signatures.
+        /// The expected signatures, each in the form `check/kind` or `check/*`.
         signatures: Vec<String>,
-        /// How many seeds, from 0, it may take.
+        /// The number of seeds, starting at 0, within which all signatures must appear.
         within: u64,
     },
 }
 
 impl Expect {
-    /// Whether a failure with this signature is one that the scenario names.
+    /// Returns `true` if the scenario expects failures with this signature.
     #[must_use]
     pub fn allows(&self, signature: &str) -> bool {
         let Expect::Fail { signatures, .. } = self else { return false };
@@ -34,8 +33,8 @@ impl Expect {
     }
 }
 
-/// Whether a signature fits a pattern: the signature itself, or any kind of a check
-/// (`linearizable/*`).
+/// Returns `true` if `signature` matches `pattern`, which is either an exact signature or a
+/// wildcard such as `linearizable/*`.
 #[must_use]
 pub fn is_signature(pattern: &str, signature: &str) -> bool {
     match pattern.strip_suffix('*') {
@@ -44,30 +43,33 @@ pub fn is_signature(pattern: &str, signature: &str) -> bool {
     }
 }
 
-/// How long the cluster may be without an answer once a quorum can decide again: bounds of the
-/// distribution over all recoveries of a sweep, in nanoseconds of virtual time.
+/// Upper bounds on the distribution of recovery times in a sweep, in nanoseconds of virtual time.
+///
+/// A recovery starts when a quorum becomes available again and ends with the first client response
+/// that required that quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryBounds {
-    /// Half of them take no longer.
+    /// The bound on the median recovery time.
     pub p50: Option<Nanos>,
-    /// 99 of 100 take no longer.
+    /// The bound on the 99th percentile of recovery times.
     pub p99: Option<Nanos>,
-    /// None takes longer.
+    /// The bound on the longest recovery time.
     pub max: Option<Nanos>,
 }
 
 impl RecoveryBounds {
-    /// The signature of a sweep that breaks one. No single run has it.
+    /// The failure signature of a sweep that exceeds a bound. Individual runs never have this
+    /// signature.
     pub const BROKEN: &'static str = "recovery/slow";
 
-    /// The bounds that are set: the name, how many of 1 000 recoveries it is about, and the bound.
+    /// Returns each configured bound as `(name, quantile in thousandths, bound)`.
     pub fn each(self) -> impl Iterator<Item = (&'static str, u64, Nanos)> {
         let all = [("p50", 500, self.p50), ("p99", 990, self.p99), ("max", 1_000, self.max)];
         all.into_iter().filter_map(|(name, part, bound)| Some((name, part, bound?)))
     }
 }
 
-/// Reads `[expect]`.
+/// Parses the `[expect]` section.
 pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBounds) {
     let Some(node) = top.get("expect") else {
         return (Expect::Pass, RecoveryBounds::default());
@@ -95,7 +97,7 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBo
     (Expect::Fail { signatures, within: within.unwrap_or(50) }, bounds)
 }
 
-/// Bounds of recoveries: at least one.
+/// Parses `expect.recovery`, which must set at least one bound.
 fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
     let keys = ["p50", "p99", "max"];
     let table = reader.table(node, "`recovery`", &keys);
@@ -107,13 +109,13 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
     Some(RecoveryBounds { p50: bound("p50"), p99: bound("p99"), max: bound("max") })
 }
 
-/// `check/kind` or `check/*`.
+/// Parses a signature pattern: `check/kind` or `check/*`.
 pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
     let text = reader.text(node)?;
     let word = |word: &str| {
         !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
-    // Some kinds name their place: `sut/panic#raft-0.7.0/src/raft_log.rs:292`.
+    // A kind may carry a source location, as in `sut/panic#raft-0.7.0/src/raft_log.rs:292`.
     let kind = |kind: &str| match kind.split_once('#') {
         Some((kind, place)) => word(kind) && place.bytes().all(|b| b.is_ascii_graphic()),
         None => kind == "*" || word(kind),
@@ -126,7 +128,7 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
     Some(text)
 }
 
-/// `[expect]` as a document.
+/// Serializes the `[expect]` section.
 pub(crate) fn expect_document(expect: &Expect, recovery: RecoveryBounds) -> Json {
     let mut document = match expect {
         Expect::Pass => json!({ "verdict": "pass" }),
@@ -140,7 +142,7 @@ pub(crate) fn expect_document(expect: &Expect, recovery: RecoveryBounds) -> Json
     document
 }
 
-/// The schema of `[expect]`.
+/// Returns the JSON schema of the `[expect]` section.
 pub(crate) fn expect_schema() -> Json {
     let signature = json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+|\\*)$" });
     let bound = |about: &str| described(reference("duration"), about);

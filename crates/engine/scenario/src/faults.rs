@@ -1,9 +1,15 @@
-//! What can happen to a cluster: every kind of fault, declared once.
+//! The faults that a scenario can inject.
 //!
-//! An entry is all that scenarios know of a fault: its key, what it does, the tests that show it, and
-//! its fields. Each field has a type by family in [`shape`], [`links`], [`process`], [`disk`],
-//! [`clock`], [`members`] and [`reconfigure`], which knows how it is read, written, described and drawn. What a fault
-//! does to the world is in the testbed's nemesis, which does not compile without it.
+//! Every kind of fault is declared once, in the `faults!` invocation in this module. A declaration
+//! gives the fault's scenario key, its description and its fields. The type of each field defines
+//! how it is parsed, serialized, described in the schema and sampled.
+//!
+//! Each kind has two representations. A [`Fault`] is one concrete occurrence, as written under
+//! `[[fault]]`. A [`FaultRange`] is the distribution that occurrences are sampled from, as written
+//! under `[[swarm]]`.
+//!
+//! The behavior of the faults is implemented by the nemesis in `squall-testbed`, which fails to
+//! compile if a kind is missing.
 
 mod clock;
 mod declare;
@@ -49,168 +55,168 @@ pub use target::Target;
 pub use when::{Trigger, When};
 
 faults! { $
-    /// cuts links: groups, pairs, from and to, halves, bridge, majority-ring, pair, one-way, isolate-, mute-, deaf-
+    /// Cuts the network links selected by a shape or by explicit nodes.
     Partition = "partition", Timing::Lasting, {
-        /// Which links.
+        /// The links to cut.
         shape: Vec<Shape> => Shape = shape::Shapes<true>,
     }
 
-    /// a node loses power, is killed or is stopped, at any time or at one of its effects; then it restarts
+    /// Cuts a node's power, kills it or stops it gracefully, and restarts it later.
     Crash = "crash", Timing::Downtime, {
-        /// Which node.
+        /// The node to crash.
         target: Vec<Target> => Target,
-        /// How it ends.
+        /// Whether the node loses power, is killed or stops gracefully.
         how: Vec<CrashHow> => CrashHow,
-        /// On which of its effects.
+        /// Whether the crash happens immediately or at one of the node's next effects.
         point: EffectRange => CrashPoint,
     }
 
-    /// links, for some or all messages, get another delay, loss, duplication, order, damage or bandwidth
+    /// Changes the delay, loss, duplication, ordering, corruption or bandwidth of links.
     Links = "links", Timing::Lasting, {
-        /// What changes.
+        /// The link conditions to override.
         quality: LinkRange => LinkFault,
-        /// Which links; `None`: all, those of clients too.
+        /// The affected links. `None` selects all links, including those of clients.
         shape: Vec<Shape> => Option<Shape> = place::SomeLinks,
-        /// Which kinds of message; all if empty.
+        /// The affected message types. An empty list selects all of them.
         kinds: Vec<MessageKind> => Vec<MessageKind>,
     }
 
-    /// the disk of a node fails or loses data, within [budget]
+    /// Makes a node's disk fail, slow down or lose data, within the fault budget.
     Disk = "disk", Timing::Lasting, {
-        /// Whose disk.
+        /// The node whose disk is affected.
         target: Vec<Target> => Target,
-        /// What happens to it.
+        /// The kind of disk fault and its parameters.
         fault: Vec<DiskFaultOptions> => DiskFaultOptions,
     }
 
-    /// adds, promotes, demotes or removes nodes; jointly if asked
+    /// Adds, promotes, demotes or removes specific nodes, optionally via joint consensus.
     Reconfigure = "reconfigure", Timing::Deadline, {
-        /// What changes, in order.
+        /// The membership changes to request, in order.
         changes: Infallible => Vec<ConfChange>,
-        /// In one step or jointly.
+        /// Whether to use joint consensus even for a single change.
         transition: Infallible => Transition,
     }
 
-    /// hands leadership to another node
+    /// Transfers leadership to a specific node.
     Transfer = "transfer", Timing::Deadline, {
-        /// The node that is to lead.
+        /// The node that should become leader.
         to: Infallible => NodeId = reconfigure::NextLeader,
     }
 
-    /// a random change of the members that makes sense at that moment
+    /// Requests a random membership change that is valid for the current configuration.
     Membership = "membership", Timing::Deadline, {
-        /// Which change.
+        /// The kind of change and its constraints.
         change: MemberRange => MemberChange,
     }
 
-    /// links hold their messages, and then deliver them all at once
+    /// Holds back the messages on some links, then delivers them all at once.
     Clog = "clog", Timing::Lasting, {
-        /// Which links.
+        /// The links to clog.
         shape: Vec<Shape> => Shape = shape::Shapes<false>,
     }
 
-    /// a partition that comes and goes
+    /// Repeatedly cuts and heals the same links.
     Flap = "flap", Timing::Lasting, {
-        /// Which links.
+        /// The links to cut.
         shape: Vec<Shape> => Shape = shape::Shapes<false>,
-        /// How long it is on, and then off.
+        /// The length of each cut interval and each healed interval, in nanoseconds.
         period: (Nanos, Nanos) => Nanos = links::Period,
     }
 
-    /// a process is stopped and continues later; what arrives meanwhile waits
+    /// Suspends a node's process, like SIGSTOP. Its inputs queue up until it resumes.
     Pause = "pause", Timing::Lasting, {
-        /// Which node.
+        /// The node to pause.
         target: Vec<Target> => Target,
     }
 
-    /// a node crashes again and again, often while it recovers
+    /// Crashes a node repeatedly, often while it is still recovering.
     CrashLoop = "crash-loop", Timing::Lasting, {
-        /// Which node.
+        /// The node to crash.
         target: Vec<Target> => Target,
-        /// How it ends.
+        /// Whether the node loses power, is killed or stops gracefully.
         how: Vec<CrashHow> => CrashHow,
-        /// How long it is up each time, and down: shortest and longest.
+        /// The range from which each uptime and downtime is sampled, in nanoseconds.
         up: (Nanos, Nanos) => (Nanos, Nanos) = process::UpTime,
     }
 
-    /// a node restarts with other options
+    /// Restarts a node with different settings.
     Restart = "restart", Timing::Downtime, {
-        /// Which node.
+        /// The node to restart.
         target: Vec<Target> => Target,
-        /// How it ends.
+        /// Whether the node loses power, is killed or stops gracefully.
         how: Vec<CrashHow> => CrashHow,
-        /// The options with which it comes back.
+        /// The settings that apply after the restart.
         setup: SetupChoices => Setup,
     }
 
-    /// a clock runs fast or slowly
+    /// Makes a node's clock run fast or slow.
     Drift = "drift", Timing::Lasting, {
-        /// Whose clock.
+        /// The node whose clock drifts.
         target: Vec<Target> => Target,
-        /// How much faster or slower: least and most, below a million.
+        /// The minimum and maximum drift, in parts per million. Both are below one million.
         rate: (Ppm, Ppm) => (Ppm, Ppm) = clock::Rate,
-        /// Faster, slower, or either.
+        /// The allowed directions. Each affected clock picks one at random.
         directions: Vec<Direction> => Vec<Direction>,
     }
 
-    /// a clock jumps ahead or back
+    /// Moves a node's clock forward or backward.
     Jump = "jump", Timing::Instant, {
-        /// Whose clock.
+        /// The node whose clock jumps.
         target: Vec<Target> => Target,
-        /// How far: least and most.
+        /// The minimum and maximum size of the jump, in nanoseconds.
         by: (Nanos, Nanos) => (Nanos, Nanos) = clock::Distance,
-        /// Ahead, behind, or either.
+        /// The allowed directions. Each affected clock picks one at random.
         directions: Vec<Direction> => Vec<Direction>,
     }
 
-    /// clients pause, go at another pace, or ask one node
+    /// Pauses clients, changes their request rate, or directs them to one node.
     Load = "load", Timing::Lasting, {
-        /// Which clients, and what they do.
+        /// The affected clients and their new behavior.
         orders: Infallible => Orders,
     }
 
-    /// the timers of a node do not fire
+    /// Prevents a node's timers from firing.
     TickStall = "tick-stall", Timing::Lasting, {
-        /// Whose timers.
+        /// The node whose timers stall.
         target: Vec<Target> => Target,
     }
 }
 
-/// A kind of fault.
+/// Static metadata about one kind of fault.
 #[derive(Clone, Copy, Debug)]
 pub struct FaultKind {
-    /// Its key under `[[fault]]` and `[[swarm]]`.
+    /// The key that selects this kind under `[[fault]]` and `[[swarm]]`.
     pub name: &'static str,
-    /// What it does, in one line.
+    /// A one-line description of the fault.
     pub about: &'static str,
-    /// Whether `[[swarm]]` draws it.
+    /// Whether this kind can be generated randomly, under `[[swarm]]`.
     pub is_drawn: bool,
-    /// What sets faults of this kind apart, such as the shape of a partition; empty if nothing does.
+    /// Returns the names of the variants that sweeps track separately, such as partition shapes.
+    /// Many kinds have none.
     pub variants: fn() -> Vec<&'static str>,
     pub(crate) timing: Timing,
-    /// The keys that must be there, field by field: in `[[swarm]]`, and in `[[fault]]`.
+    /// The required keys of each field: first for `[[swarm]]`, then for `[[fault]]`.
     needs: [&'static [&'static [&'static str]]; 2],
-    /// Its own keys, each with what an editor accepts.
+    /// Returns the keys that are specific to this kind, with their schemas.
     keys: fn(is_drawn: bool) -> Vec<(&'static str, Json)>,
     read_range: fn(&mut Reader, Table<'_>) -> Option<FaultRange>,
     read: fn(&mut Reader, Table<'_>) -> Option<Fault>,
 }
 
 impl FaultKind {
-    /// The kind with this name.
     fn named(name: &str) -> &'static FaultKind {
         FAULTS.iter().find(|kind| kind.name == name).expect("the name was checked")
     }
 
-    /// The names of all kinds, or of those that are drawn.
+    /// Returns the names of all kinds, or only of those that `[[swarm]]` supports.
     fn names(is_drawn: bool) -> Vec<&'static str> {
         FAULTS.iter().filter(|kind| kind.is_drawn || !is_drawn).map(|kind| kind.name).collect()
     }
 }
 
 impl Fault {
-    /// Whether it is on from its beginning to its end. The others happen at once, and what they
-    /// began goes on by itself.
+    /// Returns `true` if the fault stays active for its duration and then has to be undone. Other
+    /// faults, such as crashes, are one-time actions.
     #[must_use]
     pub fn is_lasting(&self) -> bool {
         match self {

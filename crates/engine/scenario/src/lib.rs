@@ -1,13 +1,38 @@
-//! What people write: scenarios and cases, how they are read, and how their mistakes are reported.
+//! Squall's scenario language: the data model, the parser and the JSON schema.
 //!
-//! * [`scenario`], [`workload`], [`faults`], [`expect`]: what can be asked for, each with how it is
-//!   read, written and described.
-//! * [`parse`], [`problem`], [`schema`]: how a file is read, its mistakes, and its schema for editors.
-//! * [`plan`]: the faults of one seed, drawn before the run.
-//! * [`case`]: one run that is worth being kept, as a file.
-//! * [`need`]: which situations are possible in a scenario.
+//! A [`Scenario`] describes a cluster, its workload, the faults to inject and the expected result.
+//! Scenarios are written in TOML or JSON. This crate only reads and writes text: it opens no files
+//! and runs no simulations.
 //!
-//! **Invariant:** nothing here runs, and no path is opened.
+//! ```text
+//! text + overrides --parse_scenario--> Scenario --(testbed, with a seed)--> Plan --> run
+//! ```
+//!
+//! * [`scenario`], [`workload`], [`faults`] and [`expect`] define the data model. Each option is
+//!   declared once, and its parser, serializer and schema are derived from that declaration.
+//! * [`parse`] reads scenarios, [`diagnostic`] reports all errors in a file at once, and [`schema`]
+//!   generates JSON schemas for editors.
+//! * [`plan`] defines the [`Plan`]: a scenario with the random choices of one seed resolved.
+//! * [`case`] defines the [`Case`]: a saved run that serves as a regression test.
+//! * [`need`] decides which coverage points a scenario can reach.
+//!
+//! # Examples
+//!
+//! ```
+//! let text = r#"
+//!     about = "The leader loses power."
+//!     cluster = { nodes = 3 }
+//!
+//!     [[fault]]
+//!     crash = { at = "1s", for = "500ms", target = "leader" }
+//! "#;
+//! let overrides = [("cluster.nodes".to_owned(), "5".to_owned())];
+//! let scenario = squall_scenario::parse_scenario("crash.toml", text, &overrides).unwrap();
+//!
+//! assert_eq!(scenario.name, "crash");
+//! assert_eq!(scenario.cluster.nodes, 5);
+//! assert_eq!(scenario.faults[0].at, 1_000_000_000);
+//! ```
 
 pub mod case;
 pub mod expect;

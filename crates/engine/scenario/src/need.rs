@@ -1,4 +1,7 @@
-//! Which situations are possible in a scenario? One that is impossible in it is not a gap of it.
+//! Static analysis of which coverage points a scenario can reach.
+//!
+//! Coverage reports use it to distinguish points that a sweep missed from points that the scenario
+//! rules out, such as a lease read in a scenario without leases.
 
 use squall_system::{ConfChange, ReadMode, Transition};
 use squall_trace::{Need, Situation};
@@ -9,14 +12,16 @@ use crate::faults::{
 use crate::scenario::Scenario;
 
 impl Scenario {
-    /// What this scenario lacks for a situation to be possible in it; `None` if it can come about.
-    /// Errs on the side of "possible".
+    /// Returns the first prerequisite of the coverage point that this scenario doesn't meet.
+    ///
+    /// The analysis is conservative: `None` doesn't guarantee that the point is reachable.
     #[must_use]
     pub fn lacks(&self, situation: Situation) -> Option<Need> {
         situation.needs().iter().copied().find(|need| !self.may_have(*need))
     }
 
-    /// Whether the scenario has it, or what a seed may draw of it does.
+    /// Returns `true` if the scenario meets the prerequisite, either as written or with one of its
+    /// `[[draw]]` choices applied.
     #[must_use]
     pub fn may_have(&self, need: Need) -> bool {
         has_need(self, need) || self.variants().any(|variant| has_need(&variant, need))
@@ -28,7 +33,7 @@ fn has_need(scenario: &Scenario, need: Need) -> bool {
     match need {
         Need::Voters(least) => scenario.cluster.nodes >= least || membership(scenario),
         Need::Disturbance => net.loss > 0 || has_faults(scenario),
-        // A node that is stopped ends by itself: that is no crash.
+        // A graceful stop doesn't count as a crash.
         Need::Crash => crash(scenario, |how| how != CrashHow::Stop),
         Need::Power => crash(scenario, |how| how == CrashHow::Power),
         Need::Partition => has(scenario, "partition") || has(scenario, "flap"),
@@ -73,7 +78,7 @@ fn has_faults(scenario: &Scenario) -> bool {
     !scenario.faults.is_empty() || scenario.swarm.iter().any(|swarm| swarm.on > 0)
 }
 
-/// Whether faults of this kind can strike.
+/// Returns `true` if the scenario can inject a fault of this kind.
 fn has(scenario: &Scenario, kind: &str) -> bool {
     let scripted = scenario.faults.iter().any(|fault| fault.fault.kind() == kind);
     scripted || scenario.swarm.iter().any(|swarm| swarm.on > 0 && swarm.fault.kind() == kind)
@@ -95,7 +100,7 @@ fn crash(scenario: &Scenario, is_meant: fn(CrashHow) -> bool) -> bool {
     scripted || drawn
 }
 
-/// Whether a fault of links damages messages.
+/// Returns `true` if a `links` fault can corrupt messages.
 fn damages(scenario: &Scenario) -> bool {
     let scripted = scenario.faults.iter().any(|fault| match &fault.fault {
         Fault::Links(Links { quality, .. }) => quality.corrupt.is_some_and(|chance| chance > 0),
@@ -108,7 +113,7 @@ fn damages(scenario: &Scenario) -> bool {
     scripted || drawn
 }
 
-/// Whether changes of the cluster are drawn.
+/// Returns `true` if the scenario can make random membership changes.
 fn drawn(scenario: &Scenario) -> bool {
     let scripted = scenario.faults.iter().any(|f| matches!(f.fault, Fault::Membership(_)));
     let is_one = |swarm: &Swarm| swarm.on > 0 && swarm.fault.kind() == "membership";
@@ -119,7 +124,8 @@ fn membership(scenario: &Scenario) -> bool {
     drawn(scenario) || changes(scenario).next().is_some()
 }
 
-/// The scripted changes: whether each is joint, and how many steps it has.
+/// Returns, for each `reconfigure` fault, whether it forces joint consensus and how many changes it
+/// lists.
 fn changes(scenario: &Scenario) -> impl Iterator<Item = (bool, usize)> {
     scenario.faults.iter().filter_map(|fault| match &fault.fault {
         Fault::Reconfigure(Reconfigure { changes, transition }) => {

@@ -1,9 +1,15 @@
-//! Reads scenario files: TOML, or JSON with the same keys when the text begins with `{`.
+//! Parsing and serialization of scenario files.
 //!
-//! Reading has three steps: text to a tree of values with places (`source`, `json`); the
-//! `--set` flags into the tree (`set`); the tree to a [`Scenario`] (`reader` and the
-//! sections). The last step goes on after a mistake, so that all are reported at once. The way back
-//! is [`document`].
+//! A file is read as JSON if it starts with `{`, and as TOML otherwise. Parsing has three steps:
+//!
+//! 1. The text is parsed into a tree of values with source spans.
+//! 2. The `--set` overrides are applied to the tree, so that they are validated like the rest of
+//!    the file.
+//! 3. The tree is converted into a [`Scenario`]. This step continues after an error, so that all
+//!    errors are reported together.
+//!
+//! [`Scenario::to_document`] is the inverse. It writes out every option, which lets a trace embed
+//! the complete scenario that it was recorded with.
 
 pub mod case;
 pub mod document;
@@ -29,14 +35,14 @@ use crate::faults::{ScriptedFault, scripted};
 use crate::problem::{Problem, Problems};
 use crate::scenario::Scenario;
 
-/// The largest scenario file, in bytes.
+/// The maximum size of a scenario file, in bytes.
 pub const SCENARIO_BYTES_MAX: usize = 1 << 20;
 
-/// Reads a scenario from the bytes of a file.
+/// Parses a scenario from the contents of a file. See [`parse_scenario`] for the parameters.
 ///
 /// # Errors
 ///
-/// All that is wrong with it; see [`crate::problem::CODES`].
+/// Returns diagnostics if the bytes are not valid UTF-8 or not a valid scenario.
 pub fn parse_scenario_bytes(
     file_name: &str,
     bytes: &[u8],
@@ -45,9 +51,8 @@ pub fn parse_scenario_bytes(
     parse_scenario(file_name, text_of(file_name, bytes)?, overrides)
 }
 
-/// The text of a file.
+/// Checks the size and encoding of a file and returns its text.
 fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Problems> {
-    // The size first: what is too large is not even looked at.
     if bytes.len() > SCENARIO_BYTES_MAX {
         return Err(too_large(file_name, bytes.len()));
     }
@@ -61,12 +66,15 @@ fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Problems> {
     })
 }
 
-/// Reads a scenario. `file_name` names it in problems, and names the scenario if the text does
-/// not. `overrides` are the `--set` flags, key path and value.
+/// Parses a scenario from TOML or JSON text.
+///
+/// `file_name` appears in diagnostics, and its stem is the default scenario name. `overrides` are
+/// `(key path, value)` pairs, as passed to `--set`.
 ///
 /// # Errors
 ///
-/// All that is wrong with it; see [`crate::problem::CODES`].
+/// Returns the first syntax error or, if the syntax is valid, every invalid key and value. The
+/// error codes are listed in [`crate::diagnostic::CODES`].
 pub fn parse_scenario(
     file_name: &str,
     text: &str,
@@ -87,7 +95,7 @@ pub fn parse_scenario(
     finish(reader, scenario, file_name, text, overrides)
 }
 
-/// What was read, or all that is wrong with it.
+/// Returns the parsed value, or the reader's diagnostics in source order if there are any.
 fn finish<T>(
     reader: Reader,
     read: Option<T>,
@@ -108,12 +116,13 @@ fn finish<T>(
     }
 }
 
-/// Reads one fault of a plan, as [`crate::fault_document`] writes it. Whether its nodes exist
-/// is not checked: the plan comes with its scenario.
+/// Parses one fault, as serialized by [`crate::fault_document`].
+///
+/// Node names are not checked against a cluster size, because no scenario is available here.
 ///
 /// # Errors
 ///
-/// Says in one line what is wrong with it.
+/// Returns the error messages, joined into one line.
 pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, String> {
     let text = document.to_string();
     let node = json::parse(&text, Origin { source: 0, shift: 0 }).map_err(|error| error.message)?;
@@ -128,7 +137,7 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, String
     }
 }
 
-/// Reads the syntax. An empty or broken text gives the first mistake.
+/// Parses TOML or JSON text into a tree, stopping at the first syntax error.
 fn parse_tree(text: &str) -> Result<Node, Box<Problem>> {
     parse_tree_of(text, Origin { source: 0, shift: 0 })
 }
@@ -148,7 +157,7 @@ fn parse_tree_of(text: &str, origin: Origin) -> Result<Node, Box<Problem>> {
     }
 }
 
-/// The name of a file without its directory and its last extension.
+/// Returns a file name without its directory and its last extension.
 fn stem(file_name: &str) -> &str {
     let name = file_name.rsplit(['/', '\\']).next().unwrap_or(file_name);
     name.rsplit_once('.').map_or(name, |(stem, _)| stem)

@@ -1,4 +1,4 @@
-//! A plan: what is going to happen in a run, drawn from the seed before it starts.
+//! Plans: scenarios whose random choices have been resolved for one seed.
 
 use squall_system::Nanos;
 use squall_trace::{Build, Header};
@@ -7,52 +7,57 @@ use crate::faults::{ScriptedFault, fault_document};
 use crate::parse::{parse_fault, parse_scenario};
 use crate::scenario::Scenario;
 
-/// Everything that a run depends on besides the build.
+/// The complete input of a run. The same plan and the same build always produce the same trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The scenario, with what the seed has drawn of it settled.
+    /// The scenario, with its `[[draw]]` entries resolved.
     pub scenario: Scenario,
-    /// The seed.
+    /// The seed for all random choices during the run.
     pub seed: u64,
-    /// Every fault, scripted and drawn, in the order of their times. `f1` is the first.
+    /// All scripted and sampled faults, ordered by start time.
     pub faults: Vec<ScriptedFault>,
-    /// What the seed drew before it drew the faults: for each kind of drawn fault whether it has
-    /// it (1 or 0), and how strong. Chances are in parts per million, durations in nanoseconds. What
-    /// it drew of the scenario is here in words, such as `cluster.nodes=3`, with a 1.
+    /// The per-seed parameters that were sampled before the faults, sorted by name.
+    ///
+    /// For each `[[swarm]]` entry, the list has a flag (`crash`, 1 or 0) and, if it is enabled, its
+    /// parameters (`crash.every`). Probabilities are in parts per million and durations in
+    /// nanoseconds. A `[[draw]]` choice appears as a name such as `cluster.nodes=3` with the value
+    /// 1.
     pub knobs: Vec<(String, u64)>,
-    /// Another seed from some moment on, as `squall explore` needs it; else `None`.
+    /// An optional switch to another seed during the run, used by `squall explore`.
     pub reseed: Option<Reseed>,
 }
 
-/// From a moment on, random numbers come from another seed. So a run has branches, and the share of
-/// them that fails shows whether the failure was decided by then.
+/// A switch to another seed at a point in virtual time.
+///
+/// Runs that differ only in the new seed are identical up to that point. The fraction of them that
+/// fail shows how far the failure was already determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reseed {
-    /// The virtual time.
+    /// The virtual time of the switch.
     pub at: Nanos,
-    /// The other seed.
+    /// The seed to use after the switch.
     pub seed: u64,
-    /// What draws from the other seed; everything if `None`.
+    /// Restricts the switch to one source of randomness. `None` reseeds all of them.
     pub only: Option<RandomSource>,
 }
 
-/// What a run draws at random.
+/// A source of randomness in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RandomSource {
-    /// Delays, losses and order of messages.
+    /// Message delays, losses and reordering.
     Links,
-    /// Latencies of disks, and what a loss of power leaves.
+    /// Disk latencies and the outcomes of power failures.
     Disks,
-    /// Election timeouts.
+    /// The nodes' own random numbers, which mainly determine election timeouts.
     Timers,
-    /// Operations that are drawn, and when they begin.
+    /// Generated client operations and their start times.
     Clients,
-    /// Which nodes faults strike.
+    /// The choice of the nodes and links that faults affect.
     Nemesis,
 }
 
 impl RandomSource {
-    /// All of it, with a word for each.
+    /// All sources with their display names.
     pub const ALL: [(RandomSource, &'static str); 5] = [
         (RandomSource::Links, "links"),
         (RandomSource::Disks, "disks"),
@@ -63,7 +68,7 @@ impl RandomSource {
 }
 
 impl Plan {
-    /// The first line of the trace of this plan.
+    /// Returns the trace header that records this plan.
     #[must_use]
     pub fn header(&self, overrides: &[(String, String)], build: Build) -> Header {
         let cluster = &self.scenario.cluster;
@@ -81,11 +86,11 @@ impl Plan {
         }
     }
 
-    /// The plan that a trace was made from.
+    /// Reconstructs the plan from a trace header.
     ///
     /// # Errors
     ///
-    /// A scenario or a fault that this build does not know: a description of the problem.
+    /// Returns a message if this build cannot parse the recorded scenario or one of the faults.
     pub fn recorded(header: &Header) -> Result<Plan, String> {
         let scenario = parse_scenario(&header.name, &header.scenario.to_string(), &[]);
         let scenario = scenario.map_err(|problems| {

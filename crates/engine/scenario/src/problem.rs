@@ -1,12 +1,14 @@
-//! What is wrong with a scenario file, and how it is shown: as the Rust compiler does, with the
-//! line, what is wrong with it, and what was meant. All mistakes of meaning are shown at once; a
-//! mistake of syntax is shown alone, because nothing after it can be read.
+//! Diagnostics for invalid scenario and case files, rendered in the style of rustc.
+//!
+//! All semantic errors in a file are reported together. A syntax error is reported alone, because
+//! nothing after it can be parsed.
 
 use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 
-/// The codes of all problems, each with what it means and what to do: `squall explain` prints it.
+/// Every error code with the explanation that `squall explain` prints. The first line of an
+/// explanation is its summary.
 pub const CODES: &[(&str, &str)] = &[
     (
         "S001",
@@ -116,43 +118,44 @@ pub const CODES: &[(&str, &str)] = &[
     ),
 ];
 
-/// How many problems are shown at once; the others are only counted.
+/// The maximum number of diagnostics that are rendered. The rest are only counted.
 const SHOWN_MAX: usize = 20;
 
-/// One problem.
+/// One error in a scenario file, a case file or a `--set` flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Its code, one of [`CODES`].
+    /// The error code, which is one of [`CODES`].
     pub code: &'static str,
-    /// What is wrong, in one line.
+    /// A one-line description of the error.
     pub message: String,
-    /// Where it is written: 0 for the file, n for the n-th `--set` flag.
+    /// The source that contains the error: 0 for the file, or `n` for the n-th `--set` flag.
     pub source: usize,
-    /// Where in the source, in bytes.
+    /// The byte range of the error within its source.
     pub span: Range<usize>,
-    /// The text under the span. If it is empty, the help is written there.
+    /// The label shown under the span. If it is empty, the help text is shown there instead.
     pub label: String,
-    /// Another place in the same source that explains this one.
+    /// A related span in the same source, with its label.
     pub also: Option<(Range<usize>, String)>,
-    /// What to do.
+    /// A suggestion for fixing the error.
     pub help: Option<String>,
 }
 
-/// All problems of one file. Never empty.
+/// A non-empty list of errors, with the source text needed to render them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problems {
-    /// The file's name, as the user gave it.
+    /// The file name, as given by the user.
     pub file: String,
-    /// The file's text; empty if it has none.
+    /// The contents of the file, or an empty string if it could not be decoded.
     pub text: String,
-    /// The `--set` flags, `key=value` each.
+    /// The `--set` flags, each formatted as `key=value`.
     pub flags: Vec<String>,
-    /// The problems, in the order of their places.
+    /// The errors, in source order.
     pub list: Vec<Problem>,
 }
 
 impl Problems {
-    /// The problems as text for a terminal, many lines, without a newline at the end.
+    /// Renders the errors with source snippets for display in a terminal. The result has no
+    /// trailing newline.
     #[must_use]
     pub fn render(&self, color: bool) -> String {
         let renderer = if color { Renderer::styled() } else { Renderer::plain() };
@@ -208,7 +211,7 @@ impl Problems {
     }
 }
 
-/// The span, cut to what the text has, at the bounds of its letters.
+/// Clamps a span to the text and widens it to character boundaries.
 fn within(text: &str, span: &Range<usize>) -> Range<usize> {
     let bound = |at: usize| (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
     let start = bound(span.start).unwrap_or(0);

@@ -1,5 +1,6 @@
-//! A scenario, resolved: every option has a value, times are nanoseconds, probabilities are
-//! integers per million. What people write is TOML or JSON, see the parser.
+//! The parsed form of a scenario.
+//!
+//! Every option has a value. Times are in nanoseconds and probabilities in parts per million.
 
 mod draw;
 
@@ -18,156 +19,159 @@ use crate::parse::form::{Choice, Nodes, section};
 use crate::workload::Workload;
 pub use draw::Draw;
 
-/// A world, a cluster, what its clients do, which faults happen, and what is expected of it.
+/// A test specification: the cluster, its workload, the faults to inject and the expected result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scenario {
-    /// Its name: the stem of its file.
+    /// The scenario's name. Defaults to the file stem.
     pub name: String,
-    /// What it shows, in a sentence or two.
+    /// A one- or two-sentence description of what the scenario tests.
     pub about: String,
-    /// The semantics of the nodes.
+    /// The behavior profile of the reference node.
     pub profile: Profile,
-    /// The mistake planted in the program under test, by its id. The program knows which ones there
-    /// are.
+    /// The id of the bug to inject into the system under test, if any. The system validates the id.
     pub flaw: Option<String>,
-    /// The program under test, by its name, if it is not the first one that the testing program
-    /// knows.
+    /// The name of the system under test. `None` selects the default system.
     pub sut: Option<String>,
-    /// The nodes and clients that take part.
+    /// The numbers of nodes and clients.
     pub cluster: ClusterOptions,
     /// The portable settings in the `[node]` table.
     pub node: PortableSettings,
     /// The other keys of the `[node]` table, which only some systems declare.
     pub system_options: OptionValues,
-    /// What the clients do.
+    /// The operations that clients issue.
     pub workload: Workload,
-    /// The network when no fault is on.
+    /// The network conditions in the absence of faults.
     pub net: NetworkOptions,
-    /// Links that are other than the rest of the network.
+    /// Permanent overrides of the network conditions for specific links.
     pub links: Vec<LinkOptions>,
-    /// The disks when no fault is on.
+    /// The disk behavior in the absence of faults.
     pub disk: DiskOptions,
-    /// How much the nemesis may take away at the same time.
+    /// Limits on the combined damage that faults can cause.
     pub budget: Budget,
-    /// What each seed draws of the scenario itself.
+    /// The options whose values each seed samples.
     pub draws: Vec<Draw>,
-    /// Random faults: each seed draws from these.
+    /// The generators of random faults.
     pub swarm: Vec<Swarm>,
-    /// Scripted faults.
+    /// The scripted faults.
     pub faults: Vec<ScriptedFault>,
-    /// Situations that a sweep must have seen.
+    /// The coverage points that a sweep must reach.
     pub require: Vec<Situation>,
-    /// How long a run takes, and when it is given up.
+    /// The duration of a run and its resource limits.
     pub limits: Limits,
-    /// How a run is expected to end.
+    /// The expected verdict.
     pub expect: Expect,
-    /// How long recoveries may take, over a sweep.
+    /// Bounds on recovery times across a sweep.
     pub recovery: RecoveryBounds,
-    /// Checks that need not be exercised, each with the reason.
+    /// The checks that a sweep need not exercise, mapped to the reason for each exemption.
     pub excuse: BTreeMap<String, String>,
 }
 
 squall_system::named! {
-    /// The semantics of the nodes.
+    /// A behavior profile of the reference node.
     #[derive(Default)]
     pub enum Profile {
-        /// Those of this project.
+        /// The reference node's normal behavior.
         #[default]
         Correct = "correct",
-        /// Those of etcd's raftexample in 2018: acknowledged when proposed, read from the local map,
-        /// snapshot file noted in the log before it is durable, no sessions.
+        /// Imitates etcd's raftexample as of 2018: writes are acknowledged when proposed, reads are
+        /// served locally, snapshots are recorded in the log before they are durable, and there are
+        /// no sessions.
         Raftexample = "raftexample",
     }
 }
 
 section! {
-    /// The nodes and clients that take part.
+    /// The numbers of nodes and clients.
     pub struct ClusterOptions {
-        /// How many voters the cluster has at first: `n1`, `n2` and so on.
+        /// The number of initial voters, named `n1`, `n2` and so on.
         pub nodes: u64 = 5, Nodes(1..=63);
-        /// How many learners the cluster has at first. Their ids follow those of the voters.
+        /// The number of initial learners. They are numbered after the voters.
         pub learners: u64 = 0, Nodes(0..=62);
-        /// How many nodes are no members at first and can be added. Their ids follow those of the
-        /// learners. Such a node starts, with an empty disk, when a fault first adds it.
+        /// The number of extra nodes that membership changes can add. They are numbered after the
+        /// learners, and start with an empty disk when they are first added.
         pub spares: u64 = 0, Nodes(0..=62);
-        /// How many clients there are: `c1`, `c2` and so on.
+        /// The number of clients, named `c1`, `c2` and so on.
         pub clients: u64 = 5, Kind::Int(0, 10_000);
-        /// Bytes per second that a node encodes or decodes, in messages and files; it does nothing else
-        /// meanwhile. Default: any number.
+        /// The rate at which a node encodes and decodes messages and file data, in bytes per
+        /// second. The node is blocked meanwhile. Default: unlimited.
         pub cpu_bandwidth: Option<u64> = None, Kind::Bound(1_000, 1 << 40);
     }
 }
 
 options! {
-    /// How much the faults may take away. A fault that would exceed it does nothing.
+    /// Limits on the combined damage that faults can cause. A fault that would exceed a limit is
+    /// skipped.
     pub struct Budget {
-        /// How many nodes may be down, stopped or cut off from a majority at the same time.
+        /// The maximum number of nodes that can be down, paused or cut off from a majority at the
+        /// same time. Default: unlimited.
         pub unavailable: Option<u64> = None, Kind::Bound(0, NodeSet::MAX);
-        /// How many nodes may lose durable data in the whole run. A node that notices its loss
-        /// stays down. A node that may not notice it is kept down, unless `silent-loss` lets it
-        /// return.
+        /// The maximum number of nodes that can lose durable data during a run. A node that detects
+        /// the loss stays down. A node that may not detect it is kept down, unless `silent-loss`
+        /// allows it to restart.
         pub data_loss: u64 = 0, Kind::Int(0, NodeSet::MAX);
-        /// How many nodes may return and take part although they may have lost something that they
-        /// had promised. No Raft survives that (*Raft §5.1: stable storage*).
+        /// The maximum number of nodes that can rejoin after an undetected loss of durable data.
+        /// Raft assumes stable storage (Raft §5.1), so any value above 0 can make a correct system
+        /// fail.
         pub silent_loss: u64 = 0, Kind::Int(0, NodeSet::MAX);
     }
 }
 
 section! {
-    /// How long a run takes, and when it is given up.
+    /// The duration of a run and its resource limits.
     pub struct Limits {
-        /// How long clients work and faults happen.
+        /// The length of the fault phase, during which clients run the workload and faults are
+        /// injected.
         pub storm: Nanos = 8 * SECOND, Kind::Duration(MILLI);
-        /// After the storm, when `heal` is done: how long the cluster may take to elect a leader,
-        /// to commit and to converge.
+        /// The time that the cluster has, after healing, to elect a leader, commit its log and
+        /// converge.
         pub settle: Nanos = 10 * SECOND, Kind::Duration(MILLI);
-        /// What is healed after the storm.
+        /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: Heal = Heal::All, Choice::new("heal");
-        /// How long clients may be without an answer during the storm while a quorum is up,
-        /// connected and undisturbed. It is at least twelve election timeouts. 0: there is no such
-        /// limit.
+        /// The longest time that clients may go without a response during the fault phase while a
+        /// quorum is up, connected and free of other faults. Values below twelve election timeouts
+        /// are raised to that. 0 disables the check.
         pub available_within: Nanos = 3 * SECOND, Kind::Duration(0);
-        /// The most events of a run. A run that reaches it is inconclusive. Default: 500 000 for
-        /// each second of the storm, at least 5 000 000.
+        /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
+        /// 500,000 per second of the fault phase, and at least 5,000,000.
         pub events_max: u64 = Limits::events_max_of(8 * SECOND), Kind::Int(1, INT_MAX);
-        /// The most steps of a run: messages, timers and whatever else was due. A run that reaches
-        /// it is inconclusive, after the same event on every machine. Default: ten for each event.
+        /// The maximum number of simulation steps, such as message deliveries and timer firings. A
+        /// run that exceeds it is inconclusive, and stops at the same event on every machine.
+        /// Default: ten times the default of `events-max`.
         pub steps_max: u64 = Limits::steps_max_of(8 * SECOND), Kind::Int(1, INT_MAX);
-        /// The most configurations that the linearizability check may visit. A check that reaches
-        /// it is inconclusive.
+        /// The maximum number of states that the linearizability search may visit. If the search
+        /// exceeds it, the run is inconclusive.
         pub check_max: u64 = 5_000_000, Kind::Int(1, INT_MAX);
-        /// Chance that the order of the log may prove the clients' history linearizable. Such a
-        /// proof is quicker, and can only confirm. The other runs are judged without it, so that it
-        /// hides nothing.
+        /// The probability that a run first tries the order of the Raft log as a proof of
+        /// linearizability. This is faster than a search and can only confirm a history. The
+        /// remaining runs use the full search, so that it is exercised too.
         pub witness: Ppm = 900_000, Kind::Chance;
-        /// Whether the run ends at its first violation: an answer that cannot be explained, or a
-        /// broken invariant.
+        /// Whether to end the run at the first invariant violation or non-linearizable response.
         pub stop_on_violation: bool = false, Kind::Flag;
     }
 }
 
 impl Limits {
-    /// The events of a run with a storm of this length, unless a scenario says otherwise. A busy
-    /// cluster of seven records about 20 000 a second.
+    /// Returns the default event limit for a fault phase of the given length. For comparison, a
+    /// busy cluster of seven nodes records about 20,000 events per second.
     pub(crate) fn events_max_of(storm: Nanos) -> u64 {
         (storm.div_ceil(SECOND) * 500_000).max(5_000_000)
     }
 
-    /// The steps likewise.
+    /// Returns the default step limit for a fault phase of the given length.
     pub(crate) fn steps_max_of(storm: Nanos) -> u64 {
         Limits::events_max_of(storm) * 10
     }
 }
 
 squall_system::named! {
-    /// What is healed after the storm.
+    /// The nodes that are healed when the fault phase ends.
     #[derive(Default)]
     pub enum Heal {
-        /// Everything: every node is up and hears every other.
+        /// All nodes are restarted and all links are restored.
         #[default]
         All = "all",
-        /// A quorum, drawn, of the configuration in force. The other nodes stay as they are for ever
-        /// if they are down, and are cut off for ever if they are up.
+        /// Only a random quorum of the current configuration is healed. The other nodes stay down
+        /// or, if they are running, are isolated for the rest of the run.
         Quorum = "quorum",
     }
 }
@@ -184,12 +188,12 @@ impl Scenario {
         settings
     }
 
-    /// What an entry of `[[swarm]]` is called among the knobs: its kind, with a number if it is
-    /// not the first of its kind.
+    /// Returns the name under which a `[[swarm]]` entry appears among a plan's knobs: `crash` for
+    /// the first crash entry, `crash-2` for the second, and so on.
     ///
     /// # Panics
     ///
-    /// If there is no such entry.
+    /// Panics if `entry` is out of bounds.
     #[must_use]
     pub fn knob(&self, entry: usize) -> String {
         let kind = self.swarm[entry].fault.kind();

@@ -1,7 +1,7 @@
-//! The JSON Schema of scenario files, for editors: completion, and a red line under what
-//! [`crate::parse_scenario`] would refuse. Kept to draft-07, which the TOML language servers know.
+//! JSON schemas of scenario and case files, for completion and validation in editors.
 //!
-//! It checks less than the parser: not whether a node exists, or a range is in order.
+//! The schemas use draft-07, which TOML language servers support. They are weaker than the parser:
+//! for example, they don't check that a node exists or that a range is ordered.
 
 pub(crate) mod build;
 mod case;

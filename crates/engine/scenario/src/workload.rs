@@ -1,4 +1,4 @@
-//! `[workload]`: what the clients do.
+//! The client workload: the `[workload]` section and scripted `[[op]]` entries.
 
 mod forms;
 mod op;
@@ -57,94 +57,100 @@ impl PartialEq for ModelRef {
 impl Eq for ModelRef {}
 
 section! {
-    /// What the clients do.
+    /// The operations that clients issue.
     pub struct Workload {
-        /// When clients begin operations: a pause after the last one (closed), or at a mean rate
-        /// (open).
+        /// When clients start operations: after a think time that follows the previous operation
+        /// (`closed`), or at a fixed mean rate (`open`).
         pub pace: Pace = Pace::Closed { think: 5 * MILLI }, forms::PaceForm;
-        /// How many keys there are.
+        /// The number of distinct keys.
         pub keys: u64 = 5, Kind::Int(1, 1_000_000);
-        /// How often each key is chosen: all the same (uniform), a few very often (zipf), or one
-        /// with a share of its own (hot).
+        /// How keys are chosen: `uniform`, `zipf`, or `{ hot = 0.9 }` to direct that fraction of
+        /// the operations to one key.
         pub distribution: KeyDistribution = KeyDistribution::Uniform, forms::DistributionForm;
-        /// The object that each key names: a store's pair, or an object that clients call (see
-        /// `squall list models`). With an object, the share of get in `mix` is that of reads, and
-        /// all others are calls.
+        /// The data type stored under each key: `kv` for plain values, or a model from
+        /// `squall list models`. With a model, the weight of `get` in `mix` is used for reads, and
+        /// the other weights for the model's own operations.
         pub model: Option<ModelRef> = None, forms::ModelForm, if changed;
-        /// Shares of the operations. An operation that is not named has none.
+        /// The relative weights of the operation types. Omitted types have weight 0.
         pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, forms::MixForm;
-        /// How many of the clients only read: `c1`, `c2` and so on. A client that also writes
-        /// leaves a leader that is cut off; one that only reads stays as long as it gets answers.
+        /// The number of read-only clients, starting from `c1`. These expose stale reads better,
+        /// because a client that writes soon abandons a partitioned leader, while a read-only
+        /// client stays as long as it gets responses.
         pub readers: u64 = 0, Kind::Int(0, 10_000), if changed;
-        /// Length of a written value in bytes. A value is longer if it would not be unique.
+        /// The length of written values, in bytes. Values are made longer where necessary to keep
+        /// them unique.
         pub value_bytes: u32 = 16, Kind::Int(1, 1 << 20);
-        /// Values that are longer than `value-bytes`: how often they are written, and their length.
+        /// Occasional large values: the probability that a write uses one, and their length in
+        /// bytes.
         pub large_values: Option<LargeValues> = None, forms::LargeForm;
-        /// Chance that a written value is empty or a single byte.
+        /// The probability that a written value is empty or one byte long.
         pub small_values: Ppm = 0, Kind::Chance, if changed;
-        /// Length of a key in bytes, at least. Keys differ at their ends only.
+        /// The minimum length of a key, in bytes. Keys are padded so that they share a long prefix.
         pub key_bytes: u32 = 0, Kind::Int(0, 4_096), if changed;
-        /// Chance that a client asks any node first, and not the one that answered last.
+        /// The probability that a client sends an operation to a random node first, instead of the
+        /// node that responded last.
         pub roam: Ppm = 0, Kind::Chance, if changed;
-        /// How reads are served.
+        /// The read mode that clients request.
         pub read: ReadMode = ReadMode::ReadIndex, Choice::new("way to read");
-        /// Whether writes use client sessions, which makes retries safe.
+        /// Whether writes use client sessions, which makes it safe to retry them.
         pub sessions: bool = true, Kind::Flag;
-        /// How long a client waits for an answer before it asks another node.
+        /// How long a client waits for a response before it tries another node.
         pub attempt_timeout: Nanos = 500 * MILLI, Kind::Duration(MILLI);
-        /// How long a client tries before it gives an operation up. Its outcome is then unknown.
+        /// How long a client keeps retrying an operation. After that, the outcome of a write that
+        /// may have been applied is recorded as unknown.
         pub op_timeout: Nanos = 3 * SECOND, Kind::Duration(MILLI);
     } and {
-        /// If not empty: exactly these operations, instead of drawn ones.
+        /// Scripted operations. If the list is not empty, it replaces the random workload.
         pub script: Vec<ScriptedOp> = Vec::new();
     }
 }
 
-/// When operations begin.
+/// The policy that decides when a client starts its next operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// Each client begins an operation this long after its last one ended.
+    /// A closed loop: the client pauses after each operation completes.
     Closed {
-        /// The pause; drawn from half of this to one and a half of this.
+        /// The mean pause in nanoseconds. Actual pauses are uniform between 0.5 and 1.5 times this
+        /// value.
         think: Nanos,
     },
-    /// Each client begins an operation at this mean distance, however the last one fares; one
-    /// that is due while the last is still open waits for it.
+    /// An open loop: operations are scheduled independently of response times. An operation that is
+    /// due while the previous one is in flight starts as soon as that one completes.
     Open {
-        /// The mean distance.
+        /// The mean interval between operations, in nanoseconds.
         every: Nanos,
     },
 }
 
-/// How often each key is chosen.
+/// The distribution from which clients choose keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyDistribution {
-    /// Each as often as the others.
+    /// All keys are equally likely.
     Uniform,
-    /// The k-th key with a weight of 1/k.
+    /// The k-th key has weight 1/k.
     Zipf,
-    /// One key gets this share, the others split the rest.
+    /// The first key is chosen with this probability, and the other keys share the rest equally.
     Hot(Ppm),
 }
 
 options! {
-    /// Shares of the operations, relative to their sum.
+    /// The relative weights of the operation types.
     pub struct Mix {
-        /// The share of get.
+        /// The weight of `get` operations.
         pub get: u32 = 0, Kind::Int(0, 1_000_000);
-        /// The share of put.
+        /// The weight of `put` operations.
         pub put: u32 = 0, Kind::Int(0, 1_000_000);
-        /// The share of delete.
+        /// The weight of `delete` operations.
         pub delete: u32 = 0, Kind::Int(0, 1_000_000);
-        /// The share of cas.
+        /// The weight of compare-and-swap operations.
         pub cas: u32 = 0, Kind::Int(0, 1_000_000);
-        /// The share of append.
+        /// The weight of `append` operations.
         pub append: u32 = 0, Kind::Int(0, 1_000_000);
     }
 }
 
 impl Mix {
-    /// The share of a kind of operation.
+    /// Returns the weight of an operation type.
     #[must_use]
     pub fn share(&self, kind: OpKind) -> u32 {
         match kind {
@@ -158,11 +164,11 @@ impl Mix {
     }
 }
 
-/// A few long values among the short ones: they load the log, the links and the snapshots more.
+/// Settings for occasional large values, which stress the log, the network and snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LargeValues {
-    /// Chance that a written value is one of them.
+    /// The probability that a write uses a large value.
     pub chance: Ppm,
-    /// Bytes of each; 1 to 1 MiB.
+    /// The length of a large value in bytes, from 1 to 1 MiB.
     pub bytes: u32,
 }

@@ -1,22 +1,40 @@
-//! Does a run keep its promises wherever a node crashes?
+//! The exhaustive crash test: crashes each node at every effect of a short run.
 //!
-//! [`script`] makes a short run of a plan: its first operations, written down. [`certify`] runs it again for
-//! every *crash point*: a node, one of its effects, a place before, inside or after that effect, and one
-//! outcome for what was not durable. Chance decides nothing of it, so a mistake that one crash reveals is
-//! found without luck. Pairs of points are too many: of them some are drawn.
+//! Many recovery bugs appear only if a node crashes between two particular writes and loses a
+//! particular subset of its unsynced data. Random faults rarely hit such a window, so this module
+//! enumerates the windows instead, in the manner of ALICE (Pillai et al., *All File Systems Are Not
+//! Created Equal*, OSDI 2014).
 //!
-//! | an effect | where a node crashes |
+//! [`script`] turns a plan into a short run with a fixed list of operations. [`crash_test`] reruns
+//! it once for every *crash point*, which consists of a node, one of its effects, a stage of that
+//! effect, and a power failure *outcome* that selects which unsynced data survives. Each rerun is
+//! identical to the original up to the crash, and goes through all the usual checks.
+//!
+//! | Effect | Crash points |
 //! |---|---|
-//! | of a disk | before, inside and after it; with each outcome of a loss of power, and once by a kill inside |
-//! | a message | before and after it |
-//! | an answer, a timer | before it |
+//! | disk operation | a power failure before, during and after it, with each outcome; a kill during it |
+//! | message | a power failure before and after it |
+//! | reply or timer | a power failure before it |
 //!
-//! Several points may leave the same files at the same moment. One run covers them all: before an effect is
-//! often after the one before it, a write that vanishes was never made, and inside a sync some of what was
-//! written is durable, as it may be before.
+//! # Equivalent crash points
 //!
-//! **Not covered:** a second crash while the first node recovers; what a node does after the scenario itself has
-//! crashed it; and outcomes beyond [`Extent::outcomes`], which [`Certificate::left_out`] counts.
+//! Crash points that leave the same files at the same virtual time share one run. Consider a node
+//! that performs `append A; append B; sync`, where each unsynced append either survives or is lost:
+//!
+//! * Crashing after `append A` is the same as crashing before `append B`.
+//! * Of the four outcomes after `append B`, the two that lose B were covered before `append B`.
+//! * A crash during the sync leaves some subset of A and B, all of which were covered before the
+//!   sync.
+//!
+//! The number of runs is at most the number of effects times a small multiple of
+//! [`CrashTestOptions::max_outcomes`]. Pairs of crash points on two nodes are too numerous to
+//! enumerate, so they are sampled.
+//!
+//! # Limitations
+//!
+//! The test doesn't cover a second crash of a node during its recovery, or the effects of a node
+//! after the scenario itself has crashed it. Outcomes beyond the limit are counted in
+//! [`CrashTestReport::skipped_outcomes`].
 
 mod search;
 
@@ -31,66 +49,72 @@ use crate::shrink::operations::storm_operations;
 use crate::shrink::{Candidate, Run};
 pub use search::certify;
 
-/// How long the storm goes on after the last operation.
+/// How long the fault phase continues after the last operation completes.
 const MARGIN: Nanos = 60 * MILLI;
 
-/// A client asks again after so long, at the latest: a request that a crash took costs no longer run.
+/// Caps the clients' attempt timeout, so that a request lost in a crash doesn't prolong the run.
 const TIMEOUT: Nanos = 100 * MILLI;
 
-/// How much is covered.
+/// Settings that control the scope of an exhaustive crash test.
 #[derive(Clone, Copy, Debug)]
 pub struct Extent {
-    /// Outcomes of one loss of power. If there are more, so many are taken, at equal distances.
+    /// The maximum number of outcomes to test per power failure. If there are more, an evenly
+    /// spaced sample is tested.
     pub outcomes: u64,
-    /// Pairs of crash points, on two nodes.
+    /// The number of additional runs in which two different nodes crash at random points.
     pub pairs: u64,
-    /// How long a node stays down.
+    /// How long a crashed node stays down, in nanoseconds.
     pub down: Nanos,
-    /// Which part of the effects, from 1, and of how many parts.
+    /// The shard to run, as `(index, count)` with a 1-based index. A shard covers every `count`-th
+    /// effect.
     pub part: (u64, u64),
 }
 
-/// What was covered, and what failed.
+/// The coverage and the failures of an exhaustive crash test.
 #[derive(Clone, Debug, Default)]
 pub struct Certificate {
-    /// Effects of each node.
+    /// The number of the last effect that was covered on each node.
     pub effects: BTreeMap<NodeId, u64>,
-    /// Crash points, by the kind of effect.
+    /// The number of crash points covered, by type of effect.
     pub points: BTreeMap<&'static str, u64>,
-    /// Pairs of crash points.
+    /// The number of pairs of crash points covered.
     pub pairs: u64,
-    /// Outcomes of losses of power that were not taken.
+    /// The number of power failure outcomes that were skipped because of the limit.
     pub left_out: u64,
-    /// Runs without a verdict, and why the first one has none.
+    /// The number of inconclusive runs, and the reason given for the first one.
     pub undecided: (u64, String),
-    /// How often each signature was found, with the first run that has it.
+    /// For each failure signature, the number of runs that produced it and the plan of the first.
     pub failures: BTreeMap<String, (u64, Plan)>,
-    /// Whether it was stopped before its end.
+    /// Whether the progress callback cancelled the test.
     pub is_stopped: bool,
 }
 
 impl Certificate {
-    /// How many crash points were covered, and pairs of them.
+    /// Returns the number of crash points and pairs covered. Equivalent crash points are counted
+    /// separately, although they share one simulation.
     #[must_use]
     pub fn runs(&self) -> u64 {
         self.points.values().sum::<u64>() + self.pairs
     }
 }
 
-/// Why a run cannot be certified.
+/// The reason why a plan is unsuitable for an exhaustive crash test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unfit {
-    /// It fails without any further crash, with this signature.
+    /// The run already fails without an added crash, with this signature.
     Fails(String),
-    /// Clients ask for nothing.
+    /// The clients issue no operations.
     Idle,
 }
 
-/// A short run of a plan: its first operations, written down, and the faults that come meanwhile.
+/// Creates a short plan for [`crash_test`] that replays the first `operations` client operations of
+/// `plan`.
+///
+/// The fault phase ends shortly after the last of these operations, and later faults are dropped.
 ///
 /// # Errors
 ///
-/// If the run of the plan, or the short one, fails; or if there is nothing to write down.
+/// Returns an error if the original or the shortened run fails, or if there are no operations.
 pub fn script(plan: &Plan, operations: usize, run: &mut Run<'_>) -> Result<Plan, Unfit> {
     let mut short = Candidate::of(plan);
     let mut signature = None;
@@ -105,7 +129,7 @@ pub fn script(plan: &Plan, operations: usize, run: &mut Run<'_>) -> Result<Plan,
     let workload = &mut short.scenario.workload;
     workload.script = script;
     workload.attempt_timeout = workload.attempt_timeout.min(TIMEOUT);
-    // The storm is over when the last of them is.
+    // Run the script once to find out when its last operation completes.
     let mut is_storm = true;
     let report = run(&crate::plan(&short.scenario, short.seed), &mut |event| match event.kind {
         Kind::Phase { name } => is_storm = name == Phase::Storm,

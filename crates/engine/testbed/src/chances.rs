@@ -1,13 +1,12 @@
-//! The seeds of a run: its own, and that of a branch ([`crate::explore`]).
-
 use squall_scenario::{RandomSource, Reseed};
 use squall_sim::Chance;
 use squall_system::Nanos;
 
-/// What everything is drawn from: the seed of the run, and after a moment perhaps another.
+/// The run's source of randomness, which can switch to a second seed partway through (see
+/// [`crate::explore`]).
 pub(crate) struct Chances {
     first: Chance,
-    /// The other one, once it counts.
+    /// The RNG for the second seed, once the switch has happened.
     branch: Option<Chance>,
     reseed: Option<Reseed>,
 }
@@ -17,12 +16,12 @@ impl Chances {
         Chances { first, branch: None, reseed }
     }
 
-    /// That of the run's own seed, whatever comes later.
+    /// Returns the RNG for the run's original seed, even after a switch.
     pub(crate) fn first(&self) -> &Chance {
         &self.first
     }
 
-    /// The chance that something is drawn from at present.
+    /// Returns the RNG that `source` currently uses.
     pub(crate) fn of(&self, source: RandomSource) -> &Chance {
         match &self.branch {
             Some(branch) if self.changes(source) => branch,
@@ -30,7 +29,8 @@ impl Chances {
         }
     }
 
-    /// Takes the other seed if it is time for it; true if that happens now.
+    /// Switches to the second seed if its time has come. Returns `true` if this call made the
+    /// switch.
     #[inline]
     pub(crate) fn branches(&mut self, now: Nanos) -> bool {
         let due = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
@@ -40,7 +40,7 @@ impl Chances {
         due.is_some()
     }
 
-    /// Whether the other seed is for this.
+    /// Returns `true` if the switch applies to `source`.
     pub(crate) fn changes(&self, source: RandomSource) -> bool {
         self.reseed.is_some_and(|reseed| reseed.only.is_none_or(|only| only == source))
     }

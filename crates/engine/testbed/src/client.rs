@@ -1,10 +1,15 @@
-//! Clients: each has one operation open at a time, and retries it where that is safe.
+//! Simulated clients. Each client has at most one operation in flight and retries it only when that
+//! is safe.
 //!
-//! * An attempt that gets no reply in time leaves the operation *ambiguous*: it may have happened. It
-//!   is tried again at another node only if a session makes that safe, or if it is a read. An
-//!   operation that ends ambiguous has the outcome `unknown`, never `fail`.
-//! * After an unknown outcome a client opens a new session, as a restarted process would: the old
-//!   request may still take effect, and the new session must not answer for it.
+//! An attempt that times out makes the operation *ambiguous*, because it may still take effect. An
+//! ambiguous operation is retried only if it is a read or is protected by a session. If the client
+//! gives up on an ambiguous write, the history records its outcome as unknown, never as failed.
+//!
+//! After an unknown outcome, the client opens a new session, as a restarted process would. The old
+//! request may still be applied, and must not be confused with requests of the new session.
+//!
+//! After the fault phase, the clients stop their workload, read every key, and then complete one
+//! write each.
 
 mod end;
 mod order;
@@ -21,66 +26,66 @@ use squall_system::{ClientId, Nanos, NodeId, Op, SessionSeq};
 use crate::workload::Generator;
 pub(crate) use order::{Order, mean};
 
-/// Before a refused attempt is repeated.
+/// The delay before retrying a rejected attempt.
 const BACKOFF: Nanos = 10_000_000;
 
 pub(crate) struct Client {
     id: ClientId,
     generator: Generator,
-    /// What is left of its script; `None` if operations are drawn.
+    /// The remaining scripted operations, or `None` if operations are generated randomly.
     script: Option<VecDeque<ScriptedOp>>,
-    /// Operations begun.
+    /// The number of operations started so far.
     number: u64,
     session: Option<u64>,
-    /// Requests of the session so far.
+    /// The sequence number of the latest request in the current session.
     seq: u64,
-    /// The node to ask next.
+    /// The node that receives the next attempt.
     prefer: NodeId,
     operation: Option<Operation>,
-    /// What a fault has it do.
+    /// The override from the active `load` fault, if any.
     order: Option<Order>,
     wake_at: Nanos,
     scheduled: Option<Nanos>,
-    /// When the next operation of an open workload was due.
+    /// The scheduled start of the latest operation in an open-loop workload.
     pace_at: Nanos,
-    /// Whether it has still to complete a write after all was healed.
+    /// Whether the client still has to complete its final write.
     owes_write: bool,
-    /// The last of those that it did not complete, and why.
+    /// The most recent unsuccessful final write, and the reason.
     write_failed: Option<(OpId, Word)>,
-    /// Keys still to be read at the end.
+    /// The keys that the client still has to read in the current phase.
     last_keys: VecDeque<Op>,
-    /// A read at the end that did not succeed.
+    /// The final read that failed after the client had used up its retry.
     read_failed: Option<OpId>,
-    /// Whether one has failed and is tried again.
+    /// Whether the client has used its one retry of a final read.
     reads_again: bool,
 }
 
-/// An operation under way.
+/// An operation in flight.
 struct Operation {
     op: Op,
-    /// The number of its key, if it was drawn.
+    /// The index of the key, or `None` for scripted operations and final writes.
     key: Option<usize>,
     id: OpId,
     to: Option<NodeId>,
     deadline: Nanos,
     attempt: u32,
-    /// How often it was sent to another node after the cluster had settled.
+    /// The number of leader redirects received after the cluster settled.
     hints: u32,
-    /// Whether an earlier attempt may have happened.
+    /// Whether an earlier attempt may have taken effect.
     ambiguous: bool,
     awaits: Awaits,
     session: Option<SessionSeq>,
     cause: u64,
 }
 
-/// What an operation waits for.
+/// The event that an operation in flight is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Awaits {
-    /// The reply that opens a session.
+    /// The reply to the request that opens a session.
     Session,
-    /// The reply.
+    /// The reply to the operation itself.
     Reply,
-    /// The time of the next attempt.
+    /// The end of the backoff before the next attempt.
     Retry,
 }
 
@@ -108,22 +113,21 @@ impl Client {
         }
     }
 
-    /// Draws from another chance from now on.
+    /// Switches the workload generator to another RNG.
     pub(crate) fn reseed(&mut self, chance: &Chance) {
         self.generator.reseed(chance);
     }
 
-    /// The operation that is open, if one is.
+    /// Returns the id of the operation in flight, if any.
     pub(crate) fn waits_for(&self) -> Option<OpId> {
         self.operation.as_ref().map(|operation| operation.id)
     }
 
-    /// Whether no operation is open.
     fn is_idle(&self) -> bool {
         self.operation.is_none()
     }
 
-    /// The operation that is open.
+    /// Returns the operation in flight. Panics if the client is idle.
     fn operation(&mut self) -> &mut Operation {
         self.operation.as_mut().expect("an operation is open")
     }

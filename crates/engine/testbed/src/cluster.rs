@@ -1,4 +1,5 @@
-//! The nodes of a run. Their state changes in this module alone: the rest of a run asks for it.
+//! The set of simulated nodes, and the operations that involve more than one of them: startup,
+//! message delivery and the final durability check.
 
 mod autopsy;
 mod clock;
@@ -23,20 +24,20 @@ use crate::chances::Chances;
 use crate::world::World;
 pub(crate) use slot::{ArmedCrash, CrashLoop, Slot, Status};
 
-/// The nodes of a run, each in its slot.
+/// All nodes of a run, indexed by node id.
 pub(crate) struct Cluster<S: System> {
     config: S::Config,
     slots: Vec<Slot<S>>,
 }
 
 impl<S: System> Cluster<S> {
-    /// Nodes that have not started yet, on empty disks.
+    /// Creates the scenario's nodes with empty disks. None of them is started.
     pub(crate) fn new(world: &World<'_, S::Message>, config: S::Config) -> Self {
         let disk = |id| Disk::new(world.scenario().disk, id, world.chances().first());
         Cluster { config, slots: (1..=world.nodes()).map(|id| Slot::new(id, disk(id))).collect() }
     }
 
-    /// Gives the other seed of a branch to disks and programs, if it is for them.
+    /// Reseeds the disks and the nodes' own RNGs, if the seed switch applies to them.
     pub(crate) fn reseed(&mut self, chances: &Chances) {
         for slot in &mut self.slots {
             if chances.changes(RandomSource::Disks) {
@@ -51,7 +52,7 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    /// How many there are: the highest id.
+    /// Returns the number of nodes, which is also the highest node id.
     pub(crate) fn len(&self) -> NodeId {
         self.slots.len() as NodeId
     }
@@ -64,27 +65,27 @@ impl<S: System> Cluster<S> {
         self.slots.iter_mut()
     }
 
-    /// The nodes whose slot is like this.
+    /// Returns the ids of the nodes that satisfy the predicate.
     pub(crate) fn ids(&self, is_meant: impl Fn(&Slot<S>) -> bool) -> NodeSet {
         self.iter().filter(|slot| is_meant(slot)).map(|slot| slot.id).collect()
     }
 
-    /// The view of a node; that of a new one if it does not run.
+    /// Returns a node's view of its Raft state, or the default view if it is not running.
     pub(crate) fn view(&self, id: NodeId) -> View {
         self[id].program.as_ref().map(System::view).unwrap_or_default()
     }
 
-    /// Whether a node has ever reported its role.
+    /// Returns `true` if any node has ever reported its role.
     pub(crate) fn shows_roles(&self) -> bool {
         self.iter().any(|slot| slot.reports.role)
     }
 
-    /// The leader of the highest term.
+    /// Returns the leader with the highest term.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.leader_of(NodeSet::first(self.len()))
     }
 
-    /// The leader of the highest term among `nodes`.
+    /// Returns the leader with the highest term among `nodes`.
     pub(crate) fn leader_of(&self, nodes: NodeSet) -> Option<NodeId> {
         let leaders = self.iter().filter(|slot| slot.is_leader() && nodes.contains(slot.id));
         leaders.max_by_key(|slot| slot.term).map(|slot| slot.id)

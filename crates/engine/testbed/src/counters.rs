@@ -1,4 +1,4 @@
-//! How much happened: proof that the world was not quiet.
+//! Per-run statistics, which show whether the faults and the workload had any effect.
 
 use squall_history::Outcome;
 use squall_system::{DiskFault, EffectKind, Note, ReadPath, Role};
@@ -8,12 +8,12 @@ macro_rules! counters {
     ($(
         $(#[$doc:meta])* $field:ident = $name:literal,
     )*) => {
-        /// Counts of what happened in a run.
+        /// Counts of the notable events in a run.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct Counters { $($(#[$doc])* pub $field: u64,)* }
 
         impl Counters {
-            /// Every counter with its name, in a fixed order.
+            /// Returns the name and value of every counter, in a fixed order.
             #[must_use]
             pub fn each(&self) -> Vec<(&'static str, u64)> {
                 vec![$(($name, self.$field),)*]
@@ -23,99 +23,101 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Nodes that became leader.
+    /// The number of times a node became leader.
     elections = "elections",
-    /// Crashes by loss of power.
+    /// The number of power failures.
     power_losses = "power-losses",
-    /// Crashes by kill.
+    /// The number of killed processes.
     kills = "kills",
-    /// Writes that a loss of power tore.
+    /// The number of writes torn by power failures.
     torn_writes = "torn-writes",
-    /// Bytes that a loss of power took.
+    /// The number of unsynced bytes lost in power failures.
     lost_bytes = "lost-bytes",
-    /// Creations, renames and removals that a loss of power undid.
+    /// The number of file creations, renames and removals undone by power failures.
     lost_names = "lost-names",
-    /// Operations that found a disk standing still.
+    /// The number of operations delayed by a disk stall.
     disk_stalls = "disk-stall",
-    /// Disks that became slow.
+    /// The number of `slow` disk faults that took effect.
     disk_slow = "disk-slow",
-    /// Operations and readings that a disk answered with EIO.
+    /// The number of disk operations that failed with `EIO`.
     disk_io_errors = "disk-io-error",
-    /// Failed syncs that dropped what was dirty.
+    /// The number of failed syncs that discarded dirty data.
     disk_sync_drops = "disk-sync-drops",
-    /// Failed syncs that kept what was dirty.
+    /// The number of failed syncs that kept dirty data.
     disk_sync_keeps = "disk-sync-keeps",
-    /// Writes for which a disk had no room.
+    /// The number of writes that failed because the disk was full.
     disk_full = "disk-full",
-    /// Syncs that did nothing and reported success.
+    /// The number of syncs that reported success without persisting anything.
     disk_lying_syncs = "disk-lying-sync",
-    /// Bits that flipped at rest.
+    /// The number of bit flips in stored data.
     disk_bit_rot = "disk-bit-rot",
-    /// Sectors that became unreadable, and readings that found one.
+    /// The number of sectors made unreadable, plus the reads that hit one.
     disk_unreadable = "disk-unreadable",
-    /// Writes that went to another place.
+    /// The number of writes that landed at the wrong offset.
     disk_misdirected = "disk-misdirect",
-    /// Disks that were replaced by empty ones.
+    /// The number of disks replaced with empty ones.
     disks_wiped = "disk-wipe",
-    /// Disks that got the files of an earlier time, or of another node.
+    /// The number of disks restored from a backup or from another node.
     disks_restored = "disk-restore",
-    /// Nodes that were kept out because they had lost something and did not know.
+    /// The number of nodes kept down because they had silently lost data.
     kept_out = "disk-kept-out",
-    /// Torn tails that recovery cut off.
+    /// The number of torn log tails truncated during recovery.
     tails_cut = "tails-cut",
-    /// Nodes that ended themselves.
+    /// The number of times a node exited by itself.
     halts = "halts",
-    /// Messages sent between nodes.
+    /// The number of messages sent between nodes.
     sent = "messages-sent",
-    /// Messages lost by chance.
+    /// The number of messages lost at random.
     lost = "messages-lost",
-    /// Messages lost in a partition.
+    /// The number of messages dropped by partitions.
     cut = "messages-cut",
-    /// Messages lost because the receiver was down.
+    /// The number of messages dropped because the receiver was down.
     undelivered = "messages-undelivered",
-    /// Messages whose bits were flipped.
+    /// The number of messages corrupted in transit.
     corrupted = "messages-corrupted",
-    /// Damaged messages that the receiver's transport refused.
+    /// The number of corrupted messages that the receiver rejected.
     refused = "messages-refused",
-    /// Messages that a full mailbox or send buffer dropped, or that were too large for a transport.
+    /// The number of messages dropped because a mailbox or send buffer was full, or because they
+    /// were too large.
     overflowed = "messages-overflowed",
-    /// Messages that arrived twice.
+    /// The number of duplicated messages.
     duplicated = "messages-duplicated",
-    /// Messages that overtook an earlier one of their link.
+    /// The number of messages that arrived after a later message on the same link.
     reordered = "messages-reordered",
-    /// Faults of the plan that struck.
+    /// The number of faults that started.
     faults = "faults",
-    /// Faults of the plan that did nothing.
+    /// The number of planned faults that had no effect.
     missed = "faults-missed",
-    /// Faults of the plan that the contract of the system rules out.
+    /// The number of planned faults skipped because the system under test doesn't support them.
     outside = "faults-outside-contract",
-    /// Snapshots that nodes took of themselves.
+    /// The number of snapshots that nodes took of their own state.
     snapshots_taken = "snapshots-taken",
-    /// Snapshots sent to others.
+    /// The number of snapshots sent to peers.
     snapshots_sent = "snapshots-sent",
-    /// Snapshots installed from others.
+    /// The number of snapshots installed from peers.
     snapshots_installed = "snapshots-installed",
-    /// Conflicting tails that followers dropped.
+    /// The number of times a node truncated conflicting log entries.
     truncations = "truncations",
-    /// Configurations that came into force.
+    /// The number of configuration changes applied, summed over all nodes.
     conf_changes = "conf-changes",
-    /// Syncs of files.
+    /// The number of successful file syncs.
     syncs = "syncs",
-    /// Operations that clients began.
+    /// The number of client operations started.
     invoked = "ops-invoked",
-    /// Operations that happened.
+    /// The number of client operations that succeeded.
     ok = "ops-ok",
-    /// Operations that definitely did not happen.
+    /// The number of client operations that definitely had no effect.
     failed = "ops-failed",
-    /// Operations that may have happened.
+    /// The number of client operations with an unknown outcome.
     unknown = "ops-unknown",
-    /// Attempts beyond the first.
+    /// The number of attempts after an operation's first.
     retries = "retries",
-    /// Answers that the session table remembered.
+    /// The number of responses served from the session table's cache.
     session_answers = "session-answers",
-    /// Looks at a quorum that had had its time, from which an answer was demanded.
+    /// The number of liveness checks at which a quorum had been available long enough to require
+    /// progress.
     demands = "demands",
-    /// Changes of the cluster that the nemesis saw done.
+    /// The number of membership changes and leadership transfers that the nemesis saw complete.
     admin_done = "admin-done",
 }
 

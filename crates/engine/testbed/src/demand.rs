@@ -1,12 +1,3 @@
-//! Which kinds of operation do clients ask for, and when was each last answered?
-//!
-//! An answer of one kind proves nothing for another: a cluster that serves reads may be unable to
-//! commit a write. So each kind is followed by itself.
-//!
-//! It errs on the side of silence. A kind is demanded only if clients asked for it all the time,
-//! and often enough that each node was asked several times within the bound. What a node refuses
-//! for good, because it is too large or unsupported, counts as an answer.
-
 use std::collections::VecDeque;
 
 use squall_history::{OpId, Outcome, Word};
@@ -18,15 +9,14 @@ use crate::progress::Progress;
 use crate::signatures::Liveness;
 use crate::watch::PAUSE;
 
-/// How often each node is asked within the bound, on average, at least.
+/// The minimum number of attempts per node, within the liveness bound, before a response is
+/// required.
 const ROUNDS: usize = 4;
 
-/// A kind of operation that makes progress by itself.
+/// A class of operations whose progress is tracked separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
-    /// Operations that change nothing.
     Read,
-    /// All others.
     Write,
 }
 
@@ -34,31 +24,35 @@ impl Access {
     const ALL: [Access; 2] = [Access::Read, Access::Write];
 }
 
-/// What clients asked for of one kind, and got.
+/// The recent attempts and responses for one class of operations.
 #[derive(Debug, Default)]
 struct Requests {
-    /// The times of the newest attempts, as many as are needed for a demand.
+    /// The times of the most recent attempts. Holds at most the number needed to require a
+    /// response.
     attempts: VecDeque<Nanos>,
-    /// Since when no pause between two attempts was long.
+    /// The start of the current run of attempts without a long gap.
     asking_since: Nanos,
-    /// Answers.
     answered: Progress,
-    /// The newest operation that ended without an answer, since the last answer, and why.
+    /// The last operation that failed or timed out since the last response, and the reason.
     refused: Option<(OpId, Word)>,
 }
 
-/// Follows what clients ask for, kind by kind.
+/// Tracks the progress of reads and writes separately, because a cluster that serves reads may
+/// still be unable to commit.
+///
+/// To avoid false alarms, a response is required only if clients sent requests of that class
+/// continuously, and often enough to try each node several times within the bound. A permanent
+/// rejection, such as "too large", counts as a response.
 #[derive(Debug)]
 pub(crate) struct Demand {
-    /// Attempts within the bound from which a demand is made.
+    /// The number of attempts within the bound that are needed to require a response.
     attempts_min: usize,
-    /// What each client has asked for last; client `c` has place `c - 1`.
+    /// The class of each client's latest operation, indexed by client id minus one.
     open: Vec<Access>,
     kinds: [Requests; Access::ALL.len()],
 }
 
 impl Demand {
-    /// For so many nodes and clients.
     pub(crate) fn new(nodes: u64, clients: u64) -> Self {
         Demand {
             attempts_min: ROUNDS * nodes as usize,
@@ -67,7 +61,6 @@ impl Demand {
         }
     }
 
-    /// Takes in one event.
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event) {
         match &event.kind {
@@ -103,7 +96,8 @@ impl Demand {
         }
     }
 
-    /// A kind that clients asked for all the time in the bound before `now`, without an answer.
+    /// Returns a failure if clients kept requesting reads or writes for the last `bound`
+    /// nanoseconds without a response.
     pub(crate) fn unmet(&self, now: Nanos, bound: Nanos) -> Option<Finding> {
         let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
         let is_unmet = |access: Access| {
@@ -126,7 +120,7 @@ impl Demand {
         Some(Finding::new(kind, self.message(access)).since(still))
     }
 
-    /// Since when a kind has had no answer, and what ended last without one.
+    /// Describes how long a class of operations has gone without a response.
     fn message(&self, access: Access) -> String {
         let Requests { answered, refused, .. } = &self.kinds[access as usize];
         let name = if access == Access::Read { "read" } else { "write" };
@@ -140,7 +134,7 @@ impl Demand {
         format!("no client completed a {name} {since}{last}")
     }
 
-    /// Checks which kinds are still answered. `events` is how many were recorded.
+    /// Updates the stall markers. `events` is the number of events recorded so far.
     pub(crate) fn check(&mut self, now: Nanos, events: u64) {
         for requests in &mut self.kinds {
             requests.answered.check(now, events);
@@ -152,13 +146,14 @@ impl Demand {
     }
 }
 
-/// Where a client is kept.
+/// Converts a client id to an index.
 fn place(client: ClientId) -> usize {
     assert!(client > 0, "c0 is the nemesis, which is no client");
     client as usize - 1
 }
 
-/// Whether an operation ended like this because no cluster would take it.
+/// Returns `true` if `why` names a rejection that no retry can overcome: the request is too large
+/// or unsupported.
 #[must_use]
 pub fn is_final(why: &str) -> bool {
     [Refusal::TooLarge, Refusal::Unsupported].iter().any(|refusal| refusal.name() == why)
@@ -183,7 +178,8 @@ mod tests {
         record(demand, at, Kind::Return { id, outcome: Box::new(outcome), node: 1 });
     }
 
-    /// One reader and one writer of three nodes, who ask every 100 ms; reads are answered.
+    /// Simulates one reader and one writer that each send an attempt every `pause` nanoseconds.
+    /// Only the reader gets responses.
     fn only_reads(seconds: u64, pause: Nanos) -> Demand {
         let mut demand = Demand::new(3, 2);
         let (reader, writer) = (OpId { client: 1, number: 1 }, OpId { client: 2, number: 1 });
@@ -210,15 +206,15 @@ mod tests {
 
     #[test]
     fn what_is_asked_seldom_is_not_demanded() {
-        // Eight attempts in three seconds are fewer than four for each of three nodes.
+        // Eight attempts in three seconds is below the threshold of four per node.
         let demand = only_reads(9, 2 * SECOND / 5);
         assert!(demand.unmet(9 * SECOND, 3 * SECOND).is_none());
-        // Nobody asks any more.
+        // The clients have stopped sending requests.
         let demand = only_reads(4, SECOND / 10);
         assert!(demand.unmet(5 * SECOND, 3 * SECOND).is_none());
-        // Nobody has asked for so long.
+        // The clients have been sending requests for less than the bound.
         assert!(demand.unmet(4 * SECOND, 5 * SECOND).is_none());
-        // Nobody asked for a while, and the time since then is too short.
+        // The requests resumed after a gap, less than one bound ago.
         let mut demand = only_reads(1, SECOND / 10);
         for at in (6 * SECOND..8 * SECOND).step_by(100_000_000) {
             let id = OpId { client: 2, number: 1 };

@@ -1,10 +1,15 @@
-//! When did a failure become inevitable, and which random numbers decide it?
+//! Causality analysis: finds when a failure became likely, and which source of randomness decided
+//! it.
 //!
-//! A failing run is run again and again. Up to a moment each of these *branches* is the same run; from
-//! then on its chance follows from another seed ([`squall_scenario::Reseed`]). How many branches fail in the same way
-//! is the probability of the failure, seen from that moment. Where it jumps, something happened that
-//! mattered. The moments are chosen evenly first; then the largest jumps are halved until they lie between
-//! two events that are close.
+//! A *branch* at time `t` is a rerun that matches the failing run up to `t` and then continues with
+//! another seed (see [`squall_scenario::Reseed`]). The fraction of branches that fail with the same
+//! signature estimates the probability of the failure, given everything that happened before `t`. A
+//! sharp rise in that probability marks an event that contributed to the failure.
+//!
+//! The search first samples 13 evenly spaced times. It then repeatedly bisects the interval with
+//! the largest change, until every change of more than 20 percentage points is located to within 1
+//! ms or 48 times have been sampled. For example, if 15% of the branches at 40 ms fail and 95% of
+//! those at 50 ms, it tries 45 ms next.
 
 use std::collections::BTreeMap;
 
@@ -13,43 +18,41 @@ use squall_system::Nanos;
 
 use crate::shrink::Run;
 
-/// Moments that are asked first, evenly over the run.
+/// The number of intervals in the initial grid.
 const MOMENTS: u64 = 12;
 
-/// Moments in all.
+/// The maximum number of branch times.
 const MOMENTS_MAX: usize = 48;
 
-/// Two moments whose probabilities differ by more than this, in parts per hundred, have a jump between
-/// them.
+/// The difference in failure rate, in percentage points, above which a change is significant.
 const JUMP: u64 = 20;
 
-/// A jump is located when its moments are this close.
+/// The interval length at which bisection stops.
 const CLOSE: Nanos = 1_000_000;
 
-/// Moments have this many nanoseconds or a multiple: more digits are not read.
+/// Branch times are rounded to a multiple of this for readability.
 const DIGITS: Nanos = 100_000;
 
-/// How many branches from one moment failed.
+/// The number of failing branches out of those that were run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// Branches that failed with the same signature.
+    /// The number of branches that failed with the original signature.
     pub failed: u64,
-    /// Branches that were run.
+    /// The number of branches that were run.
     pub of: u64,
 }
 
 impl Share {
-    /// The share in parts per hundred, rounded.
+    /// Returns the failure rate as a rounded percentage.
     #[must_use]
     pub fn percent(self) -> u64 {
         (self.failed * 200 + self.of) / (2 * self.of.max(1))
     }
 
-    /// The bounds of the probability behind the share, in parts per hundred: the interval of 95 % (*Wilson
-    /// 1927*).
+    /// Returns the 95% Wilson score interval of the failure probability, in percent.
     #[must_use]
     pub fn interval(self) -> (u64, u64) {
-        // The quantile 1.96 and its square, in parts of 10 000.
+        // The normal quantile 1.96 and its square, in fixed point with a scale of 10,000.
         const Z: u64 = 19_600;
         const Z2: u64 = 38_416;
         const ONE: u64 = 10_000;
@@ -63,32 +66,37 @@ impl Share {
     }
 }
 
-/// What branches tell of a failure.
+/// The result of [`explore`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explored {
-    /// For each moment, how many branches failed from there, in the order of time.
+    /// The failure rate of the branches at each sampled time, in chronological order.
     pub moments: Vec<(Nanos, Share)>,
-    /// How many fail if only one part of the random numbers changes, from the beginning on. The
-    /// smaller the share, the more the failure depends on that part.
+    /// The failure rate when only one source of randomness is reseeded, from time 0. A low rate
+    /// means that the failure depends strongly on that source.
     pub parts: Vec<(&'static str, Share)>,
-    /// When the run fails.
+    /// The virtual time at which the original run ended.
     pub fails_at: Nanos,
 }
 
 impl Explored {
-    /// Pairs of neighbouring moments between which the failure became much more, or much less, likely.
+    /// Returns the pairs of adjacent branch times between which the failure rate changes by more
+    /// than 20 percentage points.
     pub fn jumps(&self) -> impl Iterator<Item = [(Nanos, Share); 2]> {
         let pairs = self.moments.windows(2).map(|pair| [pair[0], pair[1]]);
         pairs.filter(|[a, b]| a.1.percent().abs_diff(b.1.percent()) > JUMP)
     }
 }
 
-/// Explores a failing run with so many branches from each moment. `go_on` is called after each moment;
-/// false ends the search.
+/// Estimates how the probability of a failure develops over a run, using `branches` reruns per
+/// sampled time.
+///
+/// The progress callback is called with the number of times sampled so far. Return `false` from it
+/// to stop sampling.
 ///
 /// # Errors
 ///
-/// If the run does not fail with this signature: how it ends.
+/// If the plan doesn't fail with `signature`, returns its actual signature or the name of its
+/// verdict.
 pub fn explore(
     plan: &Plan,
     signature: &str,
@@ -96,7 +104,8 @@ pub fn explore(
     run: &mut Run<'_>,
     go_on: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Explored, String> {
-    // A run may break several promises, and the one that is meant need not be the first.
+    // Prefer to stop at the first violation, but that may not be the one with the requested
+    // signature.
     let mut short = plan.clone();
     short.scenario.limits.stop_on_violation = true;
     let ended = run(&short, &mut |_| {});
@@ -109,7 +118,7 @@ pub fn explore(
         let now = first.verdict.signature();
         return Err(now.unwrap_or_else(|| first.verdict.name().to_owned()));
     }
-    // A branch that does not fail need not be run for much longer than one that does.
+    // Cut off branches that run much longer than the original did before it failed.
     plan.scenario.limits.steps_max = plan.scenario.limits.steps_max.min(3 * first.dues + 10_000);
     let mut share = |at, only| {
         let fails = |seed: &u64| {
@@ -132,7 +141,8 @@ pub fn explore(
     Ok(Explored { moments: moments.into_iter().collect(), parts, fails_at: first.at })
 }
 
-/// The moments of a grid first; then the middle of the largest jump that is not located yet.
+/// Returns the next time to sample: an unvisited grid point, or else the midpoint of the largest
+/// change that is not yet located.
 fn next_moment(known: &BTreeMap<Nanos, Share>, end: Nanos) -> Option<Nanos> {
     let rounded = |at: Nanos| at / DIGITS * DIGITS;
     let grid = (0..=MOMENTS).map(|step| rounded(end * step / MOMENTS));

@@ -1,4 +1,5 @@
-//! A panic inside a node is a finding, not an end of the testbed.
+//! Captures panics in the system under test, so that they fail the run instead of aborting the
+//! simulator.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -8,12 +9,13 @@ use std::sync::Once;
 use squall_trace::PanicInfo;
 
 thread_local! {
-    /// Whether the code that runs now belongs to a program under test.
+    /// Whether this thread is currently executing code of the system under test.
     static GUARDED: Cell<bool> = const { Cell::new(false) };
     static LAST: RefCell<Option<PanicInfo>> = const { RefCell::new(None) };
 }
 
-/// Calls code of the program under test. Its panics are caught, kept quiet and described.
+/// Calls into the system under test. If it panics, returns the message and source location without
+/// printing anything.
 pub(crate) fn guard<T>(call: impl FnOnce() -> T) -> Result<T, PanicInfo> {
     static HOOK: Once = Once::new();
     HOOK.call_once(install_hook);
@@ -23,7 +25,7 @@ pub(crate) fn guard<T>(call: impl FnOnce() -> T) -> Result<T, PanicInfo> {
     result.map_err(|payload| LAST.take().unwrap_or_else(|| without_place(payload)))
 }
 
-/// Panics of guarded code are noted, all others go where they went before.
+/// Installs a panic hook that captures guarded panics and forwards all others to the previous hook.
 fn install_hook() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -44,13 +46,14 @@ fn install_hook() {
     }));
 }
 
-/// `resume_unwind` calls no hook.
+/// Describes a panic that bypassed the hook, as `resume_unwind` does. Its location is unknown.
 fn without_place(payload: Box<dyn Any + Send>) -> PanicInfo {
     let message = payload.downcast().map_or("a panic without a message".to_owned(), |text| *text);
     PanicInfo { place: String::new(), message }
 }
 
-/// The last three segments of a path: the same on every machine that builds the same sources.
+/// Returns the last three components of a path, so that failure signatures don't depend on the
+/// build directory.
 fn short(file: &str) -> String {
     let segments: Vec<&str> = file.split(['/', '\\']).collect();
     segments[segments.len().saturating_sub(3)..].join("/")

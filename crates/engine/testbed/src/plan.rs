@@ -1,7 +1,26 @@
-//! From scenario and seed to a plan: which faults strike, and when.
+//! Planning: resolves a scenario's random choices for one seed, before the run starts.
 //!
-//! Operations are part of the plan too, but as a function: the n-th operation of a client depends
-//! on scenario, seed, client and n alone ([`crate::workload`]), so they need not be stored.
+//! # Swarm testing
+//!
+//! Enabling every fault in every run explores surprisingly little, because faults suppress each
+//! other. Frequent crashes, for example, keep a leader from ever building up the long log that a
+//! snapshot bug needs. Swarm testing (Groce et al., *Swarm Testing*, ISSTA 2012) instead gives each
+//! run a random subset of the features. For each `[[swarm]]` entry, a seed
+//!
+//! 1. enables the entry with probability `on`,
+//! 2. samples its *knobs*, such as the mean gap between faults or the loss rate, once for the whole
+//!    run, and
+//! 3. samples individual occurrences with those knobs until the fault phase is filled.
+//!
+//! With `links = { on = 0.5, every = ["100ms", "4s"], loss = [0.1, 0.3], for = "1s" }`, half of the
+//! seeds have no link faults at all. One of the others might lose 12% of messages every few
+//! seconds, and another 28% almost constantly.
+//!
+//! Every entry has its own random streams, keyed by its position, so disabling one entry doesn't
+//! change the faults that the others generate.
+//!
+//! Client operations are not stored in the plan. They are generated on demand from the seed, the
+//! client id and the operation number (see [`crate::workload`]).
 
 use squall_history::OpId;
 use squall_scenario::{Plan, Scenario, ScriptedFault};
@@ -11,9 +30,11 @@ use squall_system::{Nanos, Op};
 use crate::swarm;
 use crate::workload::Generator;
 
-/// Draws the plan of one seed. Removing one kind of random fault from a scenario leaves the draws
-/// of the other kinds as they were, because each draws from its own stream. What a seed draws of the
-/// scenario itself is settled in the plan's scenario.
+/// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
+/// `[[swarm]]` entries, and merges the result with the scripted faults.
+///
+/// Each entry uses its own random streams, so disabling one doesn't change the faults that the
+/// others generate.
 #[must_use]
 pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
     let chance = Chance::new(seed);
@@ -41,7 +62,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
     Plan { scenario, seed, faults, knobs, reseed: None }
 }
 
-/// A fault for each time that it may happen: `f1`, `f1-2` and so on.
+/// Expands a repeating triggered fault into one fault per repetition, named `f1`, `f1-2` and so on.
 fn each_time(fault: &ScriptedFault) -> Vec<ScriptedFault> {
     let Some(when) = &fault.when else { return vec![fault.clone()] };
     let once = |time| {
@@ -51,25 +72,26 @@ fn each_time(fault: &ScriptedFault) -> Vec<ScriptedFault> {
     (1..=when.times).map(once).collect()
 }
 
-/// An operation of a plan.
+/// A client operation as determined by a plan, before the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedOp {
-    /// Its name.
+    /// The client and the operation's sequence number.
     pub id: OpId,
-    /// A scripted operation: when it begins, at the earliest. A drawn one: the pause before it,
-    /// since the operation before it ended (closed pace) or was due (open pace).
+    /// For a scripted operation, the earliest start time. For a generated one, the pause after the
+    /// previous operation completed (closed loop) or was due (open loop).
     pub at: Nanos,
-    /// Whether `at` is a point in time and not a pause.
+    /// Whether the operation is scripted, which determines the meaning of `at`.
     pub scripted: bool,
-    /// What. A drawn cas expects what its client has last seen by then; here it expects nothing.
+    /// The operation. A generated compare-and-swap has no expected value here, because that depends
+    /// on what the client reads during the run.
     pub op: Op,
 }
 
-/// The first operations of a client, counted from 1, as the plan has them.
+/// Returns up to `count` of the first operations of a client, without running the plan.
 ///
 /// # Panics
 ///
-/// If the scenario has no such client.
+/// Panics if `client` is not between 1 and the scenario's number of clients.
 #[must_use]
 pub fn operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
     let (workload, clients) = (&plan.scenario.workload, plan.scenario.cluster.clients);
@@ -90,7 +112,7 @@ pub fn operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
     (1..=count).map(&mut planned).collect()
 }
 
-/// The fault with this 1-based number.
+/// Returns the fault at this 1-based position in the plan.
 pub(crate) fn fault(plan: &Plan, number: u32) -> &ScriptedFault {
     &plan.faults[number as usize - 1]
 }

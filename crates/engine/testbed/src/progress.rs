@@ -1,29 +1,27 @@
-//! When something made progress last, and from which event on it made none.
-
 use squall_system::Nanos;
 
-/// What has made no progress for so long has stopped.
+/// The time without progress after which something is considered stalled.
 const STILL: Nanos = 100_000_000;
 
-/// The progress of one thing.
+/// Tracks when something last advanced, and the event at which it was first seen to be stalled.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
-    /// How far it is, if that is a number.
+    /// The last observed value, for things such as a commit index.
     value: u64,
-    /// When it last made progress; 0 if never.
+    /// The time of the last progress, or 0 if there has been none.
     pub(crate) at: Nanos,
-    /// The number of the first event at which it had stopped. What happened to the cluster before may
-    /// be the cause, what came later is not.
+    /// The sequence number of the latest event when the stall was noticed. Its cause cannot be
+    /// later than this.
     pub(crate) still: Option<u64>,
 }
 
 impl Progress {
-    /// It makes progress.
+    /// Records progress and clears the stall marker.
     pub(crate) fn made(&mut self, now: Nanos) {
         *self = Progress { at: now, still: None, ..*self };
     }
 
-    /// Notes how far it is.
+    /// Records progress if `value` differs from the last observed value.
     pub(crate) fn reach(&mut self, value: u64, now: Nanos) {
         if self.value != value {
             self.value = value;
@@ -31,7 +29,8 @@ impl Progress {
         }
     }
 
-    /// Checks whether it has stopped. `events` is how many were recorded.
+    /// Sets the stall marker if there has been no recent progress. `events` is the number of events
+    /// recorded so far.
     pub(crate) fn check(&mut self, now: Nanos, events: u64) {
         if self.still.is_none() && now >= self.at.saturating_add(STILL) {
             self.still = events.checked_sub(1);

@@ -1,4 +1,8 @@
-//! The only place where events are made. Hash, judge, counters and observer see them here.
+//! The recorder, through which every event of a run passes.
+//!
+//! It numbers and hashes each event, and forwards it to the checkers, the statistics and the
+//! caller's observer. None of these see anything else, so a trace contains all the evidence for its
+//! verdict.
 
 use squall_checker::{Exercised, Founding, Judge, Situations};
 use squall_history::linearizability::is_broken;
@@ -11,14 +15,15 @@ use crate::nemesis::conditions::Conditions;
 use crate::nemesis::missed::Misses;
 use crate::watch::Watch;
 
-/// The first answers are all looked at, up to so many; then about so many whenever the run has become
-/// twice as long.
+/// Controls how often `stop-on-violation` checks linearizability: after each of the first 64
+/// responses, and then about 44 times whenever their number doubles.
 const LOOKS: u64 = 64;
 
-/// Configurations that a look may visit. What takes more is left to the end of the run.
+/// The search budget of one early linearizability check. Harder histories are left to the final
+/// check.
 const LOOK_MAX: u64 = 20_000;
 
-/// Numbers events, and passes each to everything that observes the run.
+/// Passes each event to everything that observes the run.
 pub(crate) struct Recorder<'a> {
     pub(crate) events: Events<'a>,
     pub(crate) judge: Judge,
@@ -29,32 +34,31 @@ pub(crate) struct Recorder<'a> {
     pub(crate) watch: Watch,
     pub(crate) misses: Misses,
     pub(crate) conditions: Conditions,
-    /// The operation that a client had an answer to last, until it is looked at.
+    /// The most recently completed operation, until it has been considered for an early check.
     answered: Option<OpId>,
-    /// Answers to clients so far.
+    /// The number of completed client operations.
     answers: u64,
 }
 
-/// The events of a run: each gets its number, is hashed, and goes to the caller.
+/// Numbers and hashes events, and holds the caller's observer.
 pub(crate) struct Events<'a> {
     seq: u64,
     now: Nanos,
     hash: RunHash,
     observer: &'a mut dyn FnMut(&Event),
-    /// What the caller has seen of a run that must be played again.
+    /// The events that the observer has seen, if the run has to be repeated without pruning.
     pub(crate) abandoned: Option<Prefix>,
 }
 
-/// The first events of a run.
+/// Identifies a prefix of a run's events by its length and hash.
 #[derive(Clone, Copy)]
 pub(crate) struct Prefix {
-    /// How many.
     pub(crate) events: u64,
     pub(crate) hash: u64,
 }
 
 impl Events<'_> {
-    /// The kind is made in its place, which saves a copy.
+    /// Builds the next event. The closure lets its payload be constructed in place.
     #[inline(always)]
     fn next(&self, cause: u64, kind: impl FnOnce() -> Kind) -> Event {
         Event { seq: self.seq, at: self.now, cause, kind: kind() }
@@ -66,7 +70,8 @@ impl Events<'_> {
         self.hash.event(event);
     }
 
-    /// Records what the judge found. These events are not judged.
+    /// Appends the violations of a failing verdict to the trace, without passing them back to the
+    /// checkers.
     pub(crate) fn add_verdict(&mut self, verdict: &Verdict) {
         let Verdict::Fail(found) = verdict else { return };
         for violation in found {
@@ -77,14 +82,15 @@ impl Events<'_> {
         }
     }
 
-    /// The run must be played again: the caller sees no more events of this play.
+    /// Marks the run for repetition and disconnects the observer, which will get the remaining
+    /// events from the second run.
     pub(crate) fn abandon(&mut self) {
         self.abandoned.get_or_insert(Prefix { events: self.seq, hash: self.hash.value() });
-        // The closure has no size, so no memory is lost.
+        // The closure is zero-sized, so nothing is leaked.
         self.observer = Box::leak(Box::new(|_: &Event| {}));
     }
 
-    /// How many events there are.
+    /// Returns the number of events recorded so far.
     pub(crate) fn count(&self) -> u64 {
         self.seq
     }
@@ -95,7 +101,7 @@ impl Events<'_> {
 }
 
 impl<'a> Recorder<'a> {
-    /// How many events there are.
+    /// Returns the number of events recorded so far.
     pub(crate) fn events(&self) -> u64 {
         self.events.count()
     }
@@ -121,27 +127,27 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    /// Sets the time of the events to come.
+    /// Sets the timestamp for subsequent events.
     pub(crate) fn set_now(&mut self, now: Nanos) {
         self.events.now = now;
     }
 
-    /// Records what happened and returns its number, to be given as the cause of what follows.
+    /// Records an event and returns its sequence number, for use as the cause of later events.
     pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
         self.pass_on(cause, || kind)
     }
 
-    /// The same for [`Kind::Note`].
+    /// Specializes [`Recorder::record`] for Raft events.
     pub(crate) fn record_note(&mut self, cause: u64, node: NodeId, note: Note) -> u64 {
         self.pass_on(cause, || Kind::Note { node, note })
     }
 
-    /// The same for [`Kind::Send`].
+    /// Specializes [`Recorder::record`] for sent messages.
     pub(crate) fn record_send(&mut self, cause: u64, message: MessageId, summary: Summary) -> u64 {
         self.pass_on(cause, || Kind::Send { message, summary })
     }
 
-    /// The same for [`Kind::Receive`].
+    /// Specializes [`Recorder::record`] for received messages.
     pub(crate) fn record_receive(
         &mut self,
         cause: u64,
@@ -151,8 +157,11 @@ impl<'a> Recorder<'a> {
         self.pass_on(cause, || Kind::Receive { message, kind })
     }
 
-    /// Most events are notes, sends and receives. This function and the observers are inlined,
-    /// so that each of these kinds gets a copy in which no observer has to look at the kind.
+    /// Builds an event and passes it to all observers.
+    ///
+    /// Raft events, sends and receives dominate every run. Inlining this function into their
+    /// specialized callers lets the compiler resolve each observer's match on the event type
+    /// statically.
     #[inline(always)]
     fn pass_on(&mut self, cause: u64, kind: impl FnOnce() -> Kind) -> u64 {
         let event = self.events.next(cause, kind);
@@ -175,9 +184,10 @@ impl<'a> Recorder<'a> {
         event.seq
     }
 
-    /// Whether a promise is broken already: an invariant, or the last answer to a client, which is
-    /// looked at once. To look at an answer takes as long as the history is, so in a long run only some
-    /// are looked at, and the run may end by a part of [`LOOKS`] later than it could.
+    /// Returns `true` if an invariant has been violated or the latest response is not linearizable.
+    ///
+    /// A linearizability check takes time proportional to the history, so long runs check only a
+    /// sample of the responses. A violation may therefore be noticed slightly late.
     pub(crate) fn is_broken(&mut self, check_max: u64) -> bool {
         if !self.judge.violations().is_empty() {
             return true;

@@ -1,10 +1,39 @@
-//! A run: take what is due next, and hand it to the part that it is for.
+//! The main loop of a simulation, and the phases of a run.
 //!
-//! Each part owns its state, and may use those to its right:
+//! The loop pops the next scheduled event and dispatches it. Each component owns its state and may
+//! only use the components to its right:
 //!
 //! ```text
-//! run ─> nemesis ─> cluster, clients ─> world (queue, wires, recorder)
+//! simulation -> nemesis -> cluster, clients -> world (event queue, transport, recorder)
 //! ```
+//!
+//! # Phases
+//!
+//! A cluster under attack is allowed to be slow, and lost data may go unnoticed until someone reads
+//! it. A run therefore ends with a series of phases that turn such latent problems into violations.
+//!
+//! 1. **Fault phase.** Clients run the workload while the nemesis injects faults. Progress is
+//!    required only while a quorum has been healthy for long enough.
+//! 2. **Settle.** All faults end. The cluster must elect a leader, commit its log and converge
+//!    within `limits.settle`.
+//! 3. **Final reads.** Clients read every key, which exposes lost writes to the linearizability
+//!    checker.
+//! 4. **Final writes.** Each client writes to a fresh key, which proves that the cluster can still
+//!    commit without overwriting evidence. Every accepted request must also have been answered.
+//! 5. **Final durability check.** All nodes lose power. If the system exposes its log, each disk is
+//!    recovered and compared with the committed entries. Otherwise the nodes restart and clients
+//!    read every key again. Systems without persistent state skip this phase.
+//!
+//! With `heal = "quorum"`, only a random quorum is healed in step 2, and the other nodes stay down
+//! or isolated. A membership change left over from the fault phase may later require additional
+//! nodes. These are then healed too, and the deadline restarts.
+//!
+//! # Repeating a pruned run
+//!
+//! Long runs prune their history to bound memory use (see [`World::prune`]). A pruned history can
+//! confirm a pass but cannot prove a violation. If a pruned run doesn't pass, it is therefore
+//! repeated from the start without pruning. The caller doesn't notice: the observer sees each event
+//! once, and the report comes from the second run.
 
 mod again;
 mod autopsy;
@@ -24,10 +53,13 @@ use crate::scope::Scope;
 use crate::stage::Phase;
 use crate::world::{Due, Report, World, parts};
 
-/// Runs a plan with any system.
+/// Runs a plan on the system `S`, and passes every event to `observer`.
 ///
-/// After its first virtual minute a run drops what is decided. If it then cannot be confirmed, it is played
-/// a second time and keeps everything. `observer` still sees each event once.
+/// Faults and settings that the system's contract excludes are skipped and listed in the report.
+///
+/// After one minute of virtual time, the run starts pruning checked history to bound its memory
+/// use. If it then doesn't pass, it is repeated internally without pruning. `observer` still sees
+/// each event exactly once.
 pub fn run_system<S: System>(
     plan: &Plan,
     config: &S::Config,
@@ -42,7 +74,8 @@ pub fn run_system<S: System>(
     }
 }
 
-/// Plays a run once: see [`World::finish`].
+/// Executes the simulation once. Also returns the prefix that the observer saw, if the run has to
+/// be repeated.
 fn play<S: System>(world: World<'_, S::Message>, config: &S::Config) -> (Report, Option<Prefix>) {
     let mut run = Run::<S>::new(world, config.clone());
     run.begin();
@@ -60,7 +93,7 @@ fn play<S: System>(world: World<'_, S::Message>, config: &S::Config) -> (Report,
     run.world.finish()
 }
 
-/// The parts of a run.
+/// The complete state of a running simulation.
 struct Run<'a, S: System> {
     world: World<'a, S::Message>,
     cluster: Cluster<S>,
@@ -76,7 +109,8 @@ impl<'a, S: System> Run<'a, S> {
         Run { cluster: Cluster::new(&world, config), clients, nemesis: Nemesis::default(), world }
     }
 
-    /// Starts nodes, clients, faults and the clock of the storm.
+    /// Starts the initial members and the clients, and schedules the faults and the end of the
+    /// fault phase.
     fn begin(&mut self) {
         let world = &mut self.world;
         world.enter(Phase::Storm);
@@ -142,8 +176,7 @@ impl<'a, S: System> Run<'a, S> {
         self.nemesis.on(&mut self.world, &mut self.cluster, &mut self.clients)
     }
 
-    /// From now on chance follows from another seed. Everything before is the same, so runs that differ
-    /// only in that seed are branches of one run ([`crate::explore`]).
+    /// Propagates a seed switch to the nodes and clients (see [`crate::explore`]).
     fn reseed(&mut self) {
         let chances = self.world.chances();
         self.cluster.reseed(chances);

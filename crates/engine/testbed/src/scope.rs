@@ -1,11 +1,12 @@
-//! What of a plan is within the contract of a system? The rest is left out, and the report says so.
+//! Restriction of a plan to the faults and features that a system supports.
 //!
-//! A scenario is written without a system in mind: it may lose messages that must not be lost, or ask
-//! for an operation that is not offered. Here both are brought together, once and before the run:
-//! clients, network and nemesis follow the plan that remains. What a contract rules out of a fault is
-//! in [`faults`], what of the scenario's own settings in [`settings`].
+//! Scenarios are independent of any particular system. A scenario may drop messages although the
+//! system assumes reliable links, or use an operation that it doesn't implement. Failing such a
+//! system would be a false alarm, so the plan is checked against the system's [`Contract`] before
+//! the run. Everything that the contract excludes is removed or weakened, and listed in the report.
 //!
-//! **Invariant:** a plan within the contract stays as it is, and the numbers of its faults always do.
+//! A plan that is within the contract is not modified. Faults always keep their position in the
+//! plan, and with it their random stream.
 
 mod faults;
 mod settings;
@@ -21,28 +22,29 @@ use faults::Remains;
 
 const UNSUPPORTED_SETTING: &str = "the system does not support these settings";
 
-/// Something that the contract of the system rules out.
+/// A setting or kind of fault that was skipped because the system under test doesn't support it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeftOut {
-    /// What: a key of the scenario, or a kind of fault.
+    /// The scenario key or the kind of fault.
     pub what: Cow<'static, str>,
-    /// Why, as the end of "left out, because".
+    /// The reason, as a clause about the system that can follow "because".
     pub why: &'static str,
 }
 
-/// A plan as far as a contract allows it.
+/// A plan restricted to the contract of a system.
 pub struct Scope<'a> {
-    /// The plan, without what was left out. Faults that are ruled out are still in it.
+    /// The adjusted plan. Faults that are skipped entirely remain in the list, to keep the
+    /// numbering stable.
     pub plan: Cow<'a, Plan>,
-    /// What was left out, with how often: once for a setting, once for each fault.
+    /// The skipped items with their counts: one for a setting, and one per affected fault.
     pub left_out: BTreeMap<LeftOut, u64>,
     pub(crate) contract: Contract,
-    /// Faults that do not happen, and why.
+    /// The faults that are skipped entirely, with the reason.
     outside: BTreeMap<FaultId, &'static str>,
 }
 
 impl<'a> Scope<'a> {
-    /// Leaves out of a plan what a contract rules out.
+    /// Restricts `plan` to the faults and features that `contract` allows.
     #[must_use]
     pub fn new(plan: &'a Plan, contract: Contract) -> Self {
         let mut scope = Scope {
@@ -110,13 +112,13 @@ impl<'a> Scope<'a> {
         self.contract.segment_entries_max.saturating_add(every)
     }
 
-    /// Why a fault of the plan does not happen; `None` if it may.
+    /// Returns the reason why a fault is skipped, or `None` if it can be injected.
     #[must_use]
     pub fn rules_out(&self, fault: FaultId) -> Option<&'static str> {
         self.outside.get(&fault).copied()
     }
 
-    /// Whether a node may end and come back.
+    /// Returns `true` if the system's nodes can be restarted.
     pub(crate) fn allows_restarts(&self) -> bool {
         self.contract.restart == RestartContract::Durable
     }

@@ -1,31 +1,49 @@
-//! What of a failing run does the failure need?
+//! Minimization of failing runs.
 //!
-//! A run is made smaller step by step. Each step proposes a *candidate*: the same scenario without
-//! one fault, with fewer nodes, with an option at its default. The candidate is run, and it is kept
-//! only if it fails with the same signature. A candidate that fails in another way is a failure of
-//! its own: it is handed back as *slipped*. Only a history that shows no anomaly with a name may become
-//! one that does.
+//! A failing run typically has dozens of faults and thousands of operations, of which only a few
+//! matter. The shrinker repeatedly proposes a simpler [`Candidate`] and runs it. The candidate
+//! replaces the current best run only if it fails with the same signature and is not significantly
+//! longer, so the best run is a valid reproduction at all times.
 //!
-//! The steps, in this order, and again until none of them helps:
+//! This works because randomness is keyed by purpose: every link, disk, client and fault has its
+//! own stream. Removing one fault leaves all other random choices unchanged, so most candidates
+//! behave like the run they were derived from.
 //!
-//! 1. [`seeds`]: a long run gives way to a shorter one of another seed.
-//! 2. [`pins`]: a fault that struck "the leader" names the node that it struck, so that it strikes
-//!    the same one when something else is gone.
-//! 3. [`small`]: short runs are drawn with a few of its faults.
-//! 4. [`lists`]: faults are removed, halves first (*Zeller and Hildebrandt 2002, ddmin*).
-//! 5. [`operations`]: clients do less; then what they did is written down, operation by operation, and takes the place of
-//!    the drawn workload; then operations are removed like faults.
-//! 6. [`settings`]: options get their defaults, or values with which it fails sooner.
-//! 7. [`cluster`]: fewer nodes and clients.
-//! 8. [`times`]: faults get shorter, and everything happens as early as it can.
+//! # Passes
 //!
-//! Then [`jolt`] removes what only fits by chance, and the steps are repeated. At the end [`ranges`] asks
-//! what may vary.
+//! The first passes cut the run down to a size at which reruns are cheap:
 //!
-//! All chance is keyed ([`squall_sim::Chance`]), so most candidates go the same way as the run before them.
-//! That makes shrinking cheap.
+//! 1. Try other seeds of the scenario, which may fail much earlier.
+//! 2. Pin each fault to the node that it hit, because "the leader" can be a different node once
+//!    other faults are gone.
+//! 3. Sample short runs that contain only a few of the faults.
+//! 4. Remove faults by delta debugging.
+//! 5. Thin out the random workload, then replace it with the explicit list of its operations.
 //!
-//! **Not done here:** clocks and processes. The caller runs candidates, and says when to stop.
+//! The following passes repeat until the run stops getting smaller:
+//!
+//! 6. Remove operations and faults by delta debugging.
+//! 7. Reset options to their defaults, and remove nodes and clients.
+//! 8. Shorten faults, and move everything as early as possible.
+//! 9. If nothing else helps, remove one entry and jitter the timing of the rest.
+//!
+//! Finally, the shrinker measures how far the start and duration of each fault can vary, which
+//! tells the reader which details matter.
+//!
+//! Delta debugging (Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*,
+//! 2002) removes chunks of decreasing size. If a failure needs only `b` out of the faults
+//! `a b c d`, removing all four loses it, removing `c d` keeps it, and removing `a` then leaves
+//! `b`. The result is a local minimum: no single entry can be removed, but a smaller run may exist.
+//!
+//! # Other failures
+//!
+//! A candidate that fails with a different signature may have found a different bug. It is never
+//! adopted, but is returned in [`ShrinkResult::other_failures`]. As the one exception, a generic
+//! `not-linearizable` failure may turn into a named anomaly such as a stale read, which is easier
+//! to understand.
+//!
+//! The shrinker is deterministic and reads no clock. The caller runs the candidates and decides
+//! when to stop.
 
 mod candidate;
 mod cluster;
@@ -50,36 +68,41 @@ pub use search::Progress;
 
 use search::Search;
 
-/// Runs a plan and shows every event to the observer.
+/// A callback that runs a plan and passes every event to the given observer.
 pub type Run<'a> = dyn FnMut(&Plan, &mut dyn FnMut(&Event)) -> Report + 'a;
 
-/// What is left of a failing run.
+/// The result of [`shrink`].
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The smallest run that was found. It ends at the violation if the failure shows before the
-    /// end of the run.
+    /// The smallest failing run that was found. It stops at the violation if that can be detected
+    /// during the run.
     pub best: Candidate,
-    /// How it fails: as the run did, unless that failure had no name and this one has.
+    /// The failure signature of `best`. It equals the original one, unless a generic
+    /// linearizability failure became a named anomaly.
     pub signature: String,
-    /// How large the run was, and how large it is.
+    /// The size of the run before and after shrinking.
     pub size: [Size; 2],
-    /// What may vary, a sentence each: other values that fail with the same signature.
+    /// Sentences that describe how far fault timings and the seed can vary without losing the
+    /// failure.
     pub ranges: Vec<String>,
-    /// Runs that failed with another signature: the first of each.
+    /// The first candidate found for each other failure signature.
     pub slipped: Vec<(String, Candidate)>,
-    /// Candidates that were run.
+    /// The number of runs performed.
     pub runs: u64,
-    /// Whether every step was tried: nothing more can be removed alone. Otherwise the caller
-    /// stopped it.
+    /// Whether all passes ran to completion. If `false`, the progress callback stopped the search
+    /// early.
     pub is_minimal: bool,
 }
 
-/// Shrinks the failing run of a plan. `go_on` is called after each candidate; false ends the search, and the
-/// smallest run so far is the result.
+/// Minimizes a plan that fails with `signature`.
+///
+/// The progress callback is called after each candidate. Return `false` from it to stop and get the
+/// smallest run found so far.
 ///
 /// # Errors
 ///
-/// If the run does not fail with this signature: how it ends.
+/// If the plan doesn't fail with `signature`, returns its actual signature or the name of its
+/// verdict.
 pub fn shrink(
     plan: &Plan,
     signature: &str,
@@ -92,7 +115,7 @@ pub fn shrink(
     pins::pin(&mut search);
     small::runs(&mut search);
     lists::faults(&mut search);
-    // Now there are fewer faults to choose from.
+    // Sample again, now that the remaining faults are more likely to be relevant.
     small::runs(&mut search);
     settings::hurry(&mut search);
     operations::thin_out(&mut search);
@@ -117,7 +140,7 @@ pub fn shrink(
             }
         }
     }
-    // What was changed last may have made a fault or an operation superfluous.
+    // The last changes may have made further faults or operations redundant.
     search.forget();
     let mut last = None;
     while last != Some(search.size()) && !search.is_stopped() {

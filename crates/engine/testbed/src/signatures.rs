@@ -1,37 +1,38 @@
-//! What is a run judged by, and what can it fail with?
+//! The list of all checks and failure signatures, including the liveness check that the simulation
+//! itself performs.
 
 use squall_history::check;
 use squall_history::violation::{Check, ViolationKind};
 
 check! {
-    /// once all is healed, the cluster elects and commits
+    /// the cluster makes progress whenever a healthy quorum is available
     pub(crate) enum Liveness: "liveness" {
-        /// a majority could decide for long, and no client got an answer
+        /// no client received a response although a quorum was available
         NoProgress = "no-progress",
-        /// reads made no progress, or a key could not be read at the end
+        /// reads stalled, or a key could not be read at the end of the run
         NoRead = "no-read",
-        /// operations that change something made no progress
+        /// writes stalled although a quorum was available
         NoWrite = "no-write",
-        /// a change of members was asked for long, and was not made
+        /// a membership change did not complete in time
         NoMemberChange = "no-member-change",
-        /// leadership was to be handed over for long, and was not
+        /// a leadership transfer did not complete in time
         NoTransfer = "no-transfer",
-        /// after healing, no node became leader in time
+        /// no leader was elected in time after healing
         NoLeader = "no-leader",
-        /// after healing, operations or entries stayed uncommitted
+        /// operations or log entries remained uncommitted after healing
         NoCommit = "no-commit",
-        /// after healing, a node stayed down or did not catch up
+        /// a node stayed down or did not catch up after healing
         NotConverged = "not-converged",
-        /// a node never answered a request that it had taken
+        /// a node accepted a request and never responded
         NoAnswer = "no-answer",
-        /// a node kept more of something than it declares
+        /// a node's internal queue or table exceeded its declared limit
         Backlog = "backlog",
-        /// one moment had no end: every step led to another one at once
+        /// the nodes kept working without virtual time advancing
         Livelock = "livelock",
     }
 }
 
-/// What is asked of two runs, and has no violations of its own.
+/// A check that compares two runs, and therefore has no violation kinds of its own.
 const DETERMINISM: Check =
     Check { name: "determinism", about: "a failure is the same in a fresh process", kinds: &[] };
 
@@ -39,13 +40,12 @@ fn all() -> impl Iterator<Item = Check> {
     squall_checker::checks().chain([Liveness::CHECK, DETERMINISM])
 }
 
-/// What a run is judged by, each with its source: the [`checker`]'s checks, and those of the run
-/// itself.
+/// Returns the name and description of every check that is applied to a run.
 pub fn checks() -> impl Iterator<Item = (&'static str, &'static str)> {
     all().map(|check| (check.name, check.about))
 }
 
-/// Every signature that a run can fail with, with its meaning.
+/// Returns every failure signature (`check/kind`) with its description.
 pub fn signatures() -> impl Iterator<Item = (String, &'static str)> {
     all().flat_map(|check| {
         let kinds = check.kinds.iter();

@@ -1,94 +1,93 @@
-//! Where is the run? Its phase, until when it lasts, and what was healed after the storm.
+//! Tracking of a run's current phase, its deadline and the healed nodes.
 
 use squall_system::{Nanos, NodeSet};
 pub(crate) use squall_trace::Phase;
 
-/// How far the run has come.
+/// The state of a run's progression through its phases.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stage {
     phase: Phase,
     since: u64,
     ends: Nanos,
     healed_at: Nanos,
-    /// Only grows.
+    /// The nodes healed after the fault phase. Nodes are never removed from this set.
     healed: NodeSet,
     recovery: Nanos,
 }
 
 impl Stage {
-    /// The beginning of a storm of this length.
+    /// Creates the state at the start of a fault phase of the given length.
     pub(crate) fn storm(lasts: Nanos) -> Self {
         let healed = NodeSet::EMPTY;
         Stage { phase: Phase::Storm, since: 0, ends: lasts, healed_at: 0, healed, recovery: 0 }
     }
 
-    /// The phase.
     pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Whether faults may strike.
+    /// Returns `true` during the fault phase.
     pub(crate) fn is_storm(&self) -> bool {
         self.phase == Phase::Storm
     }
 
-    /// Another phase begins. None comes back.
+    /// Advances to `phase`. Panics if it precedes the current phase.
     pub(crate) fn enter(&mut self, phase: Phase) {
         assert!(phase >= self.phase, "{phase:?} after {:?}", self.phase);
         self.phase = phase;
     }
 
-    /// The event with which the phase began.
+    /// Returns the sequence number of the event that started the current phase.
     pub(crate) fn since(&self) -> u64 {
         self.since
     }
 
-    /// The phase began with this event.
+    /// Sets the event that started the current phase.
     pub(crate) fn began_with(&mut self, event: u64) {
         self.since = event;
     }
 
-    /// When the time for this phase is over.
+    /// Returns the deadline of the current phase.
     pub(crate) fn ends(&self) -> Nanos {
         self.ends
     }
 
-    /// Gives this phase time until then, or longer if it has that already.
+    /// Extends the deadline to `end`, unless it is already later.
     pub(crate) fn lasts_until(&mut self, end: Nanos) {
         self.ends = self.ends.max(end);
     }
 
-    /// The healing begins.
+    /// Records the time at which healing starts.
     pub(crate) fn heal(&mut self, now: Nanos) {
         self.healed_at = now;
     }
 
-    /// When the healing began; 0 before.
+    /// Returns the time at which healing started, or 0 during the fault phase.
     pub(crate) fn healed_at(&self) -> Nanos {
         self.healed_at
     }
 
-    /// These nodes are healed, too.
     pub(crate) fn add_healed(&mut self, nodes: NodeSet) {
         self.healed = self.healed.union(nodes);
     }
 
-    /// The nodes that were healed after the storm.
+    /// Returns the nodes that have been healed.
     pub(crate) fn healed(&self) -> NodeSet {
         self.healed
     }
 
-    /// Whether something may be asked of a node: of all in the storm, then of those that were healed.
+    /// Returns `true` if the node is expected to take part: always during the fault phase, and
+    /// afterwards only if it was healed.
     pub(crate) fn counts_on(&self, node: u64) -> bool {
         self.is_storm() || self.healed.contains(node)
     }
 
-    /// The cluster has converged.
+    /// Records the time at which the cluster converged.
     pub(crate) fn converged(&mut self, now: Nanos) {
         self.recovery = now - self.healed_at;
     }
 
-    /// From the healing to convergence; 0 if the cluster did not converge.
+    /// Returns the time from healing to convergence, or 0 if the cluster has not converged.
     pub(crate) fn recovery(&self) -> Nanos {
         self.recovery
     }

@@ -1,17 +1,11 @@
-//! Random faults: what a seed makes of a `[[swarm]]` entry.
-//!
-//! A seed first turns each kind on or off and draws its strengths, the *knobs* (*Groce et al.
-//! 2012, swarm testing*: what is left out of a run lets the rest go further); then it draws the
-//! occurrences, as strong as that.
-
 use squall_scenario::{
     Crash, CrashHow, CrashPoint, Fault, FaultRange, ScriptedFault, Strengths, Swarm,
 };
 use squall_sim::{Chance, Stream, StreamName};
 use squall_system::Nanos;
 
-/// Draws one kind of random fault: its strengths with their names, and the occurrences within the
-/// storm, in order. `None` if this seed does not have the kind.
+/// Samples the knobs and occurrences of one `[[swarm]]` entry. Returns `None` if this seed disables
+/// the entry.
 pub(crate) fn draw(
     swarm: &Swarm,
     kind: u64,
@@ -43,7 +37,7 @@ pub(crate) fn draw(
 
 fn occurrence(fault: &FaultRange, stream: &mut Stream) -> Fault {
     let mut fault = fault.draw(stream);
-    // A stop waits for no effect.
+    // A graceful stop cannot interrupt an effect.
     if let Fault::Crash(Crash { how: CrashHow::Stop, point, .. }) = &mut fault {
         *point = CrashPoint::Now;
     }

@@ -1,5 +1,3 @@
-//! Is the run a function of its plan? Run it twice and compare.
-
 use squall_scenario::Plan;
 use squall_system::System;
 use squall_trace::Event;
@@ -7,22 +5,24 @@ use squall_trace::Event;
 use crate::run::run_system;
 use crate::world::Report;
 
-/// Two runs of one plan that went different ways.
+/// The first difference between two runs of the same plan.
 #[derive(Clone, Debug)]
 pub struct Divergence {
-    /// The place of the first difference in the order of events.
+    /// The sequence number of the first event that differs.
     pub seq: u64,
-    /// What the first run recorded there; `None` if it had ended.
+    /// The first run's event, or `None` if that run had already ended.
     pub first: Option<Event>,
-    /// What the second run recorded there; `None` if it had ended.
+    /// The second run's event, or `None` if that run had already ended.
     pub second: Option<Event>,
 }
 
-/// Runs a plan twice in this process.
+/// Checks that a system is deterministic by running a plan twice in this process and comparing the
+/// events. Returns the report of the first run.
 ///
 /// # Errors
 ///
-/// The first event in which the two runs differ: something other than the plan reached it.
+/// Returns the first difference. Typical causes are the wall clock, unseeded randomness and hash
+/// map iteration order.
 pub fn twice<S: System>(plan: &Plan, config: &S::Config) -> Result<Report, Box<Divergence>> {
     let mut events = Vec::new();
     let report = run_system::<S>(plan, config, &mut |event| events.push(event.clone()));

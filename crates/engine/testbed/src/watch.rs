@@ -1,16 +1,23 @@
-//! Availability in the storm: whenever a quorum has been up, mutually connected and undisturbed
-//! for a bound, a client must have got an answer that needed the quorum (*Raft §5.6; thesis §6.2,
-//! §9.6 for what keeps the others from disturbing it*), and each kind of operation that clients kept
-//! asking for must have been answered ([`crate::demand`]).
+//! Liveness monitoring during the fault phase.
 //!
-//! It errs on the side of silence. The bound starts again whenever a member of the quorum starts, a
-//! link between two of them opens, or a fault begins or ends that is neither a partition nor a
-//! crash nor a change of the cluster; the quorum must be one of every configuration that was in
-//! force meanwhile; and clients must have been asking all the time.
+//! Checking liveness only after healing would miss a cluster that stalls as long as one node is
+//! unreachable. The monitor therefore enforces a conditional guarantee throughout the run (Raft
+//! §5.6): if a quorum has been up, fully connected and free of other faults for a whole *bound*
+//! while clients kept sending requests, a client must have received a response that needed the
+//! quorum. The bound is `limits.available-within`, or twelve election timeouts if that is longer.
 //!
-//! A leader without pre-vote and check-quorum may be kept from leading for ever by a node that
-//! hears half of the cluster. Of a system that has neither, nothing is demanded while a link is cut;
-//! where nodes with and without them are mixed, nothing at all.
+//! For example, take three nodes and a bound of 3 s. If n3 is isolated at 1 s and n2 restarts at 2
+//! s, then {n1, n2} must have served a request by 5 s.
+//!
+//! The monitor prefers missing a stall to raising a false alarm:
+//!
+//! * The bound restarts when a member of the quorum starts, when a link between two members heals,
+//!   and when a fault with less visible consequences, such as a pause or a slow disk, starts or
+//!   ends.
+//! * The quorum must be a majority of every configuration that was in force during the bound.
+//! * Without pre-vote and check-quorum, a partially connected node can disrupt the leader forever
+//!   (Ongaro's thesis, §6.2 and §9.6). For such systems, partitions restart the bound too. If a
+//!   restart disables either feature on some nodes, the monitor is off.
 
 use std::collections::VecDeque;
 
@@ -23,56 +30,54 @@ use squall_trace::{Event, Histogram, Kind};
 use crate::demand::Demand;
 use crate::progress::Progress;
 
-/// Not now, nor at any known time.
+/// The "since" time of a condition that does not currently hold.
 const NEVER: Nanos = Nanos::MAX;
-/// Election timeouts that a quorum has at least.
+/// The minimum liveness bound, in election timeouts.
 const ELECTIONS: u64 = 12;
-/// Clients that ask no more often than this do not ask all the time.
+/// The longest gap between attempts that still counts as continuous client activity.
 pub(crate) const PAUSE: Nanos = 500_000_000;
 
-/// How far a node was when it was last checked.
+/// The progress of one node's commit and applied indices.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NodeProgress {
-    /// Its commit index.
     pub(crate) commit: Progress,
-    /// Its applied index.
     pub(crate) applied: Progress,
 }
 
-/// Follows which nodes could have decided, and whether a client got an answer.
+/// Tracks which nodes form a healthy quorum, and whether clients receive responses.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    /// The bound; `None` if nothing is demanded.
+    /// The liveness bound, or `None` if the monitor is disabled.
     bound: Option<Nanos>,
-    /// Since when each node is up.
+    /// The time at which each running node started.
     up_since: [Nanos; 64],
-    /// Since when each directed link of nodes is open.
+    /// The time since which each directed link has been open.
     open_since: Vec<[Nanos; 64]>,
-    /// Since when no other fault is on; may lie ahead.
+    /// The end of the latest fault that suspends the liveness requirement. May lie in the future.
     calm_since: Nanos,
-    /// Whether a quorum decides although links are cut.
+    /// Whether the system guarantees progress for a quorum despite disruptive nodes outside it.
     undisturbed: bool,
-    /// The index, voters and leaving voters of the newest configuration that a node applied.
+    /// The log index, voters and outgoing voters of the latest configuration that any node has
+    /// applied.
     configuration: (u64, NodeSet, NodeSet),
-    /// The voters and leaving voters of those before it, with when each was left.
+    /// Earlier configurations, as `(time replaced, voters, outgoing voters)`.
     left: VecDeque<(Nanos, NodeSet, NodeSet)>,
-    /// Answers to clients that needed a quorum.
+    /// The progress of responses that required a quorum. Local and lease reads don't count.
     pub(crate) answered: Progress,
-    /// Since when clients ask all the time.
+    /// The start of the current period of continuous client activity.
     asking_since: Nanos,
     asked_at: Nanos,
-    /// Since when a quorum could decide, and has not answered yet.
+    /// The time at which a quorum became available, until its first response.
     recovering_since: Option<Nanos>,
     available: bool,
-    /// What clients ask for, kind by kind.
     pub(crate) demand: Demand,
-    /// Node `id` has place `id`.
+    /// Indexed by node id.
     nodes: [NodeProgress; 64],
-    /// How long it took from the moment in which a quorum could decide to the first answer.
+    /// The times from a quorum becoming available to its first response.
     pub(crate) recoveries: Histogram,
 }
 
-/// The options with which a fault lets nodes start again.
+/// Returns the settings that a `restart` fault applies.
 fn setup_of(fault: &ScriptedFault) -> Option<&Setup> {
     match &fault.fault {
         Fault::Restart(Restart { setup, .. }) => Some(setup),
@@ -81,7 +86,8 @@ fn setup_of(fault: &ScriptedFault) -> Option<&Setup> {
 }
 
 impl Watch {
-    /// For a run of this plan. `undisturbed`: whether a quorum prevails while links are cut.
+    /// Creates the monitor for a plan. The flag says whether the system keeps making progress
+    /// despite disruptive nodes outside the quorum.
     pub(crate) fn new(
         plan: &Plan,
         voters: NodeSet,
@@ -119,12 +125,11 @@ impl Watch {
         }
     }
 
-    /// The voters, and those being left, of the newest configuration that a node applied.
+    /// Returns the voters and outgoing voters of the latest applied configuration.
     pub(crate) fn configuration(&self) -> (NodeSet, NodeSet) {
         (self.configuration.1, self.configuration.2)
     }
 
-    /// Takes in one event.
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event) {
         self.demand.observe(event);
@@ -163,7 +168,7 @@ impl Watch {
         }
     }
 
-    /// Forgets configurations that were left before any bound began.
+    /// Drops the configurations that were replaced more than one bound ago.
     fn forget(&mut self, now: Nanos) {
         let bound = self.bound.unwrap_or(0);
         while self.left.front().is_some_and(|(at, ..)| at.saturating_add(bound) <= now) {
@@ -171,14 +176,15 @@ impl Watch {
         }
     }
 
-    /// A fault lasts until then. `visible`: whether its effects are seen here.
+    /// Registers a fault that lasts until `until`. It suspends the liveness requirement, unless it
+    /// is `visible` through node and link states and the system tolerates disruptive nodes.
     pub(crate) fn disturb(&mut self, until: Nanos, visible: bool) {
         if !visible || !self.undisturbed {
             self.calm_since = self.calm_since.max(until);
         }
     }
 
-    /// Checks how far a node is. To be called regularly.
+    /// Updates a node's progress from its view. Must be called periodically.
     pub(crate) fn check_node(&mut self, now: Nanos, events: u64, id: NodeId, view: &View) {
         let node = &mut self.nodes[id as usize];
         for (progress, index) in
@@ -189,18 +195,19 @@ impl Watch {
         }
     }
 
-    /// Checks which clients got answers. To be called regularly.
+    /// Updates the stall markers for client responses. Must be called periodically.
     pub(crate) fn check_answers(&mut self, now: Nanos, events: u64) {
         self.answered.check(now, events);
         self.demand.check(now, events);
     }
 
-    /// How far a node was when it was last checked.
+    /// Returns a node's progress as of the last update.
     pub(crate) fn node(&self, id: NodeId) -> NodeProgress {
         self.nodes[id as usize]
     }
 
-    /// Checks which links are open. To be called whenever one may have changed.
+    /// Updates the link states, and starts timing a recovery if a quorum has become available. Must
+    /// be called whenever a link may have changed.
     pub(crate) fn check_links(
         &mut self,
         now: Nanos,
@@ -226,7 +233,7 @@ impl Watch {
         }
     }
 
-    /// A quorum that has had its time while clients asked, and how long that is.
+    /// Returns a quorum that is obliged to have made progress by now, together with the bound.
     pub(crate) fn due_quorum(
         &self,
         now: Nanos,
@@ -240,13 +247,15 @@ impl Watch {
         self.quorum(now, bound, view).map(|quorum| (quorum, bound))
     }
 
-    /// Whether a client got an answer within the time before `now`.
+    /// Returns `true` if a response that required a quorum arrived in the last `within`
+    /// nanoseconds.
     pub(crate) fn has_answered(&self, now: Nanos, within: Nanos) -> bool {
         self.answered.at + within > now
     }
 
-    /// Nodes that have been able to decide for so long: a majority of each half of every
-    /// configuration in that time, and of the one that each of them is in, which may be older.
+    /// Finds a set of nodes that has been up and fully connected for `bound`. It must be a quorum
+    /// of every configuration in that period, and of each member's own, possibly outdated,
+    /// configuration.
     fn quorum(&self, now: Nanos, bound: Nanos, view: impl Fn(NodeId) -> View) -> Option<NodeSet> {
         let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
         if !has_lasted(self.calm_since) {
@@ -281,8 +290,11 @@ impl Watch {
     }
 }
 
-/// Nodes around this one that all hear each other. Not always the largest set: finding that is hard,
-/// and a set that is not found only means that nothing is demanded of it.
+/// Greedily finds a fully connected set among `around` and its neighbors, by repeatedly dropping
+/// the worst-connected node.
+///
+/// Finding the largest clique is NP-hard. Missing one is safe, because it only skips a liveness
+/// check.
 fn connected(around: NodeId, able: NodeSet, open: impl Fn(NodeId, NodeId) -> bool) -> NodeSet {
     let mut set: NodeSet =
         able.iter().filter(|&node| node == around || open(around, node)).collect();

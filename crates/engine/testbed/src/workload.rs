@@ -1,4 +1,8 @@
-//! What the clients do: the n-th operation of a client as a function of the seed.
+//! Generation of random client operations.
+//!
+//! Each operation reads from a fixed position in its client's random stream. The n-th operation of
+//! a client is therefore the same regardless of timing and faults, except for the expected value of
+//! a compare-and-swap, which is the value that the client saw last.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -9,46 +13,49 @@ use squall_sim::{Chance, Stream, StreamName};
 use squall_system::model::READ;
 use squall_system::{Change, ClientId, Key, Model, Nanos, Op, OpKind, Output, Value};
 
-/// Words of the client's stream that belong to one operation.
+/// The number of random words reserved for each operation.
 const WORDS_PER_OP: u64 = 4;
-/// The same, if clients roam or write small values.
+/// Replaces [`WORDS_PER_OP`] if the workload enables roaming or small values.
 const WORDS_PER_LONG_OP: u64 = 8;
 
-/// Draws operations for one client.
+/// Generates the random operations of one client.
 #[derive(Debug)]
 pub struct Generator {
     client: ClientId,
     stream: Stream,
-    /// Running sums of the keys' weights.
+    /// The cumulative weights of the keys.
     weights: Vec<u64>,
-    /// Names of the keys, made once.
+    /// The precomputed key names.
     keys: Vec<Key>,
-    /// What the client last saw of each key: what a cas expects.
+    /// The value that the client last saw for each key, used as the expected value of a
+    /// compare-and-swap.
     seen: Vec<Option<Value>>,
-    /// How long a value of the operation being drawn is, at least.
+    /// The minimum value length for the operation being generated.
     value_bytes: usize,
-    /// Whether the value of that operation is empty or a single byte.
+    /// Whether the operation being generated writes an empty or one-byte value.
     is_small: bool,
-    /// The operation whose pause was asked for, by its number, while drawing it again would give the same.
+    /// The operation that `pause` generated ahead of time, with its number. Cleared when its inputs
+    /// change.
     next: Option<(u64, DrawnOp)>,
 }
 
-/// An operation that was drawn from the seed.
+/// A randomly generated client operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrawnOp {
-    /// The operation.
+    /// The operation to send.
     pub op: Op,
-    /// The key's number.
+    /// The index of the operation's key.
     pub key: usize,
-    /// A number that chooses the node to ask first, if it is not the one that answered last.
+    /// If set, a random number that selects the first node to contact, instead of the node that
+    /// responded last.
     pub roams: Option<u64>,
-    /// The pause before it: since the operation before it ended (closed pace) or was due (open
-    /// pace).
+    /// The pause in nanoseconds after the previous operation completed (closed loop) or was due
+    /// (open loop).
     pub pause: Nanos,
 }
 
 impl Generator {
-    /// A generator for the client with this id, with the random numbers of a run.
+    /// Creates the generator for one client, using that client's stream of the run's RNG.
     #[must_use]
     pub fn new(workload: &Workload, client: ClientId, chance: &Chance) -> Self {
         Generator {
@@ -63,19 +70,19 @@ impl Generator {
         }
     }
 
-    /// Draws from another chance from now on.
+    /// Switches to another RNG for all further operations.
     pub(crate) fn reseed(&mut self, chance: &Chance) {
         self.next = None;
         self.stream = chance.stream(StreamName::Client(self.client));
     }
 
-    /// The pause before the operation with this number.
+    /// Returns the pause before the operation with this number.
     pub(crate) fn pause(&mut self, workload: &Workload, number: u64) -> Nanos {
         let drawn = self.draw(workload, number);
         self.next.insert((number, drawn)).1.pause
     }
 
-    /// The operation with this number (from 1).
+    /// Generates the client's operation with this 1-based number.
     pub fn draw(&mut self, workload: &Workload, number: u64) -> DrawnOp {
         if let Some((_, drawn)) = self.next.take().filter(|(of, _)| *of == number) {
             return drawn;
@@ -126,8 +133,8 @@ impl Generator {
         self.stream.between(mean / 2, mean + mean / 2)
     }
 
-    /// A write of a kind that the workload has, to a key that no other client writes; `None` if it has
-    /// none.
+    /// Generates the client's final write, which goes to a key that no other client writes. Returns
+    /// `None` if the workload is read-only.
     #[must_use]
     pub fn closing_write(&mut self, workload: &Workload, number: u64) -> Option<Op> {
         let has = |kind: &OpKind| match &workload.script[..] {
@@ -141,12 +148,12 @@ impl Generator {
         }
         let kinds = OpKind::ALL.into_iter().filter(|kind| *kind != OpKind::Call).filter(has);
         let ops = kinds.map(|kind| self.op(kind, key.clone(), None, number));
-        // What leaves a value, whatever was there, shows most.
+        // Prefer an unconditional write that leaves a value, because its loss is easiest to detect.
         let rank = |op: &Op| (op.value().is_none(), op.expect().is_some());
         ops.filter(|op| !op.is_read()).min_by_key(rank)
     }
 
-    /// A call of an object.
+    /// Generates a read or a random call for an object of the given model.
     fn call(&mut self, model: &'static dyn Model, key: Key, reads: bool, number: u64) -> Op {
         let call = match reads {
             true => READ.name.to_owned(),
@@ -164,7 +171,8 @@ impl Generator {
         kind.op(key, expect, value)
     }
 
-    /// A value that no other operation writes, unless it is too small for that.
+    /// Returns a value that identifies its writer, such as `4.1___` for client 4's first operation.
+    /// Small values are not unique.
     fn value(&self, number: u64) -> Value {
         if self.is_small {
             let byte = char::from(b'a' + (number / 2 % 26) as u8).to_string();
@@ -176,8 +184,8 @@ impl Generator {
         Bytes::from(text)
     }
 
-    /// Remembers what an operation on the key with this number saw or left there: what a cas
-    /// expects. A key that is not among those that are drawn is of no interest.
+    /// Records the value that a completed operation read or wrote, for use by later
+    /// compare-and-swap operations. Keys outside the workload's range are ignored.
     pub fn saw(&mut self, key: usize, op: &Op, output: &Output) {
         if key >= self.seen.len() {
             return;
@@ -242,7 +250,8 @@ fn model_of(workload: &Workload) -> Option<&'static dyn Model> {
     Some(model.get().unwrap_or_else(|| panic!("model `{}` was not resolved", model.name())))
 }
 
-/// The name of the key with this number: `k0`, `k1` and so on, or `k____0` if it is to have six bytes.
+/// Returns the name of the key with this index, such as `k0`. The name is padded to at least
+/// `bytes` bytes, as in `k____0`.
 #[must_use]
 pub fn key_name(number: u64, bytes: u32) -> Key {
     let width = (bytes as usize).saturating_sub(1);

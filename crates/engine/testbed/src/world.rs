@@ -1,7 +1,9 @@
-//! What surrounds nodes and clients: time, chance, the wires, and the record of all that happens.
+//! The environment shared by nodes, clients and the nemesis: virtual time, the event queue,
+//! randomness, the transport and the recorder.
 //!
-//! The world knows no node, client or fault. They ask it for the time, schedule what is due later, send
-//! through it, and record in it.
+//! The world holds no references to its users. They call it to read the time, schedule events, send
+//! messages and record what happened. It also enforces the run's limits and produces the final
+//! [`RunReport`].
 
 mod due;
 mod fold;
@@ -32,7 +34,7 @@ pub(crate) use send::{parts, request_id};
 pub(crate) use wires::Arrival;
 use wires::Wires;
 
-/// The surroundings of nodes that exchange messages of type `M`.
+/// The shared environment of a simulation whose nodes exchange messages of type `M`.
 pub(crate) struct World<'a, M> {
     plan: &'a Plan,
     scope: &'a Scope<'a>,
@@ -43,17 +45,16 @@ pub(crate) struct World<'a, M> {
     wires: Wires<M>,
     steps: Steps,
     chosen_loss: ChosenLoss,
-    /// What the cluster did not do in time.
+    /// The first liveness violation.
     liveness: Option<Violation>,
-    /// Which limit ended the run, if one did.
+    /// The message that describes the limit that ended the run, if any.
     cut_off: Option<String>,
-    /// The judge drops nothing until this time.
+    /// The earliest time at which the history is next pruned.
     fold_at: Nanos,
 }
 
-/// Time and events.
 impl<'a, M> World<'a, M> {
-    /// The world at time 0. Every event is shown to `observer`.
+    /// Creates a world at time 0 that passes every event to `observer`.
     pub(crate) fn new(scope: &'a Scope<'a>, observer: &'a mut dyn FnMut(&Event)) -> Self {
         let (plan, contract) = (&*scope.plan, &scope.contract);
         let chance = Chance::new(plan.seed);
@@ -80,7 +81,7 @@ impl<'a, M> World<'a, M> {
         }
     }
 
-    /// Moves the clock to what is due next, and takes that.
+    /// Removes the next scheduled event from the queue and advances the clock to its time.
     #[inline]
     pub(crate) fn step(&mut self) -> Option<Due<M>> {
         let (now, due) = self.queue.pop()?;
@@ -93,23 +94,23 @@ impl<'a, M> World<'a, M> {
         self.queue.now()
     }
 
-    /// Something is due at a time, which is now or later.
+    /// Schedules an event for time `at`, which must not be in the past.
     #[inline(always)]
     pub(crate) fn schedule(&mut self, at: Nanos, due: Due<M>) {
         self.queue.push(at, due);
     }
 
-    /// Records what happened and returns its number, to be given as the cause of what follows.
+    /// Records an event and returns its sequence number, for use as the cause of later events.
     pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
         self.record_by(|recorder| recorder.record(cause, kind))
     }
 
-    /// The same for what a node reports.
+    /// Records a Raft event reported by a node, and returns its sequence number.
     pub(crate) fn note(&mut self, cause: u64, node: NodeId, note: Note) -> u64 {
         self.record_by(|recorder| recorder.record_note(cause, node, note))
     }
 
-    /// Records an event, and schedules the faults that waited for it.
+    /// Records an event and schedules the faults that it triggers.
     #[inline]
     fn record_by(&mut self, record: impl FnOnce(&mut Recorder<'a>) -> u64) -> u64 {
         let seq = record(&mut self.recorder);
@@ -119,24 +120,24 @@ impl<'a, M> World<'a, M> {
         seq
     }
 
-    /// How many events there are.
+    /// Returns the number of events recorded so far.
     pub(crate) fn events(&self) -> u64 {
         self.recorder.events()
     }
 
-    /// Another phase begins.
+    /// Advances to `phase` and records the transition.
     pub(crate) fn enter(&mut self, phase: Phase) {
         self.stage.enter(phase);
         let event = self.record(Event::NO_CAUSE, Kind::Phase { name: phase });
         self.stage.began_with(event);
     }
 
-    /// Gives the phase so much time from now on, unless it has more.
+    /// Extends the phase's deadline to at least `time` nanoseconds from now.
     pub(crate) fn allow(&mut self, time: Nanos) {
         self.stage.lasts_until(self.now() + time);
     }
 
-    /// Each fault of the plan is due at its time, or waits for its condition.
+    /// Schedules every planned fault, or registers its trigger.
     pub(crate) fn schedule_faults(&mut self) {
         for (number, fault) in (1..).zip(&self.plan.faults) {
             match &fault.when {
@@ -146,12 +147,13 @@ impl<'a, M> World<'a, M> {
         }
     }
 
-    /// The event that let a fault begin; [`Event::NO_CAUSE`] if it began at its time.
+    /// Returns the event that triggered a fault, or [`Event::NO_CAUSE`] if it has no trigger.
     pub(crate) fn cause_of(&self, fault: FaultId) -> u64 {
         self.recorder.conditions.cause(fault)
     }
 
-    /// The time to settle begins. All links are whole, and faults that still wait have done nothing.
+    /// Enters the settle phase, heals the network, and records the faults that are still waiting as
+    /// missed.
     pub(crate) fn end_storm(&mut self) {
         self.enter(Phase::Settle);
         self.stage.heal(self.now());
@@ -163,7 +165,8 @@ impl<'a, M> World<'a, M> {
         }
     }
 
-    /// Takes the other seed of a branch if it is time for it; true if that happens now.
+    /// Performs the plan's seed switch if its time has come. Returns `true` if this call made the
+    /// switch.
     #[inline]
     pub(crate) fn branches(&mut self) -> bool {
         let branches = self.chances.branches(self.now());
@@ -173,7 +176,7 @@ impl<'a, M> World<'a, M> {
         branches
     }
 
-    /// Updates which nodes hear each other, given the view of each.
+    /// Reports the current link states to the liveness monitor. Does nothing after the fault phase.
     pub(crate) fn watch_links(&mut self, view: impl Fn(NodeId) -> View) {
         if self.stage.is_storm() {
             let (now, nodes) = (self.now(), self.nodes());
@@ -183,9 +186,8 @@ impl<'a, M> World<'a, M> {
     }
 }
 
-/// Its parts, each of which keeps its own rules.
 impl<'a, M> World<'a, M> {
-    /// What happens, as far as the contract of the system allows it.
+    /// Returns the plan, restricted to the system's contract.
     pub(crate) fn plan(&self) -> &'a Plan {
         self.plan
     }
@@ -198,7 +200,7 @@ impl<'a, M> World<'a, M> {
         self.scope
     }
 
-    /// How many nodes there are, with those that have not started: the highest id.
+    /// Returns the number of nodes, including spares that have not started.
     pub(crate) fn nodes(&self) -> NodeId {
         self.wires.nodes()
     }
@@ -240,12 +242,12 @@ impl<'a, M> World<'a, M> {
     }
 }
 
-/// The founding voters.
+/// Returns the initial voters.
 pub(crate) fn voters(plan: &Plan) -> NodeSet {
     NodeSet::first(plan.scenario.cluster.nodes)
 }
 
-/// The founding learners.
+/// Returns the initial learners.
 pub(crate) fn learners(plan: &Plan) -> NodeSet {
     let cluster = &plan.scenario.cluster;
     NodeSet::first(cluster.nodes + cluster.learners).difference(voters(plan))

@@ -1,28 +1,41 @@
-//! What a system demands of its world, and what it offers to its users.
+//! The contract between a system and the simulator: the faults it tolerates and the operations it
+//! supports.
 //!
-//! A simulated world does nothing that the contract rules out, whatever a scenario says, and
-//! reports what it left out. So a system is not blamed for breaking what it never promised.
+//! The simulator never does anything that the contract rules out, even if the scenario asks for it,
+//! and reports what it skipped. A system can therefore only fail on guarantees that it claims to
+//! provide.
 //!
-//! An adapter names only what differs from [`Contract::LEAST`]: `Contract { capabilities:
-//! Capabilities { cas: true, ..Capabilities::NONE }, ..Contract::LEAST }`.
+//! Start from [`Contract::MINIMAL`] and override the fields that differ:
+//!
+//! ```
+//! use squall_system::{Capabilities, Contract, LinkContract, RestartContract};
+//!
+//! let contract = Contract {
+//!     link: LinkContract::DATAGRAMS,
+//!     restart: RestartContract::Durable,
+//!     capabilities: Capabilities { cas: true, ..Capabilities::NONE },
+//!     ..Contract::MINIMAL
+//! };
+//! ```
 
 use crate::SettingsSupport;
 
-/// The whole contract.
+/// The faults that a system tolerates and the operations it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contract {
-    /// What the messages between nodes may suffer.
+    /// The network faults that the system tolerates.
     pub link: LinkContract,
-    /// What a node must find after a restart.
+    /// Whether nodes can recover from a crash.
     pub restart: RestartContract,
-    /// What users may request.
+    /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
-    /// The fewest voters that can found a cluster, from 1. A scenario with fewer gets this many.
+    /// The minimum number of initial voters, at least 1. Scenarios that specify fewer are raised to
+    /// this number.
     pub voters_min: u64,
-    /// How the system names its files.
+    /// The path prefixes of the system's log and snapshot files.
     pub files: FileNames,
-    /// What a restart can change beside the options of `[node]`: [`crate::Setup::MEMBERS`],
-    /// [`crate::Setup::RELEASE`].
+    /// The special overrides that the system accepts on restart, in addition to node settings:
+    /// [`crate::ConfigOverrides::MEMBERS`] and [`crate::ConfigOverrides::RELEASE`].
     pub setup: &'static [&'static str],
     /// The node settings that the system honors, and its system-specific options.
     pub settings: SettingsSupport,
@@ -31,87 +44,91 @@ pub struct Contract {
     pub segment_entries_max: u64,
 }
 
-/// What a correct transport may do to messages between nodes that run. What is sent to a node that
-/// is down is lost in any case, and the sender gets a report ([`crate::Input::Link`]).
+/// The faults that the network may inflict on messages between running nodes.
+///
+/// Messages to a node that is down are always lost, and the sender is notified with
+/// [`crate::Input::Link`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkContract {
-    /// Messages may be lost. Otherwise a link that is cut holds them until it is whole again.
+    /// Whether messages may be lost. If false, a partitioned link buffers its messages until the
+    /// partition heals.
     pub loss: bool,
-    /// A message may arrive more than once.
+    /// Whether a message may be delivered more than once.
     pub duplicates: bool,
-    /// Messages of one link may overtake each other.
+    /// Whether messages on the same link may be delivered out of order.
     pub reordering: bool,
-    /// The largest message that the transport takes, in bytes of [`crate::Summary::bytes`]. It
-    /// refuses larger ones, which are then lost: to send one is a mistake of the system.
+    /// The maximum message size in bytes, as reported in [`crate::MessageSummary::bytes`]. The
+    /// transport drops larger messages; sending one is a bug in the system.
     pub bytes_max: u32,
 }
 
-/// What a node needs to find when it starts again.
+/// Whether a system's nodes can recover from a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartContract {
-    /// Everything that it synced before the crash.
+    /// A node recovers from the data that it synced before the crash.
     Durable,
-    /// Nothing: a restarted node is a new one, and must come back under a new id. So no node is
-    /// ended or restarted, and its disk is not read at the end.
+    /// A node keeps no durable state, so it could only rejoin under a new ID. The simulator never
+    /// crashes or restarts nodes, and skips the final durability check.
     Volatile,
 }
 
-/// What a system offers beyond put and get.
+/// The features that a system supports in addition to put and get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capabilities {
-    /// [`crate::Op::Delete`].
+    /// Whether [`crate::Op::Delete`] is supported.
     pub delete: bool,
-    /// [`crate::Op::Cas`].
+    /// Whether [`crate::Op::Cas`] is supported.
     pub cas: bool,
-    /// [`crate::Op::Append`].
+    /// Whether [`crate::Op::Append`] is supported.
     pub append: bool,
-    /// [`crate::Op::Call`].
+    /// The models for which [`crate::Op::Call`] is supported.
     pub calls: Calls,
-    /// Client sessions: retries take effect once. A system without them must not forward a write
-    /// over links that may double it.
+    /// Whether client sessions are supported, so that a retried request takes effect only once. A
+    /// system without sessions must not forward writes over links that can duplicate them.
     pub sessions: bool,
-    /// Voters can be added and removed, one at a time.
+    /// Whether voters can be added and removed one at a time.
     pub membership: bool,
-    /// Several changes at once, by joint consensus.
+    /// Whether several membership changes can be made atomically with joint consensus.
     pub joint: bool,
-    /// Members that do not vote.
+    /// Whether learners (non-voting members) are supported.
     pub learners: bool,
-    /// Leadership can be handed over.
+    /// Whether leadership can be transferred to a chosen node.
     pub transfer: bool,
-    /// Reads served by [`crate::ReadMode::Lease`].
+    /// Whether [`crate::ReadMode::Lease`] is supported.
     pub lease_reads: bool,
-    /// As long as a node runs and the cluster is whole, every request to it is answered in the
-    /// end, be it by a refusal.
+    /// Whether every request eventually gets a reply, possibly a refusal, provided that the node
+    /// stays up and the cluster is healthy.
     pub answers: bool,
-    /// A quorum whose members hear each other makes progress, even if nodes that hear only some of
-    /// them disturb it (pre-vote and check-quorum; *thesis §9.6, §6.2*). Otherwise nothing is
-    /// demanded while a link is cut.
+    /// Whether a fully connected quorum makes progress even when partially connected nodes try to
+    /// disrupt it. This requires pre-vote and check-quorum (*thesis §9.6, §6.2*). If false,
+    /// progress is not required while any link is partitioned.
     pub undisturbed: bool,
 }
 
-/// Which objects clients may call: see [`crate::Model`].
+/// The [`crate::Model`]s whose operations a system can execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Calls {
-    /// None: there is a store of keys and values, and nothing else.
+    /// No models. The system is only a key-value store.
     None,
-    /// Those of every model, beside the store.
+    /// Every model, in addition to the key-value store.
     All,
-    /// Those of this model, and there is no store: clients do nothing but call them.
+    /// Only the named model. The system has no key-value store, so clients use this model in every
+    /// scenario.
     Only(&'static str),
 }
 
-/// The first letters of the paths of files, by what is in them. They show which file an effect on
-/// the disk is about.
+/// The path prefixes that identify a system's log and snapshot files. The simulator uses them to
+/// classify disk effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileNames {
-    /// The log.
+    /// The prefix of write-ahead log files.
     pub log: &'static str,
-    /// Snapshots.
+    /// The prefix of snapshot files.
     pub snapshot: &'static str,
 }
 
 impl Contract {
-    /// Perfect links, no restarts, put and get.
+    /// The weakest contract: reliable links, no restarts, and only put and get.
     pub const LEAST: Contract = Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
@@ -125,17 +142,17 @@ impl Contract {
 }
 
 impl LinkContract {
-    /// Everything may happen to a message.
+    /// Links that may lose, duplicate and reorder messages, like UDP.
     pub const DATAGRAMS: LinkContract =
         LinkContract { loss: true, duplicates: true, reordering: true, bytes_max: u32::MAX };
 
-    /// Each message arrives once, in order.
+    /// Links that deliver every message exactly once and in order.
     pub const STREAMS: LinkContract =
         LinkContract { loss: false, duplicates: false, reordering: false, bytes_max: u32::MAX };
 }
 
 impl Capabilities {
-    /// Nothing but put and get.
+    /// No features other than put and get.
     pub const NONE: Capabilities = Capabilities {
         delete: false,
         cas: false,
@@ -151,7 +168,7 @@ impl Capabilities {
         undisturbed: false,
     };
 
-    /// Whether clients may ask for operations of this kind.
+    /// Returns whether the system supports operations of the given kind.
     #[must_use]
     pub fn has(&self, kind: crate::OpKind) -> bool {
         match kind {
@@ -165,6 +182,6 @@ impl Capabilities {
 }
 
 impl FileNames {
-    /// `wal...` and `snap...`.
+    /// The prefixes `wal` and `snap`.
     pub const USUAL: FileNames = FileNames { log: "wal", snapshot: "snap" };
 }

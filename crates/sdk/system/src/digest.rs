@@ -1,9 +1,17 @@
-//! One small hash for everything that is compared: entries, states, event streams.
+//! A fast, stable, non-cryptographic hash for log entries, state machines and event streams.
 //!
-//! Not cryptographic; stable over processes, builds and machines, and cheap enough to run over
-//! every event. Two 64-bit words are multiplied to 128 bits and folded, as wyhash does.
+//! Hashes are identical across processes, builds and machines, and cheap enough to compute for
+//! every event. Like wyhash, each step multiplies two 64-bit words and XORs the halves of the
+//! 128-bit product.
 
-/// A running hash.
+/// An incremental 64-bit hash that is stable across platforms and releases.
+///
+/// ```
+/// use squall_system::Digest;
+///
+/// let hash = Digest::new().u64(7).bytes(b"value").finish();
+/// assert_ne!(hash, Digest::new().bytes(b"value").u64(7).finish());
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest(u64);
 
@@ -17,31 +25,32 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// The hash of nothing.
+    /// Creates a hash with no input.
     #[must_use]
     pub const fn new() -> Self {
         Digest(SEED)
     }
 
-    /// Adds one number.
+    /// Mixes an integer into the hash.
     #[inline]
     #[must_use]
     pub fn u64(self, value: u64) -> Self {
         Digest(fold(self.0 ^ value, MULTIPLIER).wrapping_add(value.rotate_left(32)))
     }
 
-    /// Adds two numbers at the price of one. The result differs from adding one after the other.
+    /// Mixes two integers into the hash with a single multiplication. The result differs from
+    /// calling [`Digest::u64`] twice.
     #[inline]
     #[must_use]
     pub fn pair(self, a: u64, b: u64) -> Self {
         let a = self.0 ^ a;
         let product = u128::from(a) * u128::from((b ^ MULTIPLIER) | 1);
         let [low, high] = [product as u64, (product >> 64) as u64];
-        // The rotation keeps `a` even where the factor is 1.
+        // XOR in a rotated `a` so that it isn't lost for degenerate multipliers such as 1.
         Digest((low ^ high ^ a.rotate_left(29)).wrapping_add(b.rotate_left(32)))
     }
 
-    /// Adds bytes, and their count.
+    /// Mixes a byte slice and its length into the hash.
     #[inline]
     #[must_use]
     pub fn bytes(self, bytes: &[u8]) -> Self {
@@ -52,7 +61,7 @@ impl Digest {
         }
         let rest = chunks.remainder();
         if !rest.is_empty() {
-            // Filled up with zeros. A copy of unknown length would be a call.
+            // Zero-pad the last word. Shifting avoids the `memcpy` call of a variable-length copy.
             digest = digest.u64(match bytes.last_chunk() {
                 Some(last) => u64::from_le_bytes(*last) >> (64 - 8 * rest.len()),
                 None => rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
@@ -61,7 +70,7 @@ impl Digest {
         digest
     }
 
-    /// The hash so far.
+    /// Returns the hash of the input so far.
     #[inline]
     #[must_use]
     pub fn finish(self) -> u64 {
@@ -135,7 +144,7 @@ mod tests {
         }
     }
 
-    /// People keep traces, which have hashes: these must not change with a release.
+    /// Saved traces contain these hashes, so the function must never change.
     #[test]
     fn the_hash_is_fixed() {
         assert_eq!(Digest::new().bytes(b"squall").u64(7).finish(), FIXED);

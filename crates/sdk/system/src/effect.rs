@@ -1,8 +1,8 @@
-//! What a system asks of its host.
+//! Effects: the actions that a system asks its host to perform.
 //!
-//! Effects are performed in the order in which they were pushed, and an effect is not begun
-//! before the previous one has ended. So "save before send" is a statement about a list, and a crash
-//! can happen before, inside or after any item of it.
+//! The host executes effects in the order in which they were pushed, and finishes each one before
+//! it starts the next. To persist a vote before sending it, push the write and the sync before the
+//! message. A crash can occur before, during or after any effect.
 
 use std::convert::Infallible;
 
@@ -13,161 +13,171 @@ use crate::input::Timer;
 use crate::note::Note;
 use crate::request::Reply;
 
-/// One request of a system to its host.
+/// An action that a system asks its host to perform.
 ///
-/// File effects change what the operating system holds; only [`Effect::Sync`] and
-/// [`Effect::SyncDir`] make a change survive a loss of power. Directories exist as soon as a path
-/// names them.
+/// File effects modify the operating system's page cache. A change is only guaranteed to survive a
+/// power failure after [`Effect::Sync`] (for contents) or [`Effect::SyncDir`] (for names).
+/// Directories are created implicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<M> {
-    /// Writes `data` at the end of a file, creating it if it is absent.
+    /// Appends `data` to a file, creating the file if necessary.
     Append {
-        /// The file.
+        /// The file to append to.
         path: FilePath,
-        /// What is written.
+        /// The bytes to append.
         data: Vec<u8>,
     },
-    /// Writes `data` at `offset`, creating the file if it is absent and filling a gap with zeros.
+    /// Writes `data` at `offset`, creating the file if necessary. A gap before `offset` is filled
+    /// with zeros.
     Write {
-        /// The file.
+        /// The file to write to.
         path: FilePath,
-        /// Where, in bytes from the start.
+        /// The byte offset from the start of the file.
         offset: u64,
-        /// What is written.
+        /// The bytes to write.
         data: Vec<u8>,
     },
-    /// Cuts a file to `len` bytes.
+    /// Truncates a file to `len` bytes.
     Truncate {
-        /// The file.
+        /// The file to truncate.
         path: FilePath,
-        /// What remains, in bytes.
+        /// The new length in bytes.
         len: u64,
     },
-    /// Makes the content of a file durable (fsync). Not its name: see [`Effect::SyncDir`].
+    /// Makes a file's contents durable (fsync). Its directory entry needs a separate
+    /// [`Effect::SyncDir`].
     Sync {
-        /// The file.
+        /// The file to sync.
         path: FilePath,
     },
-    /// Gives a file another name, and replaces the file that had it.
+    /// Renames a file, replacing any existing file at the destination.
     Rename {
-        /// The old name.
+        /// The current path.
         from: FilePath,
-        /// The new name, in the same directory.
+        /// The new path, which must be in the same directory.
         to: FilePath,
     },
-    /// Removes a file; removing what is absent does nothing.
+    /// Removes a file. Does nothing if the file doesn't exist.
     Remove {
-        /// The file.
+        /// The file to remove.
         path: FilePath,
     },
-    /// Makes creations, renames and removals in a directory durable.
+    /// Makes all file creations, renames and removals in a directory durable.
     SyncDir {
-        /// The directory.
+        /// The directory to sync.
         dir: FilePath,
     },
-    /// Performs file effects in their order while the node goes on. Their end is
-    /// [`crate::Input::Completed`]. Later file effects, submitted or not, begin after it; all others
-    /// do not wait. Until then the node does not see what these do.
+    /// Executes a batch of file effects in the background, in order, while the node keeps handling
+    /// inputs.
+    ///
+    /// The host signals completion with [`crate::Input::Completed`]; until then, the node's reads
+    /// don't reflect the batch. Later file effects wait for the batch to finish. Other effects,
+    /// such as sends, do not.
     Submit {
-        /// Names the submission in the input.
+        /// An identifier chosen by the node and returned in [`crate::Input::Completed`].
         token: u64,
-        /// What is performed. The first one that fails ends the submission, and what is submitted
-        /// after it fails too, until the node has taken the input.
+        /// The file effects to execute. The first failure aborts the batch, and later submissions
+        /// also fail until the node has received the completion.
         effects: Vec<FileEffect>,
     },
-    /// A file effect that was answered before it is performed: see [`crate::DiskHandle`].
+    /// A file effect whose result was determined in advance. Pushed by [`crate::DiskHandle`].
     Called(Box<Called>),
     /// Sends a message to another node.
     Send {
-        /// Its receiver.
+        /// The recipient.
         to: NodeId,
-        /// The message.
+        /// The message to send.
         message: M,
-        /// With a token, the host reports the delivery by [`crate::Input::Delivery`].
+        /// If set, the host reports whether the message was delivered, in an
+        /// [`crate::Input::Delivery`] with this token.
         report: Option<u64>,
     },
-    /// Answers a request. A second answer to the same request is a defect of the system.
+    /// Replies to a client request. Replying twice to the same request is a bug in the system.
     Reply {
-        /// The request.
+        /// The ID from [`crate::Input::Request`].
         request: RequestId,
-        /// The answer.
+        /// The outcome of the request.
         reply: Reply,
     },
-    /// Arms a timer, replacing an armed timer of the same name. Durations are measured by the
-    /// node's own clock, which may drift.
+    /// Starts a timer, replacing any running timer with the same name. Timers run on the node's
+    /// local clock, which may drift.
     SetTimer {
-        /// Its name.
+        /// The timer's name.
         timer: Timer,
-        /// When it fires, from now, in nanoseconds.
+        /// The delay until the timer fires, in nanoseconds.
         after: Nanos,
-        /// Whether it fires again and again, with the same distance.
+        /// If true, the timer fires repeatedly at this interval.
         periodic: bool,
     },
-    /// Disarms a timer, if it is armed.
+    /// Cancels a timer. Does nothing if the timer is not running.
     CancelTimer {
-        /// Its name.
+        /// The timer's name.
         timer: Timer,
     },
-    /// Something became true. Costs nothing and changes nothing.
+    /// Reports a Raft event to the checkers. Takes no simulated time and has no side effects.
     Note(Note),
-    /// The node ends itself. Later effects are not performed.
+    /// Shuts the node down. Later effects are discarded.
     Halt(Halt),
 }
 
-/// An effect on files, whatever the messages of the system are.
+/// A file effect, independent of any system's message type.
 pub type FileEffect = Effect<Infallible>;
 
-/// A file effect with the answer that it got in advance. The host performs it in its turn, with just
-/// that result.
+/// A file effect together with the result that the disk determined for it in advance.
+///
+/// The host executes the effect when it reaches the front of the queue, with exactly that result.
+/// See [`crate::DiskHandle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Called {
-    /// What is performed.
+    /// The effect to execute.
     pub effect: FileEffect,
-    /// The number under which the disk keeps what it decided.
+    /// The disk's identifier for the predetermined outcome, from [`crate::DiskOutcome`].
     pub number: u64,
-    /// What the disk answered, if it failed.
+    /// The error with which the effect will fail, if any.
     pub error: Option<DiskError>,
-    /// Whether the node got the answer. If not, it pushed the effect and called for another one
-    /// later: then a failure is reported like that of any effect.
+    /// Whether the result was returned to the node.
+    ///
+    /// This is false for an ordinary pushed effect that had to be resolved because a synchronous
+    /// operation followed it. Its failure is reported with [`crate::Input::DiskFailed`], as usual.
     pub is_answered: bool,
 }
 
 crate::named! {
-    /// The kinds of effect, as traces and golden scripts name them.
+    /// The kind of an [`Effect`], without its arguments, as named in traces and golden scripts.
     pub enum EffectKind {
-        /// Writes at the end of a file.
+        /// Appends to a file.
         Append = "append",
-        /// Writes at a place in a file.
+        /// Writes to a file at an offset.
         Write = "write",
-        /// Cuts a file.
+        /// Truncates a file.
         Truncate = "truncate",
-        /// Makes the content of a file durable.
+        /// Makes a file's contents durable.
         Sync = "sync",
-        /// Gives a file another name.
+        /// Renames a file.
         Rename = "rename",
         /// Removes a file.
         Remove = "remove",
-        /// Makes the names in a directory durable.
+        /// Makes a directory's entries durable.
         SyncDir = "sync-dir",
         /// Sends a message.
         Send = "send",
-        /// Answers a request.
+        /// Replies to a request.
         Reply = "reply",
-        /// Arms a timer.
+        /// Starts a timer.
         SetTimer = "set-timer",
-        /// Disarms a timer.
+        /// Cancels a timer.
         CancelTimer = "cancel-timer",
-        /// Reports a fact.
+        /// Reports a Raft event.
         Note = "note",
-        /// Ends the node.
+        /// Shuts the node down.
         Halt = "halt",
-        /// Hands file effects over, to be performed meanwhile.
+        /// Submits file effects for background execution.
         Submit = "submit",
     }
 }
 
 impl EffectKind {
-    /// Whether it is about a file or directory.
+    /// Returns whether effects of this kind operate on a file or directory.
     #[must_use]
     pub fn is_disk(self) -> bool {
         use EffectKind::{Append, Remove, Rename, Sync, SyncDir, Truncate, Write};
@@ -176,7 +186,7 @@ impl EffectKind {
 }
 
 impl<M> Effect<M> {
-    /// Which kind of effect it is. A called one is of its own kind.
+    /// Returns the effect's kind. For [`Effect::Resolved`], this is the kind of the wrapped effect.
     #[must_use]
     pub fn kind(&self) -> EffectKind {
         match self {
@@ -198,19 +208,20 @@ impl<M> Effect<M> {
         }
     }
 
-    /// The name of the effect's kind.
+    /// Returns the name of the effect's kind, as used in traces.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.kind().name()
     }
 
-    /// Whether the effect touches a file. A submission does not: its effects do.
+    /// Returns whether the effect operates on a file or directory. False for [`Effect::Submit`],
+    /// which only contains such effects.
     #[must_use]
     pub fn is_disk(&self) -> bool {
         self.kind().is_disk()
     }
 
-    /// Whether the effect makes something durable.
+    /// Returns whether the effect syncs a file or directory.
     #[must_use]
     pub fn is_sync(&self) -> bool {
         match self {
@@ -220,11 +231,12 @@ impl<M> Effect<M> {
         }
     }
 
-    /// The file or directory that the effect touches; of a rename, the new name.
+    /// Returns the file or directory that the effect operates on. For a rename, this is the
+    /// destination.
     ///
     /// # Panics
     ///
-    /// If it touches none.
+    /// Panics if this is not a file effect.
     #[must_use]
     pub fn path(&self) -> &FilePath {
         match self {
@@ -240,18 +252,18 @@ impl<M> Effect<M> {
         }
     }
 
-    /// The same effect on files, free of the system's messages.
+    /// Converts the effect to a [`FileEffect`], erasing the message type.
     ///
     /// # Panics
     ///
-    /// If it touches no file.
+    /// Panics if this is not a file effect.
     #[must_use]
     pub fn into_file(self) -> FileEffect {
         of_files(self)
     }
 }
 
-/// The same effect on files, of a system with other messages.
+/// Changes the message type of a file effect. Panics on any other effect.
 fn of_files<M, N>(effect: Effect<M>) -> Effect<N> {
     match effect {
         Effect::Append { path, data } => Effect::Append { path, data },
@@ -267,7 +279,7 @@ fn of_files<M, N>(effect: Effect<M>) -> Effect<N> {
 }
 
 impl FileEffect {
-    /// The same effect of a system with any messages.
+    /// Converts the file effect to an [`Effect`] with any message type.
     #[must_use]
     pub fn of_any<M>(self) -> Effect<M> {
         of_files(self)

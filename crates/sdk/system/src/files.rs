@@ -1,4 +1,4 @@
-//! A node's files, as the node reads them.
+//! A node's view of its file system, and disk errors and faults.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,32 +6,32 @@ use std::sync::Arc;
 use crate::effect::{Effect, FileEffect};
 use crate::halt::{Halt, HaltReason};
 
-/// The name of a file or directory of one node: segments joined by `/`, relative to the node's
-/// own directory. Cheap to clone.
+/// The path of a file or directory, relative to the node's data directory, with `/` as the
+/// separator. Cheap to clone.
 pub type FilePath = Arc<str>;
 
-/// A node's files, as its host lends them. A node uses them through [`crate::Effects`].
+/// A node's file system. Hosts implement this trait; systems access it through [`crate::Effects`].
 pub trait Files {
-    /// The whole content, or `None` if there is no such file.
+    /// Returns the contents of a file, or `None` if it doesn't exist.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot read.
+    /// Returns an error if the disk fails the read.
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError>;
 
-    /// The full paths of the files in a directory, in ascending order.
+    /// Returns the full paths of the files in a directory, in ascending order.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot read.
+    /// Returns an error if the disk fails the read.
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError>;
 
-    /// Reads from `offset` on into `buffer`, and returns how many bytes: fewer than fit only at the
-    /// end of the file. `None` if there is no such file.
+    /// Reads into `buffer`, starting at `offset`. Returns the number of bytes read, or `None` if
+    /// the file doesn't exist. The read is short only at the end of the file.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot read.
+    /// Returns an error if the disk fails the read.
     fn read_at(
         &self,
         path: &str,
@@ -41,21 +41,24 @@ pub trait Files {
         Ok(self.read(path)?.map(|content| copy_range(&content, offset, buffer)))
     }
 
-    /// The length of a file in bytes, or `None` if there is no such file.
+    /// Returns the length of a file in bytes, or `None` if it doesn't exist.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot tell.
+    /// Returns an error if the disk fails the lookup.
     fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
         Ok(self.read(path)?.map(|content| content.len() as u64))
     }
 
-    /// Answers a file effect before the host performs it. From then on the node reads the files as
-    /// they are after it. The host gets the effect as [`crate::Effect::Called`]; a disk that has
-    /// performed it already does nothing then.
+    /// Determines the result of a file effect before the host executes it. Subsequent reads must
+    /// reflect the effect.
+    ///
+    /// The host later receives the effect as [`crate::Effect::Resolved`]. An implementation may
+    /// instead execute the effect immediately and ignore it then.
     fn call(&self, effect: &FileEffect) -> DiskAnswer;
 
-    /// No effect waits any more: what was answered and has not been performed by now never will be.
+    /// Discards all resolved effects that have not been executed. Called when the effect queue is
+    /// empty or has been cleared.
     fn settled(&self) {}
 }
 
@@ -71,16 +74,17 @@ impl fmt::Display for DiskError {
 
 impl std::error::Error for DiskError {}
 
-/// What a disk answers to a call.
+/// The predetermined outcome of a file effect, returned by [`Files::resolve`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskAnswer {
-    /// The disk's own number for it.
+    /// An identifier that the disk uses to look this outcome up when the effect is executed.
     pub number: u64,
-    /// How the operation ends.
+    /// The result that the effect will have.
     pub result: Result<(), DiskError>,
 }
 
-/// Copies what `content` holds from `offset` on into `buffer`; returns how many bytes that is.
+/// Copies bytes from `content`, starting at `offset`, into `buffer`. Returns the number of bytes
+/// copied.
 #[must_use]
 pub fn copy_range(content: &[u8], offset: u64, buffer: &mut [u8]) -> usize {
     let start = usize::try_from(offset).unwrap_or(usize::MAX).min(content.len());
@@ -90,65 +94,65 @@ pub fn copy_range(content: &[u8], offset: u64, buffer: &mut [u8]) -> usize {
 }
 
 crate::named! {
-    /// What a disk answers when it cannot do what it was asked.
+    /// An error returned by a disk operation.
     pub enum DiskError {
-        /// EIO: the medium failed.
+        /// An I/O error (EIO).
         Io = "EIO",
-        /// ENOSPC: the disk is full.
+        /// The disk is full (ENOSPC).
         Full = "ENOSPC",
-        /// ENOENT: the file to be renamed, cut or synced is not there.
+        /// The file to rename, truncate or sync doesn't exist (ENOENT).
         NotFound = "ENOENT",
     }
 }
 
 crate::named! {
-    /// The kinds of fault of a disk, as scenarios and traces name them.
+    /// A kind of disk fault, as named in scenarios and traces.
     pub enum DiskFault {
-        /// The disk does nothing for a while.
+        /// The disk stops completing operations for a period.
         Stall = "stall",
-        /// EIO.
+        /// An operation fails with EIO.
         IoError = "io-error",
-        /// A sync fails and drops what was dirty.
+        /// An fsync fails and the dirty data is never written.
         SyncDrops = "sync-drops",
-        /// A sync fails and keeps what was dirty.
+        /// An fsync fails and the data stays dirty.
         SyncKeeps = "sync-keeps",
-        /// ENOSPC.
+        /// Writes fail with ENOSPC.
         Full = "full",
-        /// A sync does nothing and reports success.
+        /// An fsync reports success without making anything durable.
         LyingSync = "lying-sync",
-        /// A bit flips at rest.
+        /// A bit flips in stored data.
         BitRot = "bit-rot",
-        /// A sector cannot be read any more.
+        /// A sector becomes unreadable.
         Unreadable = "unreadable",
-        /// A write ends up at another place.
+        /// A write lands at the wrong location.
         Misdirect = "misdirect",
         /// All files are lost.
         Wipe = "wipe",
-        /// Not a fault but its consequence: the node has lost data without knowing it, and the host
-        /// keeps it out of the cluster.
+        /// The host keeps a node out of the cluster because it has lost data without detecting it.
+        /// This is a consequence of another fault.
         KeptOut = "kept-out",
-        /// Operations take longer; reported once for each fault.
+        /// Operations take longer than usual. Reported once per injected fault.
         Slow = "slow",
-        /// All files are replaced by a copy: those of an earlier time, or of another node.
+        /// All files are replaced with an older backup or with another node's files.
         Restore = "restore",
     }
 }
 
-/// A file effect that failed.
+/// The details of a failed file effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFailure {
-    /// The effect's name, as [`crate::Effect::name`] gives it.
+    /// The kind of effect that failed, as returned by [`crate::Effect::name`].
     pub effect: &'static str,
-    /// The file or directory.
+    /// The file or directory that the effect operated on.
     pub path: FilePath,
-    /// What the disk answered.
+    /// The error returned by the disk.
     pub error: DiskError,
-    /// How many later effects of the same batch were not performed.
+    /// The number of later effects in the same batch that were discarded.
     pub dropped: usize,
 }
 
 impl DiskFailure {
-    /// The failure of a file effect, if no other one is dropped for it.
+    /// Creates a failure for `effect`, with no discarded effects.
     #[must_use]
     pub fn of<M>(effect: &Effect<M>, error: DiskError) -> Self {
         DiskFailure { effect: effect.name(), path: effect.path().clone(), error, dropped: 0 }
@@ -156,7 +160,8 @@ impl DiskFailure {
 }
 
 impl Halt {
-    /// The end of a node whose disk failed: what is durable can no longer be known.
+    /// Creates the halt reason for a node that exits after a disk failure, because it can no longer
+    /// tell which data is durable.
     #[must_use]
     pub fn disk_failed(failure: &DiskFailure) -> Self {
         let DiskFailure { effect, path, error, .. } = failure;
@@ -165,7 +170,7 @@ impl Halt {
     }
 }
 
-/// The directory part of a path; empty for a file at the top.
+/// Returns the parent directory of `path`, or an empty string for a top-level file.
 #[must_use]
 pub fn directory(path: &str) -> &str {
     path.rfind('/').map_or("", |slash| &path[..slash])

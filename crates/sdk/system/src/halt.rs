@@ -1,24 +1,24 @@
-//! Why does a node end?
+//! The reasons why a node exits.
 
 use std::fmt;
 
-/// Why a node ended itself or could not start.
+/// The reason why a node exited or refused to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Halt {
-    /// The kind of reason.
+    /// The category of the reason.
     pub reason: HaltReason,
-    /// The reason in words, with numbers, for a person.
+    /// A human-readable explanation.
     pub detail: String,
 }
 
 impl Halt {
-    /// The end of a node that was asked to stop.
+    /// Creates the halt reason for a graceful shutdown after [`crate::Input::Stop`].
     #[must_use]
     pub fn stopped() -> Self {
         Halt { reason: HaltReason::Stopped, detail: "asked to stop".to_owned() }
     }
 
-    /// The end of a node whose Raft library returned an error.
+    /// Creates the halt reason for a fatal error returned by the Raft library.
     #[must_use]
     pub fn library(error: &impl fmt::Display) -> Self {
         Halt { reason: HaltReason::Library, detail: error.to_string() }
@@ -26,19 +26,19 @@ impl Halt {
 }
 
 crate::named! {
-    /// The kinds of reason for an end.
+    /// The category of a [`Halt`].
     pub enum HaltReason {
-        /// It was asked to.
+        /// The host asked the node to stop.
         Stopped = "stopped",
-        /// The cluster removed it.
+        /// The node was removed from the cluster.
         Removed = "removed",
-        /// A file effect failed: what is durable can no longer be known.
+        /// A disk operation failed, so the node can no longer tell which data is durable.
         DiskFailed = "disk-failed",
-        /// Its files hold damage that must not be repaired by forgetting.
+        /// The node's files are corrupt, and discarding the damaged data would be unsafe.
         Corrupt = "corrupt",
-        /// Its files, its configuration and its inputs contradict each other.
+        /// The node's files, configuration and inputs contradict each other.
         Inconsistent = "inconsistent",
-        /// The Raft library refused to go on.
+        /// The Raft library returned a fatal error.
         Library = "library",
     }
 }

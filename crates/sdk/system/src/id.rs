@@ -1,119 +1,121 @@
-//! Names of things, as numbers.
+//! Identifiers for nodes, clients and requests, and sets of nodes.
 
 use std::fmt;
 
-/// A node of the cluster: 1 to 63. Zero means "none", as in the `raft` crate.
+/// A node ID, from 1 to 63. As in the `raft` crate, 0 means "no node".
 pub type NodeId = u64;
 
-/// A client of the cluster, from 1.
+/// A client ID, starting at 1.
 pub type ClientId = u64;
 
-/// A point in time or a duration, in nanoseconds of the virtual clock.
+/// A timestamp or duration in nanoseconds.
 pub type Nanos = u64;
 
-/// Names a request between the host and a node until it is answered. Unique within a run.
+/// Identifies a client request so that the node can reply to it. Unique within a run.
 pub type RequestId = u64;
 
-/// A set of node ids, as a bit set: cheap to copy, and always in order.
+/// A set of node IDs, stored as a bitmask. Iterates in ascending order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeSet(u64);
 
 impl NodeSet {
-    /// The largest id that a set can hold.
+    /// The largest node ID that a set can contain.
     pub const MAX: NodeId = 63;
 
-    /// The set without members.
+    /// The empty set.
     pub const EMPTY: NodeSet = NodeSet(0);
 
-    /// The nodes 1 to `count`.
+    /// Returns the set of nodes `1..=count`.
     ///
     /// # Panics
     ///
-    /// If `count` is above [`NodeSet::MAX`].
+    /// Panics if `count` is greater than [`NodeSet::MAX`].
     #[must_use]
     pub fn first(count: u64) -> Self {
         (1..=count).collect()
     }
 
-    /// The set as bits; bit `i` is node `i`.
+    /// Returns the set as a bitmask in which bit `i` represents node `i`.
     #[must_use]
     pub fn bits(self) -> u64 {
         self.0
     }
 
-    /// The set with these bits. Bit 0 is ignored.
+    /// Creates a set from a bitmask in which bit `i` represents node `i`. Bit 0 is ignored.
     #[must_use]
     pub fn from_bits(bits: u64) -> Self {
         NodeSet(bits & !1)
     }
 
-    /// Adds a node.
+    /// Adds a node to the set.
     ///
     /// # Panics
     ///
-    /// If `id` is not in 1..=63.
+    /// Panics if `id` is not in `1..=63`.
     pub fn insert(&mut self, id: NodeId) {
         assert!((1..=Self::MAX).contains(&id), "node id {id} is not in 1..=63");
         self.0 |= 1 << id;
     }
 
-    /// Removes a node, if it is there.
+    /// Removes a node from the set, if present.
     pub fn remove(&mut self, id: NodeId) {
         if id <= Self::MAX {
             self.0 &= !(1 << id);
         }
     }
 
-    /// Whether the set holds `id`.
+    /// Returns whether the set contains `id`.
     #[must_use]
     pub fn contains(self, id: NodeId) -> bool {
         id <= Self::MAX && self.0 & (1 << id) != 0
     }
 
-    /// How many nodes the set holds.
+    /// Returns the number of nodes in the set.
     #[must_use]
     pub fn len(self) -> usize {
         self.0.count_ones() as usize
     }
 
-    /// Whether the set holds no node.
+    /// Returns whether the set is empty.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// The nodes of either set.
+    /// Returns the nodes that are in either set.
     #[must_use]
     pub fn union(self, other: NodeSet) -> NodeSet {
         NodeSet(self.0 | other.0)
     }
 
-    /// The nodes of both sets.
+    /// Returns the nodes that are in both sets.
     #[must_use]
     pub fn intersection(self, other: NodeSet) -> NodeSet {
         NodeSet(self.0 & other.0)
     }
 
-    /// The nodes of this set that are not in `other`.
+    /// Returns the nodes that are in this set but not in `other`.
     #[must_use]
     pub fn difference(self, other: NodeSet) -> NodeSet {
         NodeSet(self.0 & !other.0)
     }
 
-    /// How many members make a majority of this set; 0 for the empty set.
+    /// Returns the size of the smallest majority of this set, or 0 if it is empty.
     #[must_use]
     pub fn majority(self) -> usize {
         if self.is_empty() { 0 } else { self.len() / 2 + 1 }
     }
 
-    /// Whether `some` contains a majority of this set. True for the empty set, which as one half
-    /// of a joint configuration agrees to everything (*thesis §4.3*).
+    /// Returns whether `nodes` includes a majority of this set.
+    ///
+    /// Always true if this set is empty, so that an unused half of a joint configuration never
+    /// blocks a quorum (*thesis §4.3*).
     #[must_use]
     pub fn has_majority_in(self, some: NodeSet) -> bool {
         self.intersection(some).len() >= self.majority()
     }
 
-    /// The members in ascending order.
+    /// Iterates over the nodes in ascending order.
     pub fn iter(self) -> impl Iterator<Item = NodeId> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
@@ -137,7 +139,7 @@ impl FromIterator<NodeId> for NodeSet {
     }
 }
 
-/// `{n1 n3}`: the way sets are written in traces and messages.
+/// Formats the set as in traces and messages, for example `{n1 n3}`.
 impl fmt::Display for NodeSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;

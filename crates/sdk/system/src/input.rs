@@ -1,59 +1,61 @@
-//! What the host hands to a system.
+//! Inputs: the events that a host delivers to a system.
 
 use crate::files::DiskFailure;
 use crate::id::{NodeId, RequestId};
 use crate::request::Request;
 
-/// The name of a timer of one node.
+/// The name of a timer. Names are local to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timer(pub &'static str);
 
-/// One thing that happens to a node.
+/// An event that the host delivers to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input<M> {
-    /// A timer that the node set has fired. A periodic timer that fires while an earlier firing
-    /// still waits is dropped, as a ticker's are.
+    /// A timer fired. If a periodic timer fires again before the previous tick was handled, the new
+    /// tick is dropped, as with Go's `time.Ticker`.
     Timer(Timer),
-    /// A message from another node.
+    /// A message arrived from another node.
     Message {
-        /// Its sender, as the transport knows it.
+        /// The sender, as identified by the transport.
         from: NodeId,
-        /// The message.
+        /// The message received.
         message: M,
     },
-    /// A request of a client. Answered by [`crate::Effect::Reply`] with the same id, or never: see
-    /// [`crate::Capabilities::answers`].
+    /// A client request arrived. Respond with an [`crate::Effect::Reply`] that has the same ID. A
+    /// reply is only required if the system declares [`crate::Capabilities::always_replies`].
     Request {
-        /// Names the request in the answer.
+        /// The ID to use in the reply.
         id: RequestId,
-        /// The request.
+        /// The operation that the client requests.
         request: Request,
     },
-    /// Whether a message was delivered that was sent with a token.
+    /// Reports whether a message that was sent with a report token was delivered.
     Delivery {
-        /// Its receiver.
+        /// The recipient of the message.
         to: NodeId,
-        /// What [`crate::Effect::Send`] named.
+        /// The token from [`crate::Effect::Send`].
         token: u64,
-        /// Whether the receiver's transport took it.
+        /// Whether the recipient's transport accepted the message.
         delivered: bool,
     },
-    /// The transport's connection to a peer went down or came back.
+    /// The connection to a peer was lost or restored.
     Link {
-        /// The peer.
+        /// The node at the other end of the connection.
         peer: NodeId,
-        /// Whether it can be reached now, as far as the transport knows.
+        /// Whether the transport now considers the peer reachable.
         up: bool,
     },
-    /// A file effect failed. The later effects of the same batch were **not** performed.
+    /// A file effect failed. The effects queued behind it were **not** executed.
     DiskFailed(DiskFailure),
-    /// A submission has ended: all of it is performed, or one of its effects failed.
+    /// A background submission finished, successfully or not.
     Completed {
-        /// What [`crate::Effect::Submit`] named.
+        /// The token from [`crate::Effect::Submit`].
         token: u64,
-        /// The effect that failed. The later ones of the submission were **not** performed.
+        /// The effect that failed, if any. The remaining effects of the submission were **not**
+        /// executed.
         failure: Option<DiskFailure>,
     },
-    /// Requests an orderly end: answer what can be answered, then [`crate::Effect::Halt`].
+    /// Requests a graceful shutdown. The node should reply to its pending requests and then push
+    /// [`crate::Effect::Halt`].
     Stop,
 }

@@ -1,9 +1,20 @@
-//! The list of effects that a system writes and its host performs.
+//! The effect queue between a system and its host.
 //!
-//! [`Effects`] is a cloneable handle, because the storage traits of Raft libraries are called
-//! deep inside the library, return at once, and expect to read what they wrote: a handle kept by
-//! the storage pushes the write and reads through it, with the writes that are still pending laid
-//! over what the disk holds. The host pops effects from the front as it performs them.
+//! Raft libraries call their storage traits from deep inside the library, and expect to read back
+//! what they just wrote. [`Effects`] is therefore a cloneable handle that a storage implementation
+//! can keep. Writes are pushed onto the queue, and reads overlay the queued writes on the contents
+//! of the disk. The host pops effects from the front as it executes them.
+//!
+//! # Synchronous file operations
+//!
+//! Code written for an operating system expects each file operation to return a result.
+//! [`DiskHandle`] provides this without blocking. It asks the disk to *resolve* the operation, that
+//! is, to decide its outcome now, and queues it as an [`Effect::Resolved`]. The host executes it
+//! later, in order, with that outcome and the usual latency.
+//!
+//! The node thus runs ahead of the disk, but this is never observable. If the node crashes during
+//! the operation, its memory and all later effects are discarded, exactly as if it had been blocked
+//! in the call.
 
 mod calls;
 mod inner;
@@ -24,7 +35,7 @@ use crate::request::Reply;
 pub use calls::DiskHandle;
 use pending::{apply, history_of};
 
-/// A handle on the ordered effects of one node. Clones share one list.
+/// A handle to a node's effect queue. Clones share the same queue.
 pub struct Effects<M> {
     shared: Rc<Shared<M>>,
 }
@@ -32,10 +43,10 @@ pub struct Effects<M> {
 struct Shared<M> {
     pending: RefCell<VecDeque<Effect<M>>>,
     files: SharedFiles,
-    /// Whether the disk has answered calls whose effects wait: then it shows the files as the node
-    /// knows them.
+    /// Whether resolved effects have been queued since the queue was last drained. If so, `files`
+    /// already reflects them, and reads must not overlay the queue.
     has_calls: Cell<bool>,
-    /// Whether the host performs a submission.
+    /// Whether the host is executing an [`Effect::Submit`].
     is_submitting: Cell<bool>,
 }
 
@@ -45,9 +56,9 @@ impl<M> Clone for Effects<M> {
     }
 }
 
-/// For systems: writing effects, and reading through them.
+/// Methods for systems: pushing effects and reading files.
 impl<M> Effects<M> {
-    /// An empty list over these files.
+    /// Creates an empty queue that reads from `files`.
     #[must_use]
     pub fn new(files: SharedFiles) -> Self {
         Effects {
@@ -60,52 +71,54 @@ impl<M> Effects<M> {
         }
     }
 
-    /// Puts an effect at the end.
+    /// Appends an effect to the queue.
     #[inline(always)]
     pub fn push(&self, effect: Effect<M>) {
         self.shared.pending.borrow_mut().push_back(effect);
     }
 
-    /// Pushes [`Effect::Note`].
+    /// Reports a Raft event to the checkers.
     #[inline]
     pub fn note(&self, note: Note) {
         self.push(Effect::Note(note));
     }
 
-    /// Pushes [`Effect::Send`] without a report.
+    /// Sends a message without requesting a delivery report.
     #[inline]
     pub fn send(&self, to: NodeId, message: M) {
         self.push(Effect::Send { to, message, report: None });
     }
 
-    /// Pushes [`Effect::Reply`].
+    /// Replies to a client request.
     pub fn reply(&self, request: RequestId, reply: Reply) {
         self.push(Effect::Reply { request, reply });
     }
 
-    /// Pushes [`Effect::SetTimer`].
+    /// Starts a timer that fires in `after` nanoseconds. See [`Effect::SetTimer`].
     pub fn set_timer(&self, timer: Timer, after: Nanos, periodic: bool) {
         self.push(Effect::SetTimer { timer, after, periodic });
     }
 
-    /// Pushes [`Effect::Halt`].
+    /// Shuts the node down once the effects already queued have been executed.
     pub fn halt(&self, halt: Halt) {
         self.push(Effect::Halt(halt));
     }
 
-    /// Pushes [`Effect::Submit`].
+    /// Submits file effects for background execution. See [`Effect::Submit`].
     ///
     /// # Panics
     ///
-    /// If one of the effects touches no file.
+    /// Panics if any of `effects` is not a file effect.
     pub fn submit(&self, token: u64, effects: Vec<FileEffect>) {
         let other = effects.iter().find(|effect| !effect.is_disk());
         assert!(other.is_none(), "{} is submitted to a disk", other.map_or("", Effect::name));
         self.push(Effect::Submit { token, effects });
     }
 
-    /// Submits the file effects that wait from position `from` on, in place of performing them one
-    /// by one. False, and nothing is submitted, if there are none.
+    /// Moves the file effects at queue position `from` and later into one background submission.
+    /// Other effects keep their order and go ahead of it.
+    ///
+    /// Returns false, and submits nothing, if there are no such file effects.
     pub fn submit_since(&self, from: usize, token: u64) -> bool {
         let tail = self.shared.pending.borrow_mut().split_off(from);
         let (files, others): (Vec<_>, Vec<_>) = tail.into_iter().partition(Effect::is_disk);
@@ -117,11 +130,11 @@ impl<M> Effects<M> {
         false
     }
 
-    /// The content of a file as it will be when all pending effects are performed.
+    /// Returns the contents of a file, including queued changes, or `None` if it doesn't exist.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot read.
+    /// Returns an error if the disk fails the read.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         if self.shared.has_calls.get() {
             self.answer_pushed();
@@ -139,11 +152,12 @@ impl<M> Effects<M> {
         Ok(content)
     }
 
-    /// Reads a part of a file, as [`Effects::read`] does the whole; see [`crate::Files::read_at`].
+    /// Reads part of a file, including queued changes. See [`crate::Files::read_at`] for the return
+    /// value.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot read.
+    /// Returns an error if the disk fails the read.
     pub fn read_at(
         &self,
         path: &str,
@@ -156,12 +170,12 @@ impl<M> Effects<M> {
         Ok(self.read(path)?.map(|content| copy_range(&content, offset, buffer)))
     }
 
-    /// The length of a file in bytes, or `None` if there is no such file, when all pending effects
-    /// are performed.
+    /// Returns the length of a file in bytes, including queued changes, or `None` if it doesn't
+    /// exist.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot tell.
+    /// Returns an error if the disk fails the lookup.
     pub fn file_len(&self, path: &str) -> Result<Option<u64>, DiskError> {
         if self.shows_files() {
             return self.shared.files.len(path);
@@ -169,12 +183,11 @@ impl<M> Effects<M> {
         Ok(self.read(path)?.map(|content| content.len() as u64))
     }
 
-    /// The files of a directory as they will be when all pending effects are performed, in
-    /// ascending order.
+    /// Returns the paths of the files in a directory, including queued changes, in ascending order.
     ///
     /// # Errors
     ///
-    /// What the disk answers when it cannot read.
+    /// Returns an error if the disk fails the read.
     pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
         if self.shows_files() {
             return self.shared.files.list(dir);
@@ -200,9 +213,9 @@ impl<M> Effects<M> {
     }
 }
 
-/// For hosts: taking effects from the front.
+/// Methods for hosts and wrappers: consuming and editing the queue.
 impl<M> Effects<M> {
-    /// Takes the effect that is next to be performed.
+    /// Removes and returns the next effect to execute.
     #[must_use]
     #[inline]
     pub fn pop(&self) -> Option<Effect<M>> {
@@ -213,7 +226,8 @@ impl<M> Effects<M> {
         self.shared.pending.borrow_mut().pop_front()
     }
 
-    /// Takes the next effect if it is of the wanted kind. That copies less than [`Effects::pop`].
+    /// Removes and returns the next effect if it satisfies the predicate. When inlined, this copies
+    /// less than [`Effects::pop`].
     #[must_use]
     #[inline(always)]
     pub fn pop_if(&self, is_wanted: impl FnOnce(&Effect<M>) -> bool) -> Option<Effect<M>> {
@@ -221,36 +235,37 @@ impl<M> Effects<M> {
         if is_wanted(pending.front()?) { pending.pop_front() } else { None }
     }
 
-    /// Puts an effect back in front of all others, or a new one, as a filter does.
+    /// Inserts an effect at the front of the queue.
     pub fn push_front(&self, effect: Effect<M>) {
         self.shared.pending.borrow_mut().push_front(effect);
     }
 
-    /// How many effects wait.
+    /// Returns the number of queued effects.
     #[must_use]
     pub fn len(&self) -> usize {
         self.shared.pending.borrow().len()
     }
 
-    /// Whether nothing waits.
+    /// Returns whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.shared.pending.borrow().is_empty()
     }
 
-    /// Forgets what waits: the node is no more, or an effect in front failed.
+    /// Discards all queued effects. Called when the node crashes or an earlier effect fails.
     pub fn clear(&self) {
         self.shared.pending.borrow_mut().clear();
         self.settle();
     }
 
-    /// Whether a submission is under way from now on. Until it has ended, the disk cannot tell how a
-    /// call will end.
+    /// Records whether a background submission is in flight. Synchronous file operations panic
+    /// while one is, because their outcome would depend on it.
     pub fn set_submitting(&self, is_submitting: bool) {
         self.shared.is_submitting.set(is_submitting);
     }
 
-    /// Rewrites what waits, from position `from` on: the place where a filter sits.
+    /// Passes the effects at queue position `from` and later to `filter`, and replaces them with
+    /// its result.
     pub fn rewrite(&self, from: usize, filter: impl FnOnce(Vec<Effect<M>>) -> Vec<Effect<M>>) {
         let tail: Vec<_> = self.shared.pending.borrow_mut().drain(from..).collect();
         let tail = filter(tail);

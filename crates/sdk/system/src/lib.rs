@@ -1,21 +1,80 @@
-//! The seam: what a program under test is, and nothing else.
+//! The interface between Squall and a system under test.
 //!
-//! A [`System`] is a state machine. The host hands it one [`Input`] at a time; it answers with an
-//! ordered list of [`Effect`]s, which the host performs front to back. Between two inputs a
-//! system does nothing: it has no thread, no clock, no file, no socket and no random generator
-//! but those that the host lends it. Therefore the same program runs in a simulated world and
-//! on a real machine, and a simulated run is a function of its inputs.
+//! To test a Raft implementation, implement [`System`] for one of its nodes. A system is a state
+//! machine that performs no I/O of its own. Its *host* passes it one [`Input`] at a time, and the
+//! system responds by pushing [`Effect`]s onto a queue, which the host executes in order:
 //!
-//! * [`op`], [`request`]: what clients and administrators ask, and how it can end. [`model`]: objects
-//!   other than a store.
-//! * [`input`], [`effect`]: the two directions of the seam; [`halt`]: how a node ends.
-//! * [`note`], [`view`], [`summary`]: what a system reports of itself, for people and checkers.
-//! * [`table`]: what a node keeps in memory, and how much of it there may be.
-//! * [`names`]: how an enum is declared whose values have names in traces.
-//! * [`contract`]: what a system demands of its world.
-//! * [`setup`]: what may change between two starts of a node.
+//! ```text
+//!            Input: timer, message, client request, disk completion
+//!   host  ----------------------------------------------------------->  System
+//!         <-----------------------------------------------------------
+//!            Effect: write, sync, send, reply, set timer, Raft event
+//! ```
 //!
-//! **Not done here:** encoding for the wire, scheduling, judging.
+//! The host owns the clock, the disk, the network and the random number generator. The same code
+//! therefore runs in the simulator and on a real machine, and a simulated run is fully determined
+//! by its inputs. The simulator can crash a node before, during or after any effect.
+//!
+//! # Example
+//!
+//! A single-node, in-memory key-value store:
+//!
+//! ```
+//! use std::collections::BTreeMap;
+//!
+//! use squall_system::*;
+//!
+//! struct Store(BTreeMap<Key, Value>);
+//!
+//! impl System for Store {
+//!     type Config = ();
+//!     type Message = ();
+//!
+//!     fn contract(_: &()) -> Contract {
+//!         Contract::MINIMAL
+//!     }
+//!
+//!     fn boot(_: &(), _: Boot, _: &Effects<()>) -> Result<Self, Halt> {
+//!         Ok(Store(BTreeMap::new()))
+//!     }
+//!
+//!     fn handle(&mut self, _now: Nanos, input: Input<()>, effects: &Effects<()>) {
+//!         match input {
+//!             Input::Request { id, request: Request::Op { op, .. } } => {
+//!                 let (value, output) = op.apply(self.0.get(op.key()));
+//!                 match value {
+//!                     Some(value) => self.0.insert(op.key().clone(), value),
+//!                     None => self.0.remove(op.key()),
+//!                 };
+//!                 let response = Response::Output(output);
+//!                 effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Local });
+//!             }
+//!             Input::Request { id, .. } => effects.reply(id, Reply::Failed(Refusal::Unsupported)),
+//!             Input::Stop => effects.halt(Halt::stopped()),
+//!             _ => {}
+//!         }
+//!     }
+//!
+//!     fn status(&self) -> NodeStatus {
+//!         NodeStatus { role: Role::Leader, ..NodeStatus::default() }
+//!     }
+//!
+//!     fn summary(_: &()) -> MessageSummary {
+//!         MessageSummary::new(MessageKind::Other, 0)
+//!     }
+//! }
+//! ```
+//!
+//! # Main types
+//!
+//! * [`Contract`] declares the faults that a system tolerates and the operations it supports.
+//! * [`Input`] and [`Effect`] are exchanged with the host. [`Effects`] is the effect queue, and
+//!   [`DiskHandle`] is a synchronous file API on top of it.
+//! * [`Request`], [`Op`] and [`Reply`] form the client protocol. A [`Model`] defines a replicated
+//!   object other than a key-value store.
+//! * [`RaftEvent`], [`NodeStatus`], [`MessageSummary`] and [`MemoryUsage`] expose a node's
+//!   internals to the checkers and to traces.
+//! * [`Halt`] is the reason why a node exited or refused to start.
 
 pub mod contract;
 pub mod digest;
@@ -63,139 +122,151 @@ pub use view::{EntryMark, View};
 
 use std::rc::Rc;
 
-/// A program under test.
+/// One node of a system under test.
 ///
-/// # Rules
+/// The host calls [`boot`](System::boot) whenever the node starts. It then runs the node in
+/// *turns*: it calls [`handle`](System::handle) for each queued input, calls
+/// [`flush`](System::flush) once, and executes the effects that the node pushed.
 ///
-/// * Every call returns; a system never waits. What it would wait for arrives as an input. File
-///   operations may return their result: see [`DiskHandle`].
-/// * It draws randomness from [`Boot::random`] alone and reads time from the `now` of its inputs
-///   alone (durations are the host's: see [`Effect::SetTimer`]).
-/// * A panic inside any of these calls is a finding against the system, with its place and text;
-///   the host treats the node as crashed.
+/// # Requirements
+///
+/// * Methods must not block. Anything that the node would wait for arrives later as an [`Input`].
+///   Storage code that needs synchronous results can use a [`DiskHandle`].
+/// * The node must be deterministic. Take randomness only from [`Boot::random`], read the time only
+///   from the `now` arguments, and use [`Effect::SetTimer`] for timeouts.
+/// * A panic in any method is reported as a bug in the system, with its message and source
+///   location. The host then treats the node as crashed.
 pub trait System: Sized {
-    /// Options of one node. Cloned for every restart.
+    /// The configuration of one node. Cloned on every restart.
     type Config: Clone;
-    /// A message between nodes: an opaque value that the host moves, clones (to duplicate it),
-    /// delays, drops, and encodes only to corrupt, measure or ship it.
+    /// A message between nodes. The host treats it as opaque: it can delay, drop or duplicate a
+    /// message, and serializes it only to corrupt it, measure it or send it over a real network.
     type Message: Clone;
 
-    /// What the system demands of links and restarts, and what it offers. A finding outside of
-    /// the contract is reported apart.
+    /// Returns the faults that the system tolerates and the operations it supports. The simulator
+    /// stays within this contract.
     fn contract(config: &Self::Config) -> Contract;
 
-    /// The options of a node that starts again with another setup. A system that knows none of
-    /// these options keeps its own.
+    /// Returns the configuration for a node that restarts with `setup` applied.
+    ///
+    /// The default implementation ignores the overrides.
     #[must_use]
     fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
         let _ = setup;
         config.clone()
     }
 
-    /// Starts a node on what its files hold.
+    /// Starts a node, recovering any state from its files.
     ///
-    /// Effects pushed here are performed before the first input is handed over.
+    /// The host executes the effects pushed here before it delivers the first input.
     ///
     /// # Errors
     ///
-    /// A node that cannot start returns the reason and stays down, for example with a damaged log. It
-    /// must not start with less than it once promised to others.
+    /// Returns a [`Halt`] if the node cannot start safely, for example because its log is corrupt.
+    /// The node then stays down. A node must never start without a vote or entry that it
+    /// acknowledged before the restart.
     fn boot(
         config: &Self::Config,
         boot: Boot,
         effects: &Effects<Self::Message>,
     ) -> Result<Self, Halt>;
 
-    /// Takes one input.
+    /// Handles one input. `now` is the node's local clock, in nanoseconds.
     fn handle(&mut self, now: Nanos, input: Input<Self::Message>, effects: &Effects<Self::Message>);
 
-    /// Called when every waiting input has been handled and before the effects are performed: the
-    /// place for work that is cheaper in batches, such as one sync for many proposals.
+    /// Ends a turn. Called after all queued inputs have been handled and before their effects are
+    /// executed.
+    ///
+    /// Use this to batch work, such as a single fsync for many proposals.
     fn flush(&mut self, now: Nanos, effects: &Effects<Self::Message>) {
         let _ = (now, effects);
     }
 
-    /// The node's present state. Called often; must be cheap.
+    /// Returns the node's current Raft state. Called frequently, so it must be cheap.
     fn view(&self) -> View;
 
-    /// The entry at `index` of the node's log, if the node holds it and can look it up.
+    /// Returns the term and digest of the log entry at `index`, or `None` if the node doesn't have
+    /// the entry or cannot look it up.
     fn entry(&self, index: u64) -> Option<EntryMark> {
         let _ = index;
         None
     }
 
-    /// What the node keeps in memory, with its bounds. May cost time in proportion to its size.
+    /// Returns the size and limit of each of the node's in-memory collections, so that the
+    /// simulator can detect unbounded growth. May take time proportional to their size.
     fn tables(&self) -> Vec<Table> {
         Vec::new()
     }
 
-    /// A few numbers that describe `message` to people. Called for every message.
+    /// Summarizes `message` for the trace. Called for every message.
     fn summary(message: &Self::Message) -> Summary;
 
-    /// Appends the wire form of `message` to `out`, without any checksum: integrity is the
-    /// transport's. Needed only where messages leave the process, or reach a node with flipped bits:
-    /// without it, a damaged message is always refused.
+    /// Appends the serialized form of `message` to `out`. Don't add a checksum; the transport is
+    /// responsible for integrity.
+    ///
+    /// This is only needed if messages leave the process or are delivered with flipped bits. With
+    /// the default implementation, corrupted messages are always rejected.
     fn encode(message: &Self::Message, out: &mut Vec<u8>) {
         let _ = (message, out);
     }
 
-    /// Reads what [`System::encode`] wrote.
+    /// Deserializes a message written by [`System::encode`].
     ///
     /// # Errors
     ///
-    /// Bytes that are not a message, with the reason.
+    /// Returns a description of the problem if `bytes` is not a valid message.
     fn decode(bytes: &[u8]) -> Result<Self::Message, String> {
         Err(format!("{} bytes, and this system has no wire form", bytes.len()))
     }
 }
 
-/// What a node is given when it starts.
+/// The identity and environment that the host gives a node when it starts.
 pub struct Boot {
-    /// The node's id, stable over restarts.
+    /// The node's ID, which stays the same across restarts.
     pub id: NodeId,
-    /// Counts the starts of this node, from 0.
+    /// The number of times this node has started before; 0 on the first start.
     pub incarnation: u64,
-    /// The node's clock at this moment, in nanoseconds.
+    /// The node's local clock at startup, in nanoseconds.
     pub now: Nanos,
-    /// What to do if the files hold no earlier life of the node. Ignored otherwise.
+    /// How to initialize the node if its data directory is empty. Ignored otherwise.
     pub start: Start,
-    /// Whether the host knows of an earlier life in which the node answered others. If the
-    /// files hold none then, they were lost, and with them promises: the node must not start.
+    /// True if this node sent messages or replies in an earlier incarnation. If its data directory
+    /// is empty anyway, it has lost its vote and log and must refuse to start.
     pub has_lived: bool,
-    /// The node's own stream of random numbers, a new one for every incarnation.
+    /// The node's random number generator. Each incarnation gets an independent stream.
     pub random: Box<dyn Random>,
 }
 
-/// How a node without a past begins.
+/// How a node with an empty data directory initializes itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// As a founding member of a cluster with these voters.
+    /// Bootstraps a new cluster as one of its initial members.
     Found {
-        /// The founding voters; must contain the node.
+        /// The initial voters.
         voters: NodeSet,
-        /// Founding members that do not vote.
+        /// The initial learners (non-voting members).
         learners: NodeSet,
     },
-    /// Empty; an existing cluster will teach it (`--join` in etcd's raftexample).
+    /// Starts with no configuration and waits to be contacted by the leader of an existing cluster,
+    /// like `--join` in etcd's raftexample.
     Join,
 }
 
-/// A stream of random numbers that the host owns.
+/// A deterministic random number generator provided by the host.
 pub trait Random {
-    /// The next 64 uniformly distributed bits.
+    /// Returns the next 64 uniformly distributed bits.
     fn next_u64(&mut self) -> u64;
 
-    /// A number in `0..bound`, each as likely as the others up to 2^-32.
+    /// Returns a number in `0..bound`. The distribution is uniform to within 2^-32.
     ///
     /// # Panics
     ///
-    /// If `bound` is 0 or above 2^32.
+    /// Panics if `bound` is 0 or greater than 2^32.
     fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0 && bound <= 1 << 32, "bound {bound} is not in 1..=2^32");
         ((self.next_u64() >> 32) * bound) >> 32
     }
 }
 
-/// The files of a node as [`Effects`] reads them; shared because storage layers of Raft
-/// libraries keep a handle.
+/// A shared handle to a node's files. [`Effects`] reads through it.
 pub type SharedFiles = Rc<dyn Files>;

@@ -1,11 +1,12 @@
-//! Objects of which clients ask more than to be read and written: what [`crate::Op::Call`] does.
+//! Sequential specifications for replicated objects other than a key-value store.
 //!
-//! The object that most programs replicate is a store of keys and values. Others replicate a queue, a
-//! lock, or accounts. A [`Model`] says what such an object makes of a call and what it answers
-//! (*Porcupine: a model's step*). Workloads draw their operations from it, and the judge asks it whether
-//! some order of the operations explains every answer. Each key names an object of its own.
+//! A [`Model`] defines an object such as a queue, a lock or a bank account by a step function, as
+//! in Porcupine. Workloads use the model to generate operations, and the linearizability checker
+//! uses it to test whether some sequential order of the operations explains all their results. Each
+//! key identifies an independent instance of the object.
 //!
-//! A call is a text: the model, the call, and its argument, as in `queue.enqueue 7`.
+//! An operation is sent as an [`crate::Op::Call`] whose text has the form
+//! `model.operation argument`, for example `queue.enqueue 7`.
 
 mod counter;
 mod lock;
@@ -18,61 +19,62 @@ use std::panic::RefUnwindSafe;
 
 use crate::{Random, Value};
 
-/// What clients can ask of an object, and what the object makes of it.
+/// The sequential specification of a replicated object, and a generator for its operations.
 ///
-/// What an object holds is a text; an object that was never called holds the empty text. Equal
-/// states must be equal texts.
+/// The object's state is a string, initially empty. The representation must be canonical: equal
+/// states must be equal strings.
 pub trait Model: Sync + RefUnwindSafe {
-    /// Its name in `[workload] model`, in `squall check --model`, and in front of each call.
+    /// Returns the model's name. It is used in `workload.model`, in `squall check --model` and as
+    /// the prefix of every call.
     fn name(&self) -> &'static str;
 
-    /// What the object is, in one sentence.
+    /// Returns a one-line description of the object.
     fn about(&self) -> &'static str;
 
-    /// What clients can ask. Every object also has [`READ`], which answers what the object holds.
+    /// Returns the object's operations, excluding the implicit [`READ`].
     fn calls(&self) -> &'static [CallKind];
 
-    /// What an object that holds `held` holds after one of its calls, and what it answers. The answer
-    /// of a call without one is ignored.
+    /// Applies an operation to a state, and returns the new state and the result. The result is
+    /// ignored for operations that don't return a value.
     fn step(&self, held: &str, call: &str, argument: &str) -> (String, String);
 
-    /// Whether an answer is right if the object would give `expected`.
+    /// Returns whether the observed result `answer` is equivalent to the `expected` one. The
+    /// default compares the strings for equality.
     fn accepts(&self, expected: &str, answer: &str) -> bool {
         expected == answer
     }
 
-    /// A call that a client makes, with its argument: `enqueue 3.17`. Together, the client and the
-    /// number of its operation are unique.
+    /// Generates a random operation with its argument, such as `enqueue 3.17`. The pair of `client`
+    /// and `number` is unique within a run, so it can be used to build unique values.
     fn draw(&self, random: &mut dyn Random, client: u64, number: u64) -> String;
 }
 
-/// One thing that clients can ask of an object.
+/// One of the operations that a [`Model`] defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallKind {
-    /// Its name: a word.
+    /// The operation's name, which must not contain spaces.
     pub name: &'static str,
-    /// Whether it answers more than that it is done.
+    /// Whether the operation returns a value, as opposed to a plain acknowledgment.
     pub answers: bool,
 }
 
 impl CallKind {
-    /// A call that answers something.
+    /// Declares an operation that returns a value.
     #[must_use]
     pub const fn asks(name: &'static str) -> Self {
         CallKind { name, answers: true }
     }
 
-    /// A call that is only done.
+    /// Declares an operation that returns only an acknowledgment.
     #[must_use]
     pub const fn does(name: &'static str) -> Self {
         CallKind { name, answers: false }
     }
 }
 
-/// The call that every object has: it answers what the object holds, and changes nothing.
+/// The implicit operation of every model. It returns the whole state without changing it.
 pub const READ: CallKind = CallKind::asks("read");
 
-/// The models that everybody has.
 const STOCK: [&dyn Model; 5] =
     [&queue::Queue, &set::Set, &counter::Counter, &lock::Lock, &registers::Registers];
 
@@ -117,14 +119,14 @@ impl PartialEq for ModelBinding {
 
 impl Eq for ModelBinding {}
 
-/// A call of an object, taken apart.
+/// A parsed [`crate::Op::Call`]: a model, one of its operations, and an argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Call<'a> {
-    /// The model of the object.
+    /// The model that defines the operation.
     pub model: &'static dyn Model,
-    /// What is asked.
+    /// The operation being called.
     pub kind: CallKind,
-    /// Its argument; empty for none.
+    /// The argument, or an empty string if there is none.
     pub argument: &'a str,
 }
 
@@ -145,13 +147,14 @@ impl<'a> Call<'a> {
         Some(Call { model, kind: *kind, argument })
     }
 
-    /// The text of a call of a model: `enqueue 7` becomes `queue.enqueue 7`.
+    /// Prefixes `call` with the model's name, turning `enqueue 7` into `queue.enqueue 7`.
     #[must_use]
     pub fn text(model: &dyn Model, call: &str) -> Value {
         format!("{}.{call}", model.name()).into()
     }
 
-    /// What the object holds after the call, if it held `held`, and what it answers.
+    /// Applies the call to a state, and returns the new state and the result. `None` represents the
+    /// empty string.
     #[must_use]
     pub fn step(&self, held: Option<&Value>) -> (Option<Value>, Option<Value>) {
         if self.kind == READ {
@@ -163,7 +166,7 @@ impl<'a> Call<'a> {
         (some(after), some(answer))
     }
 
-    /// Whether an answer is right if the object would give `expected`.
+    /// Returns whether the observed result `answer` is equivalent to the `expected` one.
     #[must_use]
     pub fn accepts(&self, expected: Option<&Value>, answer: Option<&Value>) -> bool {
         let text = |value: Option<&Value>| {
@@ -173,7 +176,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// The items of a state that is a list: words with blanks between them.
+/// Splits a space-separated list into its items.
 fn items(held: &str) -> Vec<&str> {
     held.split(' ').filter(|item| !item.is_empty()).collect()
 }

@@ -1,21 +1,25 @@
-//! How is an enum declared whose values are written to traces? Once: [`named!`](crate::named) takes
-//! each value with its name, and [`kinds!`](crate::kinds) takes each kind of event with its name and
-//! the forms of its fields.
+//! Macros that declare an enum together with its representation in traces.
+//!
+//! [`named!`](crate::named) gives each variant a name. [`kinds!`](crate::kinds) declares an event
+//! enum, with a name for each variant and a format for each field.
 
-/// A value with a name in traces.
+/// A fieldless enum whose variants have stable names in traces. Implemented by
+/// [`named!`](crate::named).
 pub trait Named: Copy + Eq + Sized + 'static {
-    /// All values, in the order of their declaration.
+    /// All variants, in declaration order.
     const VALUES: &'static [Self];
 
-    /// The value's name.
+    /// Returns the variant's name.
     fn value_name(self) -> &'static str;
 
-    /// The value's position among them, from 0.
+    /// Returns the variant's zero-based position in the declaration.
     fn position(self) -> u64;
 }
 
-/// Declares an enum whose values have names. Traces hold the names, so they may not change. The hash
-/// of a run holds the positions, so new values come last.
+/// Declares a fieldless enum with a name for each variant, and implements [`Named`] for it.
+///
+/// Names are written to traces, so they must not change. Positions are part of the trace hash, so
+/// add new variants at the end.
 #[macro_export]
 macro_rules! named {
     ($(#[$about:meta])* pub enum $Type:ident {
@@ -26,16 +30,16 @@ macro_rules! named {
         pub enum $Type { $($(#[$doc])* $Value,)* }
 
         impl $Type {
-            /// All values, in order.
+            /// All variants, in declaration order.
             pub const ALL: [$Type; [$($name),*].len()] = [$($Type::$Value),*];
 
-            /// The value's name in traces.
+            /// Returns the variant's name, as used in traces.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $($Type::$Value => $name,)* }
             }
 
-            /// The value that has this name.
+            /// Looks up a variant by name.
             #[must_use]
             pub fn named(text: &str) -> Option<$Type> {
                 $Type::ALL.into_iter().find(|value| value.name() == text)
@@ -57,9 +61,11 @@ macro_rules! named {
     };
 }
 
-/// Declares the enum of a table of events. Each kind has its name in traces. Each field has the form
-/// in which it is written (`trace::form`), and its key if that is not the field's name. In place of a
-/// name, parentheses hold a field: its value has the name.
+/// Declares an event enum from an event table, ignoring the serialization details.
+///
+/// In the table, each variant is followed by its name in traces, or by a parenthesized field whose
+/// value supplies the name. Each field is followed by its trace format and, optionally, by a key
+/// that replaces the field's name.
 #[macro_export]
 macro_rules! kinds {
     ($(#[$about:meta])* $Type:ident { $(

@@ -1,258 +1,270 @@
-//! The facts that a system reports: invariants are checked on them.
+//! Raft events: the internal state changes that a system reports to the invariant checkers.
 //!
-//! **No note is a duty.** A system without any is judged by what its clients see, by whether they get
-//! answers, by its panics, and by what is left after a loss of power. Each kind of note feeds further
-//! checks, and `squall list notes` shows which; a check that is not fed reports nothing.
+//! # Events are optional
 //!
-//! **Notes are in order.** A note has its place in the list of effects where it becomes true, so
-//! its order relative to writes, syncs and messages has meaning: [`Note::Persisted`] after a sync
-//! is true because of the sync. Several facts that become true in one turn have an order, too,
-//! which is written beside each kind. In short: what was recovered, what left the log, what came
-//! into it, who leads, what is durable, committed, applied, in a snapshot, compacted. An adapter
-//! that breaks it is reported as `adapter/note-order`, and its other notes about that node are
-//! ignored.
+//! A system that reports no events is still checked for linearizability, liveness, panics and
+//! durability after a power failure. Each kind of event enables further checks; `squall list notes`
+//! shows which. A check that receives no events is reported as not exercised.
+//!
+//! # Order matters
+//!
+//! Push each event at the point in the effect queue where it becomes true. For example,
+//! [`RaftEvent::Persisted`] goes after the sync that makes the data durable.
+//!
+//! Events within one turn must also follow the order documented on each variant. In summary:
+//! recovery, truncation, appends, becoming leader, persistence, commit, apply, snapshot,
+//! compaction. A violation is reported as `adapter/note-order`, and further events from that node
+//! are ignored.
 
 use crate::id::{NodeId, NodeSet, RequestId};
 
 crate::named! {
-    /// A node's role (*Raft §5.1; learners: thesis §4.2.1; pre-vote: thesis §9.6*).
+    /// A node's role in the Raft protocol (*Raft §5.1*).
     #[derive(Default)]
     pub enum Role {
-        /// Follows a leader or waits for one.
+        /// Replicates a leader's log, or waits for a leader.
         #[default]
         Follower = "follower",
-        /// Finds out whether it could win an election.
+        /// Checks whether it could win an election before starting one (*thesis §9.6*).
         PreCandidate = "pre-candidate",
-        /// Requests votes.
+        /// Requests votes in an election.
         Candidate = "candidate",
-        /// Leads.
+        /// Accepts proposals and replicates its log to the other nodes.
         Leader = "leader",
-        /// Follows without a vote.
+        /// Replicates a leader's log but doesn't vote (*thesis §4.2.1*).
         Learner = "learner",
     }
 }
 
 crate::named! {
-    /// What an entry of the log is.
+    /// The kind of a log entry.
     pub enum EntryKind {
         /// A command for the state machine.
         Command = "command",
-        /// The empty entry of a new leader (*Raft §8*).
+        /// The no-op entry that a new leader appends (*Raft §8*).
         Empty = "empty",
-        /// A change of the configuration.
+        /// A membership change.
         Conf = "conf",
     }
 }
 
 crate::named! {
-    /// How a request was served.
+    /// The mechanism by which a request was served.
     pub enum ReadPath {
-        /// An entry of the log was applied.
+        /// The request was committed and applied as a log entry.
         Log = "log",
-        /// The session table held the answer of an earlier attempt.
+        /// The request was a retry, and the session table had the result of an earlier attempt.
         Session = "session",
-        /// A leader confirmed its leadership by a round of heartbeats.
+        /// The leader served the read after confirming its leadership with a round of heartbeats.
         ReadIndex = "read-index",
-        /// A follower got an index from the leader, and waited until it had applied it.
+        /// A follower served the read after applying up to a read index that it got from the
+        /// leader.
         FollowerReadIndex = "follower-read-index",
-        /// A leader relied on its lease.
+        /// The leader served the read while it held a lease.
         Lease = "lease",
-        /// The node read its own state, without a check.
+        /// The node served the read from its local state, which may be stale.
         Local = "local",
     }
 }
 
-/// The notes: the name of each in traces, and the form of its fields there. This macro passes them to
-/// another one, which makes the enum here, and its lines in the `trace` crate.
+/// Passes the table of Raft events, with their trace names and field formats, to another macro.
+///
+/// This crate uses the table to define [`RaftEvent`], and the trace crate uses it to generate the
+/// serialization.
 #[macro_export]
 #[rustfmt::skip]
 macro_rules! notes { ($($then:tt)*) => { $($then)*! {
-    /// One fact about the node that reports it. Digests are [`crate::Digest`]s.
+    /// A change in a node's Raft state, reported to the checkers. Digests are computed with
+    /// [`crate::Digest`].
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     Note {
-        /// The node has read its files. [`Note::Append`] follows for every entry of its log, and the
-        /// entries before `first_index` are in its snapshot.
+        /// The node recovered its state from disk.
         ///
-        /// First of all notes of a life, but for [`Note::TailCut`]. A node that reports its log must
-        /// report this whenever it starts.
+        /// Follow this with a [`RaftEvent::Append`] for every recovered entry. Entries before
+        /// `first_index` are covered by the snapshot.
+        ///
+        /// This must be the first event of each incarnation, except for [`RaftEvent::TailCut`]. A
+        /// node that reports its log must report this on every start.
         Recovered "raft.recovered" {
-            /// The durable term.
+            /// The recovered term.
             term: u64 = Term,
-            /// The durable vote in that term; 0 for none.
+            /// The recovered vote in that term, or 0 for none.
             vote: NodeId = MaybePeer,
-            /// The durable commit index.
+            /// The recovered commit index.
             commit: u64 = Number,
-            /// The first index of the log that was read.
+            /// The first index of the recovered log.
             first_index: u64 = Number("first"),
             /// The term of the entry before `first_index`.
             base_term: u64 = Number,
-            /// The last index that the snapshot holds; 0 without one.
+            /// The last index covered by the snapshot, or 0 if there is no snapshot.
             snapshot_index: u64 = Number("snap"),
-            /// The hash of the state in the snapshot; 0 without one.
+            /// The digest of the state in the snapshot, or 0 if there is no snapshot.
             snapshot_digest: u64 = Hex("digest"),
         },
-        /// Recovery cut a torn tail off the write-ahead log.
+        /// Recovery truncated a torn write at the end of the write-ahead log.
         TailCut "raft.tail-cut" {
-            /// How many bytes were cut.
+            /// The number of bytes removed.
             bytes: u64 = Number,
         },
-        /// The role, term or known leader changed.
+        /// The node's role, term or known leader changed.
         ///
-        /// Of a node that begins to lead: after [`Note::Truncate`] and [`Note::Append`] of what the log
-        /// held until then, before [`Note::Append`] of its own first entry. Of one that no longer leads:
-        /// before [`Note::Truncate`], because a leader never cuts its own log.
+        /// Report a step-down before any [`RaftEvent::Truncate`], because a leader must never
+        /// truncate its log. Report a new leader after the truncations and appends from earlier
+        /// terms, and before the [`RaftEvent::Append`] of its own first entry.
         Role "raft.role" {
-            /// The role.
+            /// The new role.
             role: Role = Name,
-            /// The term.
+            /// The current term.
             term: u64 = Term,
-            /// The leader that the node knows; 0 for none.
+            /// The known leader, or 0 for none.
             leader: NodeId = MaybePeer("lead"),
         },
-        /// The node decided to vote. The vote is not durable yet.
+        /// The node granted its vote. The vote is not yet durable.
         Vote "raft.vote" {
-            /// In which term.
+            /// The term of the election.
             term: u64 = Term,
-            /// The candidate.
+            /// The candidate that received the vote.
             candidate: NodeId = Peer("for"),
         },
-        /// An entry was added to the log, in memory.
+        /// An entry was appended to the in-memory log.
         ///
-        /// After [`Note::Truncate`] and [`Note::SnapshotInstalled`], before [`Note::Commit`].
+        /// Report this after [`RaftEvent::Truncate`] and [`RaftEvent::SnapshotInstalled`], and
+        /// before [`RaftEvent::Commit`].
         Append "raft.append" {
-            /// Its index.
+            /// The entry's index.
             index: u64 = Index,
-            /// Its term.
+            /// The entry's term.
             term: u64 = Term,
-            /// What it is.
+            /// The entry's kind.
             kind: EntryKind = Name("entry"),
-            /// A hash of its kind and content.
+            /// A digest of the entry's kind and payload.
             digest: u64 = Hex,
         },
-        /// The entries from here on were removed from the log, in memory. Others replace them.
+        /// A conflicting suffix was removed from the in-memory log.
         ///
-        /// Before [`Note::Append`] of those others, and before [`Note::Role`] of a node that begins to lead.
+        /// Report this before the [`RaftEvent::Append`] of the replacement entries, and before the
+        /// [`RaftEvent::Role`] of a new leader.
         Truncate "raft.truncate" {
-            /// The first index that was removed.
+            /// The index of the first entry removed.
             from: u64 = Index,
         },
-        /// Everything named here is durable. The note follows the sync that made it durable.
+        /// The term, vote, commit index and log became durable.
         ///
-        /// Before [`Note::Commit`] of what the node counts itself for.
+        /// Push this after the sync, and before a [`RaftEvent::Commit`] whose quorum includes this
+        /// node.
         Persisted "raft.persisted" {
-            /// The term.
+            /// The durable term.
             term: u64 = Term,
-            /// The vote in that term; 0 for none.
+            /// The durable vote in that term, or 0 for none.
             vote: NodeId = MaybePeer,
-            /// The commit index.
+            /// The durable commit index.
             commit: u64 = Number,
-            /// The last index of the log.
+            /// The index of the last durable entry.
             last_index: u64 = Number("last"),
         },
-        /// The commit index has risen.
+        /// The commit index advanced.
         ///
-        /// After [`Note::Append`], [`Note::Persisted`] and [`Note::SnapshotInstalled`], before
-        /// [`Note::Apply`].
+        /// Report this after [`RaftEvent::Append`], [`RaftEvent::Persisted`] and
+        /// [`RaftEvent::SnapshotInstalled`], and before [`RaftEvent::Apply`].
         Commit "raft.commit" {
             /// The new commit index.
             index: u64 = Index,
         },
         /// The state machine applied an entry.
         ///
-        /// After [`Note::Commit`], before [`Note::SnapshotTaken`].
+        /// Report this after [`RaftEvent::Commit`] and before [`RaftEvent::SnapshotTaken`].
         Apply "raft.apply" {
-            /// Its index.
+            /// The entry's index.
             index: u64 = Index,
-            /// Its term.
+            /// The entry's term.
             term: u64 = Term,
-            /// The hash of the whole state after it.
+            /// The digest of the whole state machine after applying the entry.
             digest: u64 = Hex,
         },
-        /// A configuration is in force (*thesis §4*).
+        /// The node switched to a new cluster configuration (*thesis §4*).
         Conf "raft.conf" {
-            /// The index of the entry that changed it; 0 for the founding one.
+            /// The index of the entry that introduced the configuration, or 0 for the initial one.
             index: u64 = Index,
-            /// Its voters.
+            /// The voters.
             voters: NodeSet = Nodes,
-            /// The voters of the configuration being left; empty unless joint.
+            /// The previous voters during joint consensus; empty otherwise.
             outgoing: NodeSet = Nodes,
-            /// Its learners.
+            /// The learners.
             learners: NodeSet = Nodes,
         },
-        /// A snapshot of the node's own state is durable.
+        /// A snapshot of the node's own state machine became durable.
         ///
-        /// After [`Note::Apply`], before [`Note::Compact`].
+        /// Report this after [`RaftEvent::Apply`] and before [`RaftEvent::Compact`].
         SnapshotTaken "raft.snap-taken" {
-            /// The last index that it holds.
+            /// The last index covered by the snapshot.
             index: u64 = Index,
-            /// That entry's term.
+            /// The term of the entry at `index`.
             term: u64 = Term,
-            /// The hash of the state in it.
+            /// The digest of the state in the snapshot.
             digest: u64 = Hex,
         },
-        /// A snapshot is sent.
+        /// The node sent a snapshot to a peer.
         SnapshotSent "raft.snap-sent" {
-            /// Its receiver.
+            /// The recipient.
             to: NodeId = Peer,
-            /// The last index that it holds.
+            /// The last index covered by the snapshot.
             index: u64 = Index,
         },
-        /// A snapshot from the leader replaced the state and the whole log, in memory. The log is now
-        /// empty and begins after the snapshot. [`Note::Persisted`] follows when this is durable;
-        /// until then a crash may restore the old log.
+        /// A snapshot from the leader replaced the state machine and the whole in-memory log.
         ///
-        /// Before all other notes about the log and the state that it leads to.
+        /// The log is now empty and continues after the snapshot. Until [`RaftEvent::Persisted`] is
+        /// reported, a crash may restore the old log. Report this before any other event about the
+        /// resulting log or state.
         ///
-        /// A node whose log already holds the entry of that index and term needs no state from
-        /// others, and keeps the later entries (*Raft figure 13, rule 6*): it reports a higher commit
-        /// index instead. A node that takes the state nevertheless reports by [`Note::Append`] which
-        /// entries it keeps.
+        /// A node whose log already contains the snapshot's last entry should keep its log (*Raft
+        /// figure 13, rule 6*) and report a [`RaftEvent::Commit`] instead. If it installs the
+        /// snapshot anyway, it must report each entry that it keeps with [`RaftEvent::Append`].
         SnapshotInstalled "raft.snap-installed" {
-            /// The last index that it holds.
+            /// The last index covered by the snapshot.
             index: u64 = Index,
-            /// That entry's term.
+            /// The term of the entry at `index`.
             term: u64 = Term,
-            /// The hash of the state in it.
+            /// The digest of the state in the snapshot.
             digest: u64 = Hex,
         },
-        /// Entries that the snapshot holds were removed from the log.
+        /// The node discarded a log prefix that its snapshot covers.
         ///
-        /// After [`Note::SnapshotTaken`].
+        /// Report this after [`RaftEvent::SnapshotTaken`].
         Compact "raft.compact" {
-            /// The first index that the log still holds.
+            /// The first index that remains in the log.
             first_index: u64 = Number("first"),
         },
-        /// A read is answered from the state at an index.
+        /// The node served a read from its state machine.
         Read "raft.read" {
-            /// The request.
+            /// The read request.
             request: RequestId = Request("req"),
-            /// How it was made safe.
+            /// The mechanism used to serve the read.
             path: ReadPath = Name("serve"),
-            /// The applied index that the answer reflects.
+            /// The applied index at which the read was served.
             index: u64 = Index,
         },
-        /// A request was proposed.
+        /// The node proposed a client request.
         Proposed "raft.propose" {
-            /// The request.
+            /// The request that was proposed.
             request: RequestId = Request("req"),
-            /// Whether the proposal was forwarded to the leader, which may lose it.
+            /// Whether the proposal was forwarded to the leader, in which case it may be lost.
             forwarded: bool = Flag,
         },
-        /// A leader began to transfer its leadership.
+        /// The leader started a leadership transfer.
         Transfer "raft.transfer" {
-            /// The next leader.
+            /// The intended new leader.
             to: NodeId = Peer,
         },
-        /// A transfer of leadership has ended.
+        /// A leadership transfer succeeded or was abandoned.
         TransferEnded "raft.transfer-ended" {
-            /// The node that was to lead.
+            /// The intended new leader.
             to: NodeId = Peer,
-            /// Whether it leads; false also after a timeout.
+            /// Whether that node became leader. False if the transfer timed out.
             moved: bool = Flag,
         },
-        /// A leader has no lease for a read, so it confirms its leadership by heartbeats.
+        /// The leader had no valid lease for a lease read and fell back to a round of heartbeats.
         LeaseRefused "raft.lease-refused" {
-            /// The request.
+            /// The read request.
             request: RequestId = Request("req"),
         },
     }

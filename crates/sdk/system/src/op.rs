@@ -1,4 +1,4 @@
-//! Operations on the replicated key-value store, and what they answer.
+//! Client operations on the replicated key-value store, and their results.
 
 mod change;
 mod kind;
@@ -10,84 +10,84 @@ use crate::model::{Call, Model, ModelBinding, READ};
 pub use change::Change;
 pub use kind::OpKind;
 
-/// A key of the store.
+/// A key in the key-value store.
 pub type Key = Bytes;
 
-/// A value of the store.
+/// A value in the key-value store.
 pub type Value = Bytes;
 
-/// One operation of one client on one key.
+/// A client operation on a single key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Reads the key.
+    /// Returns the key's value.
     Get {
-        /// The key.
+        /// The key to read.
         key: Key,
     },
-    /// Sets the key to a value.
+    /// Sets the key's value.
     Put {
-        /// The key.
+        /// The key to write.
         key: Key,
-        /// Its new value.
+        /// The new value.
         value: Value,
     },
-    /// Removes the key; removing what is absent succeeds.
+    /// Removes the key. Succeeds even if the key is absent.
     Delete {
-        /// The key.
+        /// The key to remove.
         key: Key,
     },
-    /// Sets the key to `value` if it now holds `expect` (`None`: if it is absent).
+    /// Compare-and-swap: sets the key to `value` if its current value equals `expect`.
     Cas {
-        /// The key.
+        /// The key to update.
         key: Key,
-        /// What the key must hold.
+        /// The expected current value, or `None` if the key must be absent.
         expect: Option<Value>,
-        /// Its new value.
+        /// The new value.
         value: Value,
     },
-    /// Adds `value` at the end of the key's value; an absent key counts as empty.
+    /// Appends `value` to the key's current value. An absent key is treated as empty.
     Append {
-        /// The key.
+        /// The key to update.
         key: Key,
-        /// What is added.
+        /// The bytes to append.
         value: Value,
     },
-    /// Calls the object that the key names: its [`Model`](crate::Model) says what that does.
+    /// Invokes an operation of a [`Model`](crate::Model) on the object stored under the key.
     Call {
-        /// The key.
+        /// The key that identifies the object.
         key: Key,
-        /// The call: see [`Call`].
+        /// The operation in text form, such as `queue.enqueue 7`. See [`ModelCall`].
         call: Value,
         /// The model, if it is known. See [`Op::bind_model`].
         model: ModelBinding,
     },
 }
 
-/// What a completed operation answers.
+/// The result of a successful [`Op`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Of [`Op::Get`]: the value, or `None` if the key is absent. Of an [`Op::Call`] that answers
-    /// something: the answer, or `None` if it is empty.
+    /// The value read by [`Op::Get`] (`None` if the key is absent), or returned by an [`Op::Call`]
+    /// (`None` if it is empty).
     Value(Option<Value>),
-    /// Of [`Op::Put`], [`Op::Delete`], [`Op::Append`], and of an [`Op::Call`] that is only done.
+    /// The acknowledgment of a put, delete or append, or of an [`Op::Call`] that returns no value.
     Done,
-    /// Of [`Op::Cas`]: whether the key held what was expected.
+    /// Whether an [`Op::Cas`] found the expected value and replaced it.
     Swapped(bool),
 }
 
-/// What kind of [`Output`] an operation has.
+/// The variant of [`Output`] that an operation produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// [`Output::Value`]: of a read.
+    /// The operation produces [`Output::Value`].
     Value,
-    /// [`Output::Swapped`]: of an operation that expects something.
+    /// The operation produces [`Output::Swapped`].
     Swapped,
-    /// [`Output::Done`]: of every other one.
+    /// The operation produces [`Output::Done`].
     Done,
 }
 
 impl Op {
-    /// The key that the operation is about.
+    /// Returns the key that the operation targets.
     #[must_use]
     pub fn key(&self) -> &Key {
         match self {
@@ -100,7 +100,7 @@ impl Op {
         }
     }
 
-    /// The operation's kind.
+    /// Returns the operation's kind.
     #[must_use]
     pub fn kind(&self) -> OpKind {
         match self {
@@ -113,8 +113,10 @@ impl Op {
         }
     }
 
-    /// What the operation makes of the value, if the key holds what it expects. What a call makes
-    /// depends on what its object holds: see [`Op::apply`].
+    /// Returns the change that the operation makes to the value if its precondition holds.
+    ///
+    /// Returns [`ValueChange::Keep`] for an [`Op::Call`], whose effect depends on the current
+    /// state; use [`Op::apply`] for those.
     #[must_use]
     pub fn change(&self) -> Change<'_> {
         match self {
@@ -125,8 +127,8 @@ impl Op {
         }
     }
 
-    /// What the key must hold for the change to happen: `Some(None)` is the absent key, `None` is
-    /// anything.
+    /// Returns the operation's precondition: `None` if it has none, `Some(None)` if the key must be
+    /// absent, or the value that the key must have.
     #[must_use]
     pub fn expect(&self) -> Option<Option<&Value>> {
         match self {
@@ -135,7 +137,8 @@ impl Op {
         }
     }
 
-    /// The value that the operation takes, if it takes one.
+    /// Returns the value to write or append, or the text of a call. Returns `None` for a get or
+    /// delete.
     #[must_use]
     pub fn value(&self) -> Option<&Value> {
         match (self, self.change()) {
@@ -146,7 +149,7 @@ impl Op {
         }
     }
 
-    /// The call, if the operation is one that this program knows.
+    /// Parses an [`Op::Call`]. Returns `None` for other operations and for unknown calls.
     #[must_use]
     pub fn call(&self) -> Option<Call<'_>> {
         match self {
@@ -177,7 +180,7 @@ impl Op {
         }
     }
 
-    /// What kind of output the operation has.
+    /// Returns the variant of [`Output`] that the operation produces.
     #[must_use]
     pub fn answer(&self) -> Answer {
         match (self.change(), self.expect()) {
@@ -188,8 +191,8 @@ impl Op {
         }
     }
 
-    /// What a key holds after the operation, if it held `held`, and what the operation answers. An
-    /// unknown call changes nothing.
+    /// Applies the operation to a key's current value, and returns the new value and the output.
+    /// `None` represents an absent key. An unknown call leaves the value unchanged.
     #[must_use]
     pub fn apply(&self, held: Option<&Value>) -> (Option<Value>, Output) {
         if let Some(call) = self.call() {
@@ -205,7 +208,7 @@ impl Op {
         (if happens { self.change().apply(held) } else { held.cloned() }, output)
     }
 
-    /// Whether the operation leaves the store as it was.
+    /// Returns whether the operation is read-only.
     #[must_use]
     pub fn is_read(&self) -> bool {
         match self {
@@ -214,7 +217,8 @@ impl Op {
         }
     }
 
-    /// Whether an answer is right if the operation would give `expected`.
+    /// Returns whether the observed output `answer` is equivalent to the `expected` one. Models can
+    /// accept outputs that are not identical; see [`Model::accepts`](crate::Model::accepts).
     #[must_use]
     pub fn accepts(&self, expected: &Output, answer: &Output) -> bool {
         match (expected, answer) {
@@ -226,14 +230,14 @@ impl Op {
         }
     }
 
-    /// The operation's name in scenarios, traces and histories.
+    /// Returns the name of the operation's kind, as used in scenarios, traces and histories.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.kind().name()
     }
 
-    /// The operation in words, with each key and value as `show` writes it: `cas x 6 -> 7`, or
-    /// `x enqueue 7`.
+    /// Formats the operation for display, for example `cas x 6 -> 7` or `x enqueue 7`. Keys and
+    /// values are formatted with `show`.
     #[must_use]
     pub fn words(&self, show: impl Fn(&[u8]) -> String) -> String {
         if let Some(call) = self.call() {

@@ -1,10 +1,9 @@
-//! Options as data: one declaration gives a struct, its defaults, and a table of its fields, each
-//! with its name, its meaning, its unit and its range.
+//! Self-describing option structs.
 //!
-//! [`options!`] declares. A program that reads options from files, writes them or describes them
-//! goes through [`Options::FIELDS`]; it need not know the struct.
-//!
-//! **Invariant:** no file format, no IO.
+//! The [`options!`] macro declares a struct, its defaults, and a table with the key, description,
+//! unit and range of each field. Parsers, schema generators and the shrinker work from that table
+//! ([`Options::FIELDS`]) and don't need to know the struct. This module is independent of any file
+//! format and performs no I/O.
 
 pub mod delay;
 mod setting;
@@ -12,71 +11,86 @@ mod setting;
 pub use delay::Delay;
 pub use setting::{Setting, Type, Value};
 
-/// Parts per million: how probabilities are held.
+/// A probability in parts per million.
 pub type Ppm = u32;
 
-/// Nanoseconds: how durations are held.
+/// A duration in nanoseconds.
 pub type Nanos = u64;
 
-/// A thousand nanoseconds.
+/// One microsecond, in nanoseconds.
 pub const MICRO: Nanos = 1_000;
-/// A million nanoseconds.
+/// One millisecond, in nanoseconds.
 pub const MILLI: Nanos = 1_000_000;
-/// A thousand million nanoseconds.
+/// One second, in nanoseconds.
 pub const SECOND: Nanos = 1_000_000_000;
 
-/// The largest integer that an option can have: the largest of TOML.
+/// The largest value of an integer option. TOML integers are signed 64-bit values.
 pub const INT_MAX: u64 = i64::MAX.unsigned_abs();
 
-/// The unit of an option, and its range.
+/// The unit and valid range of an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// True or false.
+    /// A boolean.
     Flag,
-    /// An integer: the least and the most.
+    /// An integer between an inclusive minimum and maximum.
     Int(u64, u64),
-    /// The same, or nothing, which means no bound.
+    /// An optional limit: an integer between an inclusive minimum and maximum, or no limit.
     Bound(u64, u64),
-    /// A probability.
+    /// A probability, stored as [`Ppm`].
     Chance,
-    /// A duration: the shortest.
+    /// A duration with the given minimum.
     Duration(Nanos),
-    /// A distribution of durations.
+    /// A probability distribution of durations.
     Delay,
 }
 
-/// One field of a struct `S` of options; `T` is the type of its value, and `K` describes the values that
-/// it can have.
+/// The metadata and accessors for one field of the options struct `S`. `T` is the type of the
+/// value, and `K` describes its valid range.
 #[derive(Debug)]
 pub struct Field<S: 'static, T: 'static = Value, K = Kind> {
-    /// Its key in files: `reorder-hold`.
+    /// The field's key in configuration files, such as `reorder-hold`.
     pub key: &'static str,
-    /// What it means, in a sentence or two.
+    /// The field's documentation, taken from its doc comment.
     pub about: &'static str,
-    /// Its unit and range.
+    /// The field's unit and valid range.
     pub kind: K,
-    /// Whether it is left out where it has its default. An option that is added later has this, so
-    /// that what was written before stays equal, byte for byte.
+    /// Whether serialization omits the field when it has its default value. Set this on newly added
+    /// options so that existing files stay byte-for-byte identical.
     pub if_changed: bool,
-    /// Its value.
+    /// Reads the field.
     pub get: fn(&S) -> T,
-    /// Changes its value.
+    /// Writes the field.
     pub set: fn(&mut S, T),
 }
 
-/// A struct that [`options!`] has declared.
+/// A struct declared with [`options!`].
 pub trait Options: Clone + Default + 'static {
-    /// What it is, in a sentence or two.
+    /// The struct's documentation, taken from its doc comment.
     const ABOUT: &'static str;
-    /// Its fields. Those after `and` are not among them: no file sets them.
+    /// The configurable fields. Excludes the fields of the macro's `and` block.
     const FIELDS: &'static [Field<Self>];
 }
 
-/// Declares a struct of options. Each field has a doc comment, a type, a default and a [`Kind`];
-/// with `if changed` it is left out of files where it has its default. Fields after `and` have no
-/// kind, and no file sets them.
+/// Declares an options struct and implements `Default` and [`Options`] for it.
 ///
-/// A kind that does not fit its type does not compile.
+/// Each field has a doc comment, a type, a default and an [`OptionKind`]. Adding `if changed` omits
+/// the field from files when it has its default value. Fields in the optional `and` block have no
+/// kind and cannot be set from a file. A kind that doesn't fit the field's type is a compile error.
+///
+/// ```
+/// use squall_system::options;
+/// use squall_system::options::{MILLI, Nanos, OptionKind, Options};
+///
+/// options! {
+///     /// Retry behavior.
+///     pub struct Retry {
+///         /// The delay before the first retry.
+///         pub initial_delay: Nanos = 10 * MILLI, OptionKind::Duration(1);
+///     }
+/// }
+///
+/// assert_eq!(Retry::FIELDS[0].key, "initial-delay");
+/// ```
 #[macro_export]
 macro_rules! options {
     (
@@ -117,7 +131,7 @@ macro_rules! options {
     };
 }
 
-/// Declares a struct whose fields have defaults.
+/// Declares a struct with a default value for each field, and implements `Default` for it.
 #[macro_export]
 macro_rules! with_defaults {
     ($(#[$about:meta])+ pub struct $name:ident {
@@ -134,7 +148,8 @@ macro_rules! with_defaults {
     };
 }
 
-/// The key of a field in files: `reorder-hold` for `reorder_hold`.
+/// Converts a field name to its kebab-case key at compile time: `reorder_hold` becomes
+/// `"reorder-hold"`.
 #[macro_export]
 macro_rules! key {
     ($field:ident) => {{
@@ -147,11 +162,11 @@ macro_rules! key {
     }};
 }
 
-/// The bytes of a name, with a hyphen for each underscore.
+/// Returns the bytes of `name` with underscores replaced by hyphens.
 ///
 /// # Panics
 ///
-/// If the name has another length.
+/// Panics if `name` is not `LENGTH` bytes long.
 #[must_use]
 pub const fn with_hyphens<const LENGTH: usize>(name: &str) -> [u8; LENGTH] {
     assert!(name.len() == LENGTH, "a name of another length");

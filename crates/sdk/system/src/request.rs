@@ -1,74 +1,75 @@
-//! What clients and administrators ask of a node, and how it can end.
+//! Client and administrative requests, and their replies.
 //!
-//! Every request ends in one of three ways (*Jepsen*): it is known to have happened, it is known
-//! not to have happened, or its outcome is unknown. The third is never an error to hide: such an
-//! operation may have happened, and may still happen.
+//! As in Jepsen, a request has one of three outcomes: it took effect, it definitely did not, or its
+//! outcome is unknown. Never report an unknown outcome as a failure: the operation may already have
+//! taken effect, or may do so later.
 
 use crate::id::{NodeId, NodeSet};
 use crate::note::ReadPath;
 use crate::op::{Op, Output};
 
-/// A request to one node.
+/// A client request to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// An operation on the store.
+    /// Executes an operation on the state machine.
     Op {
-        /// The operation.
+        /// The operation to execute.
         op: Op,
-        /// How a read is to be served. Without meaning for writes.
+        /// How to serve the operation if it is a read. Ignored for writes.
         read: ReadMode,
-        /// Makes retries of this request take effect once (*thesis §6.3*).
+        /// If set, retries of this request take effect at most once (*thesis §6.3*).
         session: Option<SessionSeq>,
     },
-    /// Opens a client session. Not idempotent: a retry may open a second one, which is harmless.
+    /// Opens a client session. This is not idempotent, but an extra session opened by a retry is
+    /// harmless.
     OpenSession,
-    /// Changes the cluster itself.
+    /// Changes the cluster's membership or leader.
     Admin(Admin),
 }
 
-/// A place in a client session: requests with the same pair are the same request.
+/// Identifies a request within a client session. Retries of a request use the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SessionSeq {
-    /// The session, as [`Response::Session`] named it.
+    /// The session ID from [`Response::Session`].
     pub session: u64,
-    /// Counts the requests of the session, from 1. A client has one request outstanding.
+    /// The request's sequence number, starting at 1. A session has at most one request in flight.
     pub seq: u64,
 }
 
 crate::named! {
-    /// How a read is served (*thesis §6.4*).
+    /// The mechanism that a client requests for a read (*thesis §6.4*).
     #[derive(Default)]
     pub enum ReadMode {
-        /// After a round of heartbeats confirmed the leader; linearizable.
+        /// The leader confirms its leadership with a round of heartbeats first. Linearizable.
         #[default]
         ReadIndex = "read-index",
-        /// By a leader within its lease; linearizable while clock drift stays within its bound.
+        /// The leader relies on its lease. Linearizable as long as clock drift is bounded.
         Lease = "lease",
-        /// As an entry of the log; linearizable.
+        /// The read is committed as a log entry. Linearizable.
         Log = "log",
-        /// From the node's own state, which may be old.
+        /// The node reads its local state, which may be stale.
         Local = "local",
     }
 }
 
-/// A change of the cluster, asked of any node.
+/// An administrative request. It may be sent to any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admin {
-    /// Changes the membership (*Raft §6, thesis §4*).
+    /// Changes the cluster's membership (*Raft §6, thesis §4*).
     Reconfigure {
-        /// The changes, made together.
+        /// The changes to apply atomically.
         changes: Vec<ConfChange>,
-        /// In one step, or by joint consensus.
+        /// Whether to force joint consensus.
         transition: Transition,
     },
-    /// Hands the leadership to a node (*thesis §3.10*).
+    /// Transfers leadership to another node (*thesis §3.10*).
     Transfer {
-        /// The next leader.
+        /// The intended new leader.
         to: NodeId,
     },
 }
 
-/// One change of the membership.
+/// A membership change that affects one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfChange {
     /// Adds a voter, or promotes a learner.
@@ -79,79 +80,80 @@ pub enum ConfChange {
     Remove(NodeId),
 }
 
-/// How a cluster gets from one configuration to the next.
+/// The protocol used to move from one cluster configuration to the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transition {
-    /// One step for a single change, joint consensus for several.
+    /// Uses a single step for one change, and joint consensus for several.
     #[default]
     Auto,
-    /// Joint consensus, left as soon as it is entered everywhere that counts.
+    /// Always uses joint consensus, and leaves the joint configuration automatically.
     Joint,
 }
 
-/// How a request ended.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// It happened.
+    /// The request took effect.
     Ok {
-        /// The answer.
+        /// The result of the request.
         response: Response,
-        /// The log index at which it took effect or was read; 0 if it has none.
+        /// The log index at which the request took effect or was read, or 0 if not applicable.
         index: u64,
-        /// How it was served.
+        /// The mechanism by which the request was served.
         path: ReadPath,
     },
-    /// It did not happen and never will.
+    /// The request did not take effect and never will.
     Failed(Refusal),
-    /// It may have happened, and may still happen. The text says why this is unknown.
+    /// The request may have taken effect, or may do so later. The string explains why the node
+    /// cannot tell.
     Unknown(&'static str),
 }
 
-/// What a successful request answers.
+/// The result of a successful request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// Of an operation.
+    /// The output of a [`Request::Op`].
     Output(Output),
-    /// Of [`Request::OpenSession`]: the session's name.
+    /// The ID of the session created by [`Request::OpenSession`].
     Session(u64),
-    /// Of [`Admin`]: the change is in force.
+    /// The change requested by an [`AdminRequest`] is in effect.
     Changed,
 }
 
-/// Why a request definitely did not happen.
+/// The reason why a request definitely did not take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// This node does not lead. The hint names the leader it knows; 0 if it knows none.
+    /// The node is not the leader.
     NotLeader {
-        /// The leader to try next, or 0.
+        /// The leader known to this node, or 0 if it knows none.
         hint: NodeId,
     },
     /// The Raft library dropped the proposal before it reached the log.
     Dropped,
-    /// The log holds too much that is not committed yet; come back later.
+    /// Too many entries are uncommitted. The client should retry later.
     Overloaded,
-    /// The session is not in the table: it expired, or was never opened here.
+    /// The session has expired or never existed.
     SessionExpired,
-    /// The session has already moved beyond this request.
+    /// The session has already executed a request with a higher sequence number.
     Superseded,
-    /// Another change of the membership is under way.
+    /// Another membership change or leadership transfer is in progress.
     ChangePending,
-    /// The change makes no sense for the present membership.
+    /// The change is not valid for the current membership.
     InvalidChange,
-    /// A read that could not be confirmed in time.
+    /// The node could not confirm a read index in time.
     ReadTimeout,
-    /// A transfer that did not complete.
+    /// The leadership transfer did not complete.
     TransferFailed,
-    /// The node is stopping, or is not a member.
+    /// The node is shutting down or is not a cluster member.
     Stopping,
-    /// The system does not offer this.
+    /// The system doesn't support this request.
     Unsupported,
-    /// A key or value beyond the limits.
+    /// A key or value exceeds the size limit.
     TooLarge,
 }
 
 impl Refusal {
-    /// The refusal's name in traces and histories.
+    /// Returns the name used in traces and histories.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -172,7 +174,7 @@ impl Refusal {
 }
 
 impl Admin {
-    /// The nodes that the request names.
+    /// Returns the nodes that the request refers to.
     #[must_use]
     pub fn nodes(&self) -> NodeSet {
         match self {
@@ -183,7 +185,7 @@ impl Admin {
 }
 
 impl ConfChange {
-    /// The node that is added or removed.
+    /// Returns the node that the change affects.
     #[must_use]
     pub fn node(self) -> NodeId {
         match self {

@@ -1,25 +1,26 @@
-//! Another setup of one node: what may change between two of its starts.
+//! Configuration changes that are applied when a node restarts.
 
 use std::borrow::Cow;
 
 use crate::options::{Options, Value};
 
-/// Options with which a node starts again instead of those it had, by their names in `[node]`; the others
-/// stay as the scenario has them. Only options that need not be equal on all nodes: a cluster is
-/// reconfigured node by node, and must work meanwhile.
+/// Settings to override when a node restarts, keyed by their names in the scenario's `[node]`
+/// table. All other settings keep their values.
+///
+/// A cluster is reconfigured one node at a time, so only settings that may differ between nodes can
+/// be overridden.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Setup(pub Vec<(Cow<'static, str>, Value)>);
 
 impl Setup {
-    /// The name under which a setup forces members: the bits of their [`crate::NodeSet`]. It is not an option
-    /// of `[node]`, and holds for one start.
+    /// The special key that forces a new membership, as in disaster recovery. The value is the
+    /// bitmask of a [`crate::NodeSet`], and applies to a single start.
     pub const MEMBERS: &'static str = "members";
 
-    /// The name under which a setup chooses a release of the program, from 1. It is not an option of `[node]`
-    /// either.
+    /// The special key that selects the release of the system to run, starting at 1.
     pub const RELEASE: &'static str = "release";
 
-    /// The release with which the node starts; `None` if it stays.
+    /// Returns the release to start, or `None` to keep the current one.
     #[must_use]
     pub fn release(&self) -> Option<u64> {
         match self.get(Setup::RELEASE) {
@@ -28,7 +29,7 @@ impl Setup {
         }
     }
 
-    /// The new value of an option; `None` if it stays.
+    /// Returns the override for `key`, if there is one.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<Value> {
         self.0.iter().find(|(known, _)| known == key).map(|(_, value)| *value)

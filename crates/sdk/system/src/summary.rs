@@ -1,65 +1,67 @@
-//! A message between nodes, in a few numbers, for traces.
+//! Library-independent summaries of Raft messages, for traces.
 
 crate::named! {
-    /// The kinds of Raft message (*Raft figure 2 and 13, thesis §3.10, §6.4, §9.6*).
+    /// The kind of a Raft message (*Raft figures 2 and 13; thesis §3.10, §6.4, §9.6*).
     pub enum MessageKind {
-        /// Asks for a vote without raising the term.
+        /// Asks whether the recipient would grant its vote, without incrementing the term.
         PreVote = "PreVote",
-        /// Answers [`MessageKind::PreVote`].
+        /// The response to [`MessageKind::PreVote`].
         PreVoteResponse = "PreVoteResp",
-        /// Asks for a vote.
+        /// Requests a vote (RequestVote).
         Vote = "Vote",
-        /// Answers [`MessageKind::Vote`].
+        /// The response to [`MessageKind::Vote`].
         VoteResponse = "VoteResp",
-        /// Carries entries, or probes for the place where logs agree.
+        /// Replicates entries, or probes for the last index at which two logs match
+        /// (AppendEntries).
         Append = "Append",
-        /// Answers [`MessageKind::Append`] and [`MessageKind::Snapshot`].
+        /// The response to [`MessageKind::Append`] or [`MessageKind::Snapshot`].
         AppendResponse = "AppendResp",
-        /// Keeps leadership and spreads the commit index.
+        /// Asserts leadership and propagates the commit index.
         Heartbeat = "Heartbeat",
-        /// Answers [`MessageKind::Heartbeat`].
+        /// The response to [`MessageKind::Heartbeat`].
         HeartbeatResponse = "HeartbeatResp",
-        /// Replaces the log of a node that lags too far.
+        /// Sends a snapshot to a follower that needs compacted entries (InstallSnapshot).
         Snapshot = "Snapshot",
-        /// Asks the leader for an index to read at.
+        /// Asks the leader for a read index.
         ReadIndex = "ReadIndex",
-        /// Answers [`MessageKind::ReadIndex`].
+        /// The response to [`MessageKind::ReadIndex`].
         ReadIndexResponse = "ReadIndexResp",
-        /// Makes the receiver campaign at once.
+        /// Tells the target of a leadership transfer to start an election immediately.
         TimeoutNow = "TimeoutNow",
-        /// Asks the leader to hand over.
+        /// Asks the leader to transfer its leadership.
         TransferLeader = "TransferLeader",
-        /// A proposal forwarded to the leader.
+        /// Forwards a proposal to the leader.
         Propose = "Propose",
-        /// Anything else.
+        /// Any other message.
         Other = "Other",
     }
 }
 
-/// A message in a few numbers.
+/// The fields of a Raft message that are recorded in traces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// Its kind.
+    /// The kind of message.
     pub kind: MessageKind,
-    /// Whether it refuses what was asked.
+    /// Whether the message is a response that rejects the request.
     pub reject: bool,
-    /// How many entries it carries.
+    /// The number of log entries in the message.
     pub entries: u32,
-    /// Its size on the wire, in bytes; may be an estimate, must be deterministic.
+    /// The serialized size in bytes. An estimate is fine, but it must be deterministic.
     pub bytes: u32,
-    /// The sender's term, or the term asked for.
+    /// The sender's term or, for a pre-vote, the proposed term.
     pub term: u64,
-    /// The index it is about: the one before the first entry, the last one matched, the
-    /// snapshot's.
+    /// The log index that the message refers to: the index before the first entry of an append, the
+    /// last matching index in a response, or the index of a snapshot.
     pub index: u64,
-    /// The term of the entry at `index`, if the message has it.
+    /// The term of the entry at `index`, if the message includes it.
     pub log_term: u64,
-    /// The commit index it spreads.
+    /// The commit index, if the message includes it.
     pub commit: u64,
 }
 
 impl Summary {
-    /// A summary with a kind and a term, and nothing else.
+    /// Creates a summary with the given kind and term, a nominal size of 64 bytes, and all other
+    /// fields zero.
     #[must_use]
     pub const fn new(kind: MessageKind, term: u64) -> Self {
         Summary {

@@ -1,35 +1,37 @@
-//! What a node keeps in memory, and how much of it there may be.
+//! Memory usage reports, used to detect unbounded growth.
 
-/// Something of which a node keeps more or less. If it ever keeps more than it declares, the run
-/// fails with `liveness/backlog`: memory that grows without a bound ends every node one day.
+/// The current size and the limit of one of a node's in-memory collections.
+///
+/// If the size exceeds the limit, the run fails with `liveness/backlog`. This detects leaks long
+/// before they would exhaust a real machine's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// What is in it, in the plural.
+    /// A plural noun for the collection's contents, such as "pending reads".
     pub name: &'static str,
-    /// How much there is: entries, or whatever the name says.
+    /// The current size, in the unit implied by `name`.
     pub size: u64,
-    /// How much there may be.
+    /// The largest acceptable size.
     pub most: TableBound,
 }
 
-/// How much of something there may be.
+/// The limit on the size of an in-memory collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableBound {
-    /// So much.
+    /// A constant limit.
     Size(u64),
-    /// As many as there are requests that the node took in this life and has not answered. The host
-    /// counts them.
+    /// The number of requests that this incarnation has received but not yet replied to, as counted
+    /// by the host.
     Requests,
 }
 
 impl Table {
-    /// Something with a bound of its own.
+    /// Reports a collection with a constant limit.
     #[must_use]
     pub fn up_to(most: u64, name: &'static str, size: u64) -> Self {
         Table { name, size, most: TableBound::Size(most) }
     }
 
-    /// Something that is kept for requests.
+    /// Reports a collection that holds at most one item per pending request.
     #[must_use]
     pub fn of_requests(name: &'static str, size: usize) -> Self {
         Table { name, size: size as u64, most: TableBound::Requests }

@@ -1,42 +1,42 @@
-//! What a node reports of its state when the host asks.
+//! The state that a node reports when the host polls it.
 
 use crate::id::{NodeId, NodeSet};
 use crate::note::Role;
 
-/// A node's state at one moment.
+/// A node's current Raft state, returned by [`crate::System::status`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// The candidate that it voted for in this term; 0 for none.
+    /// The candidate that the node voted for in this term, or 0 for none.
     pub vote: NodeId,
-    /// The leader it knows; 0 for none.
+    /// The known leader, or 0 for none.
     pub leader: NodeId,
-    /// The highest index that it knows to be committed.
+    /// The highest index known to be committed.
     pub commit: u64,
-    /// The highest index that its state machine has applied.
+    /// The highest index applied to the state machine.
     pub applied: u64,
-    /// The first index that its log still holds; everything before is in the snapshot.
+    /// The first index in the log. Earlier entries are covered by the snapshot.
     pub first_index: u64,
-    /// The last index of its log.
+    /// The last index in the log.
     pub last_index: u64,
-    /// A hash of the state machine after `applied`.
+    /// The digest of the state machine at index `applied`.
     pub digest: u64,
-    /// The voters of the configuration in force.
+    /// The voters in the current configuration.
     pub voters: NodeSet,
-    /// The voters of the configuration being left, while joint; else empty.
+    /// The previous voters during joint consensus; empty otherwise.
     pub outgoing: NodeSet,
-    /// The learners.
+    /// The learners in the current configuration.
     pub learners: NodeSet,
 }
 
-/// An entry of a log, without its content.
+/// The term and digest of a log entry, which identify it without its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryMark {
     /// The entry's term.
     pub term: u64,
-    /// A hash of the entry's kind and content.
+    /// A digest of the entry's kind and payload.
     pub digest: u64,
 }

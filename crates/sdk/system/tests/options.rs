@@ -1,4 +1,4 @@
-//! One declaration gives a struct, its defaults, and a table.
+//! Tests for the `options!` macro.
 
 use squall_system::options;
 use squall_system::options::{Kind, Nanos, Options, Value};
@@ -9,10 +9,10 @@ options! {
     pub struct Thing {
         /// How long it takes.
         pub takes_long: Nanos = 5, Kind::Duration(1);
-        /// How many there are.
+        /// The number of things.
         pub count: u32 = 7, Kind::Int(0, 10), if changed;
     } and {
-        /// What no file says.
+        /// A field that cannot be set from a file.
         pub hidden: char = 'x';
     }
 }

@@ -1,4 +1,4 @@
-//! All around a library that shows no log: the store, and the clients that wait until their commands are applied.
+//! The state machine and pending client requests, for libraries that don't expose their log.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,15 @@ use squall_kit::command::{Command, Proposals};
 use squall_kit::machine::Machine;
 use squall_system::{Boot, Effects, Note, Refusal, Reply, Request, RequestId, Role, View};
 
-/// Sessions that are remembered.
+/// The maximum number of client sessions in the state machine.
 const SESSIONS_MAX: u64 = 1_000;
 
-/// What was applied, and who waits.
+/// Applies committed commands, reports them to the checkers, and replies to the clients waiting for
+/// them.
 pub(crate) struct Applied {
     proposals: Proposals,
-    /// Requests by their encoded commands, each of which has a name of its own.
+    /// Pending requests, keyed by their encoded command. Each command includes a unique proposal
+    /// ID.
     waiting: BTreeMap<Bytes, RequestId>,
     machine: Machine,
     index: u64,
@@ -34,7 +36,8 @@ impl Applied {
         }
     }
 
-    /// Starts again with the state of a snapshot; index 0 for none.
+    /// Restores the state from `snapshot` after a restart, and reports the recovery. An index of 0
+    /// means that there is no snapshot.
     pub(crate) fn recover<M>(boot: &mut Boot, snapshot: &Snapshot, effects: &Effects<M>) -> Self {
         let (mut applied, index) = (Applied::new(boot), snapshot.index);
         let snapshot_digest = if index > 0 { applied.restore(snapshot) } else { 0 };
@@ -50,7 +53,7 @@ impl Applied {
         applied
     }
 
-    /// Takes the state of another node's snapshot, if it is newer.
+    /// Installs a snapshot from another node, unless this node has already applied that far.
     pub(crate) fn install<M>(&mut self, snapshot: &Snapshot, effects: &Effects<M>) {
         if snapshot.index > self.index {
             let digest = self.restore(snapshot);
@@ -58,19 +61,19 @@ impl Applied {
         }
     }
 
-    /// Returns the digest of the state.
+    /// Replaces the state with the snapshot's, and returns its digest.
     fn restore(&mut self, snapshot: &Snapshot) -> u64 {
         self.machine.restore(&snapshot.data).expect("a state is read as it was written");
         self.index = snapshot.index;
         self.machine.digest()
     }
 
-    /// The state, as a snapshot holds it.
+    /// Encodes the current state for a snapshot.
     pub(crate) fn state(&self) -> Bytes {
         self.machine.encode(0).into()
     }
 
-    /// Reports when the node begins or ends to lead.
+    /// Records the node's role, and reports it if the role or a leader's term has changed.
     pub(crate) fn set_role<M>(&mut self, role: Role, term: u64, effects: &Effects<M>) {
         if role != self.role || role == Role::Leader && term != self.term {
             effects.note(Note::Role { role, term, leader: 0 });
@@ -78,14 +81,16 @@ impl Applied {
         (self.role, self.term) = (role, term);
     }
 
-    /// The command of a request, to be proposed. The request is answered when it is applied.
+    /// Encodes a request as a command to propose. The client gets its reply when that command is
+    /// applied.
     pub(crate) fn command(&mut self, id: RequestId, request: Request) -> Result<Bytes, Refusal> {
         let command = Bytes::from(self.proposals.command(request)?.encode());
         self.waiting.insert(command.clone(), id);
         Ok(command)
     }
 
-    /// Applies the next entry. One without a command changes nothing.
+    /// Applies the next entry, and replies if a client is waiting for it. An entry without a
+    /// command only advances the index.
     pub(crate) fn apply<M>(&mut self, data: &Bytes, effects: &Effects<M>) {
         self.index += 1;
         let index = self.index;
@@ -96,7 +101,7 @@ impl Applied {
         }
     }
 
-    /// Ends a request that will not be applied, as far as this node knows.
+    /// Sends `reply` to the client whose proposal the library has abandoned.
     pub(crate) fn abandon<M>(&mut self, data: &Bytes, reply: Reply, effects: &Effects<M>) {
         if let Some(request) = self.waiting.remove(data) {
             effects.reply(request, reply);

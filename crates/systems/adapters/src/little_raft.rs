@@ -1,10 +1,13 @@
-//! `little_raft` 0.2: a Raft that owns its loop and waits on channels.
+//! Adapter for `little_raft` 0.2, a library that runs its own blocking loop on channels.
 //!
-//! Its loop ends when the cluster says so: here after each turn, so that it runs on the testbed's thread and in
-//! its time. A turn finds one message or one proposal in its channel, or nothing, which means that its election
-//! timeout of no time is over. Its own heartbeat timer never fires; a leader is told of proposals instead,
-//! without any, and sends the same. Promised: messages may be lost. It saves neither term, vote nor log, so no
-//! node restarts. Its log is its own: what is told is who leads, and what was applied.
+//! To make the loop deterministic, the adapter's `halt` callback stops it after every iteration.
+//! Each iteration finds a message, a proposal or nothing in its channels. The library's election
+//! timeout is set to zero, so finding nothing acts as a timeout. Its heartbeat timer never fires;
+//! instead, the adapter signals an empty batch of proposals, which makes a leader send the same
+//! messages.
+//!
+//! The library tolerates message loss. It doesn't persist its term, vote or log, so nodes never
+//! restart. Its log is private, so the adapter only reports roles and applied entries.
 
 #![expect(
     clippy::disallowed_types,
@@ -33,11 +36,11 @@ use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
 
 const TIMEOUT: Timer = Timer("timeout");
 
-/// A snapshot holds every command that was applied.
+/// The contents of a snapshot: every command applied so far.
 type Commands = Arc<[Transition]>;
 type Packet = Message<Transition, Commands>;
 
-/// An encoded command; empty for the first entry of a leader.
+/// An encoded command, or empty for a new leader's no-op entry.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Transition(Bytes);
 
@@ -49,7 +52,7 @@ impl StateMachineTransition for Transition {
     }
 }
 
-/// A node of the library, and all around it.
+/// A `little_raft` replica and its adapter state.
 pub(crate) struct Node {
     id: u64,
     voters: NodeSet,
@@ -57,7 +60,7 @@ pub(crate) struct Node {
     raft: Replica<Network, Store, Transition, Commands>,
     network: Arc<Mutex<Network>>,
     store: Arc<Mutex<Store>>,
-    /// Tell the library that there are messages, or proposals.
+    /// The channels that notify the library of new messages (index 0) and new proposals (index 1).
     signals: [crossbeam_channel::Sender<()>; 2],
     heard: [crossbeam_channel::Receiver<()>; 2],
     random: Box<dyn Random>,
@@ -128,7 +131,7 @@ impl System for Node {
 
     fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
         let leads = self.view().role == Role::Leader;
-        // A leader sends heartbeats however much it hears.
+        // Incoming messages and requests must not postpone a leader's heartbeat.
         let goes_on = leads && !matches!(input, Input::Timer(_));
         match input {
             Input::Timer(_) => self.turn(leads.then_some(1), effects),
@@ -177,7 +180,8 @@ impl System for Node {
 }
 
 impl Node {
-    /// Lets the library's loop run once, with a signal in one of its channels or in none.
+    /// Runs one iteration of the library's loop, after signaling the given channel. With no signal,
+    /// the iteration is an election timeout.
     fn turn(&mut self, signal: Option<usize>, effects: &Effects<Packet>) {
         if let Some(signal) = signal {
             self.signals[signal].send(()).expect("the node holds both ends");
@@ -225,13 +229,13 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().expect("a node that panicked runs no more")
 }
 
-/// What the library receives and sends, and who leads.
+/// The library's message queues, and its view of the current leader.
 #[derive(Default)]
 struct Network {
     inbox: Vec<Packet>,
     outbox: Vec<(usize, Packet)>,
     leader: Option<usize>,
-    /// How often its loop may still run.
+    /// The number of loop iterations left before `halt` returns true.
     turns: Cell<u32>,
 }
 
@@ -255,7 +259,7 @@ impl Cluster<Transition, Commands> for Network {
     }
 }
 
-/// What is proposed, and its fate.
+/// The proposals that are pending, applied or abandoned.
 #[derive(Default)]
 struct Store {
     pending: Vec<Transition>,

@@ -1,7 +1,9 @@
-//! Published Raft libraries, unmodified, as systems under test.
+//! Adapters that test unmodified third-party consensus libraries with Squall.
 //!
-//! `cargo run --release --bin zoo -- run chaos --sut noraft-0.4 --seed 1`. Each file is an adapter, and
-//! its first lines say how the library is driven and what it promises.
+//! This binary has all of Squall's commands. Select a library with `--sut`, as in `squall-adapters
+//! run chaos --sut noraft-0.4 --seed 1`, and use `squall-adapters list systems` to see the choices.
+//! Each adapter's module documentation describes how it drives the library and which faults the
+//! library is expected to tolerate.
 
 mod applied;
 mod config;
@@ -28,7 +30,7 @@ fn main() -> ExitCode {
     squall::main(all)
 }
 
-/// Each library with its version.
+/// Returns the main configuration of each library, and its variants.
 fn systems() -> Vec<Sut> {
     vec![
         adapter::<noraft::old::node::Node, _>("noraft-0.4", "0.4.0", ()),
@@ -51,7 +53,8 @@ fn systems() -> Vec<Sut> {
     ]
 }
 
-/// `raft` as it is documented and with every care but one; and libraries with options that break them.
+/// Returns the configurations that are known to fail: raft-rs without some or all workarounds, and
+/// libraries with buggy options enabled.
 fn careless() -> Vec<Sut> {
     let without = |(care, name)| raft(&format!("raft-0.7-no-{name}"), Habits::Without(care));
     let mut systems = vec![

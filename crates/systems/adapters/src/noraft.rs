@@ -1,4 +1,5 @@
-//! Two versions of `noraft` behind one adapter, which is compiled for each. Here is what differs.
+//! Adapters for `noraft` 0.4 and 0.7. The same adapter source is compiled once per version, and
+//! this module bridges the API differences.
 
 #![expect(
     clippy::duplicate_mod,

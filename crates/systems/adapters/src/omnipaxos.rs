@@ -1,13 +1,14 @@
-//! `omnipaxos` 0.2: not a Raft, but a log that is decided by ballots.
+//! Adapter for `omnipaxos` 0.2, a replicated log based on Sequence Paxos rather than Raft.
 //!
-//! Driven as its documentation says: what a call has stored is one durable record before its messages leave,
-//! and the library is told when a peer is connected again. Promised: connections that lose messages when they
-//! break and keep their order, and restarts. Its entries have no terms, so nothing is reported of its log but
-//! what was applied.
+//! As the library's documentation requires, the changes from each call are made durable, in one
+//! record, before its messages are sent, and the library is notified when a peer reconnects. It
+//! tolerates restarts, and ordered connections that lose messages when they break. Its entries have
+//! no terms, so only applied entries are reported to the checkers.
 //!
-//! Each set of members has its own instance of the library, whose log ends with a stop sign. The library leaves it
-//! to its user to start the next one. Here a node that is behind gets the *origin* of the newest instance from a
-//! peer: a snapshot of the state at the stop sign, whose term is the number of the instance.
+//! Each configuration runs its own instance of the library, whose log ends with a *stop sign*.
+//! Starting the next instance is left to the application. Here, a node that is behind receives the
+//! newest instance's *origin* from a peer: a snapshot of the state at the stop sign, with the
+//! instance number as its term.
 
 mod storage;
 
@@ -29,32 +30,33 @@ use storage::{HAS_SNAPSHOTS, Held, Proposal};
 
 const TICK: Timer = Timer("tick");
 
-/// What one node sends to another.
+/// A message between two nodes.
 #[derive(Clone)]
 pub(crate) enum Packet {
-    /// A message of the instance with this number.
+    /// A library message, tagged with its instance number.
     Message(u64, Message<Proposal>),
-    /// The origin of the sender's instance. A receiver that knows a later one answers with it.
+    /// The origin of the sender's instance. A receiver with a later instance replies with its own
+    /// origin.
     Origin(Snapshot),
 }
 
-/// A node of the library, and all around it.
+/// An `omnipaxos` server and its adapter state.
 pub(crate) struct Node {
     id: NodeId,
     settings: PortableSettings,
     origin: Snapshot,
-    /// `None` while the node is no member.
+    /// The current instance, or `None` if this node isn't a member of it.
     paxos: Option<OmniPaxos<Proposal, Held>>,
     held: Held,
     journal: Journal,
     records: u64,
     applied: Applied,
-    /// The members that a request waits for.
+    /// The target voters and the request ID of a pending membership change.
     change: Option<(NodeSet, RequestId)>,
 }
 
 impl System for Node {
-    /// Whether the library makes snapshots.
+    /// Whether the library's snapshots are enabled.
     type Config = AdapterConfig<bool>;
     type Message = Packet;
 
@@ -69,7 +71,7 @@ impl System for Node {
             ..BASIC_RAFT
         };
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
-        // A follower forwards what clients propose, and does not report its fate.
+        // A follower forwards proposals without reporting whether they succeed.
         let capabilities =
             Capabilities { answers: false, membership: true, ..Replica::CAPABILITIES };
         Contract { link, capabilities, settings, voters_min: 2, ..Replica::CONTRACT }
@@ -172,7 +174,7 @@ impl Node {
         Ok(())
     }
 
-    /// Does what the library asks: first what must be durable, then the messages.
+    /// Persists the library's changes, sends its messages, and applies newly decided entries.
     fn act(&mut self, effects: &Effects<Packet>) {
         let Some(paxos) = &mut self.paxos else { return };
         if let Some(data) = self.held.0.borrow_mut().record() {
@@ -186,7 +188,8 @@ impl Node {
         for message in messages {
             effects.send(message.get_receiver(), Packet::Message(self.origin.term, message));
         }
-        // Ballots are ordered by instance, number and node; as a term, they can be read in decimal.
+        // Encode the instance, ballot number and node as decimal digits of one term, preserving
+        // their order.
         let ballot = paxos.get_promise();
         let term = (self.origin.term * 100_000 + u64::from(ballot.n)) * 100 + ballot.pid;
         let leads = paxos.get_current_leader() == Some((self.id, true));
@@ -201,7 +204,7 @@ impl Node {
         }
     }
 
-    /// `done` entries of this instance were applied before.
+    /// Applies one decided entry. `done` is the number of entries already applied in this instance.
     fn apply(&mut self, entry: LogEntry<Proposal>, done: usize, effects: &Effects<Packet>) {
         match entry {
             LogEntry::Decided(Proposal(data)) => self.applied.apply(&data.into(), effects),
@@ -225,7 +228,7 @@ impl Node {
         }
     }
 
-    /// Leaves this instance for a later one.
+    /// Switches to the later instance that starts at `origin`.
     fn enter(&mut self, origin: Snapshot, effects: &Effects<Packet>) {
         if origin.term == self.origin.term {
             return;
@@ -242,7 +245,7 @@ impl Node {
         }
     }
 
-    /// Starts the instance that the origin names, if the node is one of its members.
+    /// Starts the instance described by the current origin, if this node is one of its members.
     fn start(&mut self, effects: &Effects<Packet>) {
         let (index, voters, none) = (self.origin.index, self.voters(), NodeSet::EMPTY);
         if !voters.is_empty() {

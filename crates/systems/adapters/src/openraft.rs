@@ -35,7 +35,7 @@ use requests::Handler;
 use store::Store;
 
 openraft::declare_raft_types!(
-    /// What the library is made of.
+    /// The `openraft` type configuration.
     pub(crate) Types:
         D = Bytes,
         R = Reply,
@@ -47,26 +47,27 @@ openraft::declare_raft_types!(
 
 type Raft = openraft::Raft<Types>;
 
-/// A node of the library, and all around it.
+/// An `openraft` node, as a system under test.
 pub(crate) type Node = Life<Openraft>;
 
-/// The program of a node.
+/// The async main function and contract of an `openraft` node.
 pub(crate) struct Openraft;
 
-/// Which defects of the library are worked around; each step has those before it.
+/// The `openraft` bugs that the adapter works around. Each level includes all the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Workarounds {
-    /// None.
+    /// Use the library exactly as documented.
     None,
-    /// The log that a leader's snapshot replaces is cut when the snapshot is there.
+    /// Delay purging the log until the snapshot that replaces it has been installed.
     Purge,
-    /// Clients are told that nothing is known of a write that has not ended in time.
+    /// Time out requests that the library never completes, and report their outcome as unknown.
     Answers,
-    /// A leader that starts again serves reads after it has applied its whole log.
+    /// Make a restarted leader apply its whole recovered log before it serves reads.
     Reads,
-    /// Entries are not sent under a vote that the node no longer has.
+    /// Don't send entries under a vote that has been superseded.
     Streams,
-    /// `ForwardToLeader` from a node that was leader means that the write may have happened.
+    /// Treat `ForwardToLeader` from a former leader as an unknown outcome, because the write may
+    /// still commit.
     All,
 }
 
@@ -132,12 +133,14 @@ async fn live(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> Resul
     let raft =
         Raft::new(host.id(), Arc::new(config(&adapter.settings)), network.clone(), log, machine)
             .await;
-    // It refuses to start if log and snapshot do not fit, as after a sync that lied.
+    // The library refuses to start if the log and snapshot are inconsistent, for example after a
+    // dropped fsync.
     let raft =
         raft.map_err(|fatal| Halt { reason: HaltReason::Inconsistent, ..Halt::library(&fatal) })?;
     if let Start::Found { voters, .. } = host.start() {
         let raft = raft.clone();
-        // The library refuses if the node has a past, and that is how it finds out.
+        // On a node that is already initialized, this fails harmlessly, which is the documented way
+        // to check.
         spawn(async move { drop(raft.initialize(voters.iter().collect::<BTreeSet<_>>()).await) });
     }
     spawn(watch(raft.clone(), store.clone()));
@@ -160,7 +163,8 @@ async fn live(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> Resul
     Ok(Halt::stopped())
 }
 
-/// Reports what no call of the storage shows: that a removed leader steps down, and that the library ends.
+/// Watches the library's metrics for the events that never reach storage: a removed leader stepping
+/// down, and a fatal error.
 async fn watch(raft: Raft, store: Store) {
     let mut metrics = raft.server_metrics();
     while metrics.changed().await.is_ok() {

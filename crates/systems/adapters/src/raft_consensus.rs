@@ -1,9 +1,13 @@
-//! `raft-consensus` 0.4: the oldest lineage of Raft in Rust, a library of callbacks.
+//! Adapter for `raft-consensus` 0.4, a callback-based descendant of the earliest Rust Raft
+//! implementation.
 //!
-//! Driven as its documentation says: its log is durable before the messages of a call leave, and it is told
-//! when a peer is connected again. It repeats no message, so it is promised connections that lose none while
-//! both ends run. What it calls an error changes nothing. Promised: restarts. Not offered: snapshots, changes
-//! of members, pre-vote, transfer of leadership, and safe reads without an entry of the log.
+//! As the library's documentation requires, the log is made durable before the messages from the
+//! same call are sent, and the library is notified when a peer reconnects. It never retransmits, so
+//! the adapter requires reliable connections while both ends are running. Errors returned by the
+//! library are ignored, because they leave its state unchanged.
+//!
+//! The library tolerates restarts. It has no snapshots, membership changes, pre-vote, leadership
+//! transfer or ReadIndex.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,13 +33,15 @@ use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
 
 const TICK: Timer = Timer("tick");
 
-/// A node of the library, and all around it.
+/// A `raft-consensus` node and its adapter state.
 pub(crate) struct Node {
     raft: Consensus<Held, ChannelStateMachine>,
     held: Held,
-    /// What it applies. The replica has the state.
+    /// Receives the commands that the library applies. Only their number is used, because the
+    /// replica holds the state.
     applied: mpsc::Receiver<Vec<u8>>,
-    /// When the library's timeouts are over; 0 names that of elections, others are peers.
+    /// The deadline of each timer. Key 0 is the election timer, and other keys are the heartbeat
+    /// timers for those peers.
     deadlines: BTreeMap<u64, Nanos>,
     replica: Replica,
     settings: PortableSettings,
@@ -150,7 +156,7 @@ impl System for Node {
 }
 
 impl Node {
-    /// Does what a call of the library has asked for: first what must be durable, then the messages.
+    /// Performs the actions from one library call: persists state first, then sends messages.
     fn act(&mut self, now: Nanos, asked: Asked, effects: &Effects<PeerMessage>) {
         for (timeout, is_set) in asked.timeouts {
             let (name, after) = match timeout {
@@ -170,7 +176,7 @@ impl Node {
             ConsensusState::Follower => Role::Follower,
         };
         let (kept, held) = &mut *self.held.0.borrow_mut();
-        // The library often writes again what the log holds.
+        // The library often rewrites entries that the log already has, so skip those.
         let is_same = |kept: &usize| {
             let entry = held.log.get(*kept).map(Entry::mark);
             entry.is_some() && self.replica.entry(*kept as u64 + 1) == entry
@@ -191,12 +197,12 @@ fn timeout(name: u64) -> ConsensusTimeout {
     if name == 0 { ConsensusTimeout::Election } else { ConsensusTimeout::Heartbeat(ServerId(name)) }
 }
 
-/// What the library asks for, in its order.
+/// The actions that the library requested during one call.
 #[derive(Debug, Default)]
 struct Asked {
     messages: Vec<(u64, PeerMessage)>,
     timeouts: Vec<(ConsensusTimeout, bool)>,
-    /// The leader that a client should ask instead, or 0.
+    /// Set if the library redirected a client: the leader's ID, or 0 if it is unknown.
     leader: Option<u64>,
 }
 
@@ -224,8 +230,8 @@ impl ConsensusHandler for Asked {
     }
 }
 
-/// Term, vote and log, shared with the library, which changes them at will; and how many entries were left
-/// alone since the last call.
+/// The term, vote and log, shared with the library, together with the length of the log prefix that
+/// is unchanged since the last save.
 #[derive(Clone, Debug)]
 struct Held(Rc<RefCell<(usize, Recovered)>>);
 

@@ -1,11 +1,13 @@
-//! `raft-io` 1.0: a sans-IO Raft with pre-vote, pipelined replication and its own log trait.
+//! Adapter for `raft-io` 1.0, a sans-I/O Raft library with pre-vote and pipelined replication.
 //!
-//! Driven as its documentation says: term, vote and log are durable before the messages of a step leave. It
-//! keeps its log in its `MemoryLog`, which is filled again after a restart. Promised: loss, doubles and
-//! reordering of messages, restarts.
+//! As the library's documentation requires, the term, vote and log are made durable before the
+//! messages from the same step are sent. The library works on its own `MemoryLog`, which the
+//! adapter refills after a restart. It tolerates message loss, duplication, reordering and
+//! restarts.
 //!
-//! The library holds a new node for the only member of its cluster. So the founders begin with a snapshot that
-//! names them, and a node that joins has a peer that does not exist, until a leader has sent it one.
+//! A new node without peers would consider itself a single-node cluster. The initial members
+//! therefore start from a snapshot that lists them, and a joining node is given a nonexistent peer
+//! until it receives the real configuration.
 
 use bytes::Bytes;
 use raft_io::{
@@ -22,7 +24,7 @@ use crate::config::{AdapterConfig, BASIC_RAFT};
 
 const TICK: Timer = Timer("tick");
 
-/// A node of the library, and all around it.
+/// A `raft-io` node and its adapter state.
 pub(crate) struct Node {
     raft: RaftNode,
     replica: Replica,
@@ -55,7 +57,7 @@ impl System for Node {
     ) -> Result<Self, Halt> {
         let (mut replica, past) = Replica::open(&mut boot, effects)?;
         let Members { voters, learners, .. } = replica.members();
-        // In the library's snapshots the learners come after the greatest id.
+        // The library's snapshot format lists the learners after a `u64::MAX` separator.
         let mark = (!learners.is_empty()).then_some(u64::MAX);
         let founders: Vec<u64> = voters.iter().chain(mark).chain(learners.iter()).collect();
         if past.is_none() && !founders.is_empty() {
@@ -168,7 +170,7 @@ impl Node {
     fn step(&mut self, event: Event, effects: &Effects<Message>) {
         let actions = match self.raft.step(event) {
             Ok(actions) => actions,
-            // Another change is under way, or the leadership is.
+            // Another membership change or a leadership transfer is in progress.
             Err(Error::ConfigInProgress | Error::NotLeader { .. }) => {
                 let index = self.raft.log().last_index() + 1;
                 return self.replica.refuse(index, Refusal::ChangePending, effects);
@@ -203,7 +205,8 @@ impl Node {
         }
     }
 
-    /// The library uses the members that its log names last, also before they are committed.
+    /// Reports the current membership. The library uses the latest configuration in its log, even
+    /// if it is uncommitted.
     fn enter(&mut self, effects: &Effects<Message>) {
         let [voters, learners] =
             [self.raft.members(), self.raft.learners()].map(|ids| ids.iter().copied().collect());
@@ -214,8 +217,8 @@ impl Node {
         }
     }
 
-    /// The library's log after an index. A new leader's first entry may say again who the members are. It
-    /// is what others call an empty one.
+    /// Converts the library's entries after index `after`. A new leader's first entry may repeat
+    /// the current configuration, and is then reported as a no-op.
     fn entries(&self, after: u64) -> Vec<Entry> {
         let log = self.raft.log();
         let base = log.snapshot_index();
@@ -236,11 +239,11 @@ impl Node {
         entries.skip((after - base) as usize).collect()
     }
 
-    /// Makes durable what the step has changed.
+    /// Persists the term, vote and log changes from the last step.
     fn save(&mut self, effects: &Effects<Message>) {
         let log = self.raft.log();
         let last = log.last_index();
-        // Entries with the same index and term are the same.
+        // By the log matching property, entries with the same index and term are identical.
         let is_kept = |index: &u64| {
             self.replica.entry(*index).map(|mark| mark.term) == log.term_at(*index)
                 || *index == log.snapshot_index()
@@ -259,7 +262,7 @@ impl Node {
     }
 }
 
-/// The library's log, with what the disk remembers.
+/// Rebuilds the library's log from the recovered state.
 fn log(past: Recovered) -> raft_io::Result<raft_io::MemoryLog> {
     let mut log = raft_io::MemoryLog::new();
     let squall_kit::Snapshot { index: base, term, context, data } = past.snapshot;
@@ -282,7 +285,7 @@ fn log(past: Recovered) -> raft_io::Result<raft_io::MemoryLog> {
     Ok(log)
 }
 
-/// Members as the library's entries have them.
+/// Encodes a member list in the library's format.
 fn bytes(config: &[u64]) -> Bytes {
     config.iter().flat_map(|id| id.to_le_bytes()).collect()
 }

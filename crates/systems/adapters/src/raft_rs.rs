@@ -1,10 +1,13 @@
-//! `raft` 0.7 (tikv), driven as its documentation and its examples drive it: `MemStorage`, messages of a
-//! `Ready` before its entries are saved, and `persisted_messages` after. What a program must do beside that
-//! is a [`Care`], which can be left out. The founders begin with a snapshot that names them. Several changes of
-//! members are a joint one, which the library leaves by itself.
+//! Adapter for `raft` 0.7 (TiKV's raft-rs).
 //!
-//! The library draws election timeouts from the process's random numbers. They are replaced, so that a run
-//! can be repeated. `MemStorage` makes snapshots without a state, which the replica adds.
+//! The adapter follows the library's documentation and examples: it uses `MemStorage`, and sends a
+//! `Ready`'s `messages` before persisting its entries and its `persisted_messages` afterwards. Each
+//! additional precaution that a correct application needs is a [`Workaround`], which can be
+//! disabled individually. The initial members start from a snapshot that lists them. A request with
+//! several changes uses a joint configuration, which the library leaves automatically.
+//!
+//! The library picks election timeouts with the thread's RNG, so the adapter replaces them with
+//! seeded ones. `MemStorage` creates snapshots without data, which the adapter fills in.
 
 mod habits;
 mod ready;
@@ -33,18 +36,19 @@ const TICK: Timer = Timer("tick");
 /// learn of its removal.
 const LEAVING_ELECTION_TIMEOUTS: u32 = 10;
 
-/// A node of the library, and all around it.
+/// A raft-rs node and its adapter state.
 pub(crate) struct Node {
     habits: Habits,
     settings: PortableSettings,
     raft: RawNode<MemStorage>,
     replica: Replica,
     random: Box<dyn Random>,
-    /// The election timeout that was set last.
+    /// The election timeout that the adapter set most recently.
     timeout: usize,
-    /// Ticks since it was removed.
+    /// The number of ticks since this node was removed.
     leaving: u32,
-    /// Rounds that the library does not know to be durable, by number, with the messages that wait for it.
+    /// The `Ready` numbers not yet reported as persisted, each with the messages that are waiting
+    /// for it.
     saving: VecDeque<(u64, Vec<Message>)>,
 }
 
@@ -119,7 +123,7 @@ impl System for Node {
             Input::Timer(timer) if self.replica.takes_timer(timer, effects) => {}
             Input::Timer(ready::SAVED) => self.saved(effects),
             Input::Timer(_) => self.tick(effects),
-            // What the library refuses changes nothing.
+            // A message that the library rejects has no effect, so the error can be ignored.
             Input::Message { message, .. } => drop(self.raft.step(message)),
             Input::Request { id, request } => {
                 if let Err(refusal) = self.request(id, request, effects) {
@@ -197,7 +201,7 @@ impl Node {
         self.raft.tick();
     }
 
-    /// Hands a request to the library.
+    /// Submits a client request to the library.
     fn request(
         &mut self,
         id: RequestId,
@@ -209,7 +213,7 @@ impl Node {
         }
         if !self.leads() {
             let raft = &self.raft.raft;
-            // A learner that was removed and does not know it remembers its last leader for ever.
+            // A learner that doesn't know it was removed would remember its last leader forever.
             let is_heard = raft.election_elapsed <= raft.election_timeout();
             let hint = if is_heard { raft.leader_id } else { 0 };
             return Err(Refusal::NotLeader { hint });
@@ -256,7 +260,7 @@ impl Node {
         self.raft.propose_conf_change(Vec::new(), change).map_err(|_| Refusal::Dropped)
     }
 
-    /// The members that it knows are without it.
+    /// Returns whether this node is absent from its current configuration.
     fn is_removed(&self) -> bool {
         let Members { voters, outgoing, learners } = self.replica.members();
         !voters.is_empty() && !voters.union(outgoing).union(learners).contains(self.raft.raft.id)
@@ -278,7 +282,8 @@ impl Node {
     }
 }
 
-/// The replica believes that a quorum has confirmed each read.
+/// Relabels a ReadIndex read as a lease read, because the replica can't tell how the library
+/// confirmed it.
 fn by_lease(mut effect: Effect<Message>) -> Effect<Message> {
     if let Effect::Note(Note::Read { path, .. })
     | Effect::Reply { reply: Reply::Ok { path, .. }, .. } = &mut effect

@@ -1,10 +1,10 @@
-//! Each library in a calm cluster.
+//! Smoke tests of each adapter.
 
 use crate::openraft::{self, Workarounds};
 use crate::raft_rs::Habits;
 use crate::{adapter, raft, systems};
 
-/// All but the last one: `raft-consensus` fails without any fault.
+/// The last system, `raft-consensus`, is excluded because it fails even without faults.
 #[test]
 fn every_library_serves_a_calm_cluster() {
     let mut systems = systems();
@@ -14,7 +14,8 @@ fn every_library_serves_a_calm_cluster() {
     }
 }
 
-/// `openraft` goes on as leader after a restart, without an election, and everybody must see that it leads.
+/// An `openraft` leader resumes leading after a restart without an election, and the adapter must
+/// report that.
 #[test]
 fn a_leader_that_starts_again_may_lead_on() {
     let careful = adapter::<openraft::Node, _>("openraft-0.9", "0.9.25", Workarounds::Answers);
@@ -27,7 +28,7 @@ fn openraft_changes_its_members() {
     squall::test(careful, "grow-and-shrink", 2);
 }
 
-/// Reads by a lease ask nobody, and are not blamed for it.
+/// Lease reads involve no quorum round trip, and the checkers must not require one.
 #[test]
 fn leases_hold_in_a_calm_cluster() {
     squall::test(raft("raft-0.7-leases", Habits::Leases), "steady", 2);

@@ -1,5 +1,5 @@
-//! Flaws in the handling of committed entries: when it is applied, acknowledged and read, and what
-//! is remembered of it (*Raft §5.3, §8; thesis §6.3*).
+//! Bugs in applying committed entries and in the replicated state (*Raft §5.3 and §8; thesis
+//! §6.3*).
 
 use bytes::{Buf, Bytes};
 use raft::eraftpb::MessageType;
@@ -63,8 +63,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// Snapshots arrive without sessions. A state is the index of its configuration, the counted pairs
-/// of the store, and the counted sessions.
+/// Strips the client sessions from incoming snapshots. A snapshot consists of a configuration
+/// index, a count-prefixed list of key-value pairs, and a count-prefixed list of sessions.
 fn forget_sessions(_: &RaftNode, input: &mut Input) {
     if let Input::Message { message, .. } = input
         && message.get_msg_type() == MessageType::MsgSnapshot
@@ -78,7 +78,7 @@ fn forget_sessions(_: &RaftNode, input: &mut Input) {
     }
 }
 
-/// What comes after the pairs of the store.
+/// Skips the configuration index and the key-value pairs, and returns the rest of the snapshot.
 fn after_store(mut state: Bytes) -> Option<Bytes> {
     number(&mut state)?;
     for _ in 0..2 * number(&mut state)? {
@@ -88,7 +88,7 @@ fn after_store(mut state: Bytes) -> Option<Bytes> {
     Some(state)
 }
 
-/// Takes an integer in groups of seven bits off the front.
+/// Reads a LEB128 varint from the front of `bytes`.
 fn number(bytes: &mut Bytes) -> Option<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {

@@ -1,4 +1,4 @@
-//! Flaws in replies to clients and in what happens to their retries (*thesis §6.3*).
+//! Bugs in client replies and in the deduplication of retries (*thesis §6.3*).
 
 use squall_system::{Request, Role, System};
 
@@ -55,7 +55,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// Requests arrive without their sessions.
+/// Removes the session from a client request.
 fn forget_session(_: &RaftNode, input: &mut Input) {
     if let Input::Request { request: Request::Op { session, .. }, .. } = input {
         *session = None;

@@ -1,5 +1,5 @@
-//! Flaws that break no promise and only make recovery slower (*Raft §5.2, §5.3, §9.3*). No single
-//! run shows them: they are found by how long recoveries take over many seeds.
+//! Bugs that slow down recovery without violating safety (*Raft §5.2, §5.3 and §9.3*). They don't
+//! fail any single run, and are detected by the recovery times across many seeds.
 
 use raft::eraftpb::MessageType;
 use squall_system::{Boot, Nanos, NodeId, Random, System};
@@ -46,14 +46,15 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// Every node draws its election timeouts from the same numbers.
+/// Replaces the node's RNG with one that produces the same sequence on every node.
 fn seed_alike(boot: Boot) -> Boot {
     Boot { random: Box::new(Unseeded { own: Some(boot.random), state: 1 }), ..boot }
 }
 
-/// A generator that was never seeded.
+/// An RNG with a fixed seed.
 struct Unseeded {
-    /// Where the first number is from: it names the start of the node, and must be unique.
+    /// The real RNG, which supplies only the first number. The node uses that number as a nonce for
+    /// its incarnation, so it must stay unique.
     own: Option<Box<dyn Random>>,
     state: u64,
 }
@@ -63,7 +64,7 @@ impl Random for Unseeded {
         if let Some(mut own) = self.own.take() {
             return own.next_u64();
         }
-        // Knuth's MMIX generator; its high bits are good enough for a timeout.
+        // Knuth's MMIX linear congruential generator, whose high bits are good enough for timeouts.
         self.state = self
             .state
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -72,7 +73,7 @@ impl Random for Unseeded {
     }
 }
 
-/// Rejections report that the entry before does not match, and nothing else.
+/// Replaces the hint in each append rejection with the preceding index.
 fn hide_hints(effects: &mut [Effect]) {
     for effect in effects {
         if let Effect::Send { message, .. } = effect
@@ -85,29 +86,29 @@ fn hide_hints(effects: &mut [Effect]) {
     }
 }
 
-/// A connection counts as broken when a peer has not answered for so long.
+/// A connection is considered broken after this long without a message from the peer.
 const SILENCE: Nanos = 100_000_000;
-/// The wait after the first failure; each further one doubles it.
+/// The backoff after the first failure. It doubles with each further failure.
 const WAIT: Nanos = 300_000_000;
-/// Doublings of the wait, at most.
+/// The maximum number of times that the backoff doubles.
 const DOUBLINGS: u32 = 3;
 
-/// Requests to a peer that did not answer are dropped for a while. Answers leave by the connection
-/// on which the peer asked.
+/// Drops requests to an unresponsive peer during an exponential backoff. Responses are unaffected,
+/// because they use the peer's own connection.
 #[derive(Default)]
 struct BacksOff {
     now: Nanos,
     peers: Vec<Connection>,
 }
 
-/// What a node knows of its connection to a peer.
+/// The backoff state for one peer.
 #[derive(Clone, Default)]
 struct Connection {
-    /// Since when messages are sent and nothing is heard.
+    /// The time of the first message sent since the peer was last heard from.
     unanswered: Option<Nanos>,
-    /// Failures since the last success.
+    /// The number of consecutive failures.
     failures: u32,
-    /// Until then nothing is sent.
+    /// The time at which the current backoff ends.
     closed: Nanos,
 }
 
@@ -122,7 +123,8 @@ impl BacksOff {
 }
 
 impl Connection {
-    /// Whether a message leaves.
+    /// Returns whether a request may be sent now, and starts a backoff if the peer has been silent
+    /// for too long.
     fn sends(&mut self, now: Nanos) -> bool {
         if now < self.closed {
             return false;
@@ -137,7 +139,8 @@ impl Connection {
         false
     }
 
-    /// A message arrived. It does not open a connection that is closed.
+    /// Resets the state when a message arrives, unless a backoff is in progress. That exception is
+    /// the bug.
     fn hears(&mut self, now: Nanos) {
         if now >= self.closed {
             *self = Connection::default();

@@ -1,5 +1,5 @@
-//! Flaws in the handling of disk errors, and in how a start reads the disk (*Protocol-Aware
-//! Recovery, FAST'18; "fsyncgate", 2018*).
+//! Bugs in handling disk errors and in making files durable (*Protocol-Aware Recovery, FAST '18;
+//! PostgreSQL's "fsyncgate", 2018*).
 
 use squall_system::{Boot, EffectKind, Halt, HaltReason, Nanos, Note, System};
 
@@ -66,22 +66,22 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// The effects that make something durable.
+/// The effect kinds that correspond to fsync.
 const SYNCS: [EffectKind; 2] = [EffectKind::Sync, EffectKind::SyncDir];
 
-/// Which failures are not taken for one.
+/// The disk failures that are hidden from the node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ignored {
-    /// Every one, and the effect that failed is left out.
+    /// Every failure. The failed effect is skipped.
     Any,
-    /// That of a sync, which is tried again.
+    /// Only fsync failures. The failed fsync is retried.
     Sync,
 }
 
-/// Performs the effects after one that failed.
+/// Hides a disk failure from the node, and resubmits the effects that were dropped because of it.
 struct IgnoresFailure {
     ignored: Ignored,
-    /// The effects of the last turn.
+    /// The effects of the previous step.
     turn: Vec<Effect>,
 }
 
@@ -110,7 +110,7 @@ impl Filter for IgnoresFailure {
     }
 }
 
-/// Does not start if there is a tail to be cut.
+/// Refuses to start if recovery had to truncate a torn record.
 struct NoTornTail;
 
 impl Filter for NoTornTail {

@@ -1,4 +1,4 @@
-//! Flaws in what a leader's lease promises (*thesis §6.4.1*).
+//! Bugs in leader leases (*thesis §6.4.1*).
 
 use raft::eraftpb::MessageType;
 use squall_node::semantics::LeaseScope;
@@ -46,7 +46,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// A leader serves every read by its lease.
+/// Makes the leader serve every read from its lease, even in scenarios with unbounded clock drift.
 struct LeaseReads;
 
 impl Filter for LeaseReads {
@@ -62,13 +62,14 @@ impl Filter for LeaseReads {
     }
 }
 
-/// A promise is kept as long as the library remembers the leader.
+/// Lets a vote request bypass the lease whenever the node doesn't know of a leader.
 fn forget_promise(node: &RaftNode, input: &mut Input) {
     if let Input::Message { message, .. } = input {
         let kind = message.get_msg_type();
         let asks = matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         if asks && node.view().leader == raft::INVALID_ID {
-            // As in a transfer of leadership, which no promise forbids.
+            // Disguise the request as part of a leadership transfer, which is exempt from the
+            // lease.
             message.context = raft::CAMPAIGN_TRANSFER.into();
         }
     }

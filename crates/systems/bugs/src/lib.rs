@@ -1,25 +1,19 @@
-//! Planted mistakes. Each [`Flaw`] is one that a real system shipped, and together they test the
-//! testbed: what it cannot find here it will not find elsewhere.
+//! A catalog of Raft bugs that can be injected into the reference node, to measure whether Squall
+//! detects them.
 //!
-//! `flaw = "ID"` in a scenario plants one in every node when [`run`] runs it. Neither the node nor the
-//! testbed knows of it: a [`Plant`] changes the options, the inputs or the effects of the node, or the
-//! scenario.
+//! Each [`InjectedBug`] reproduces a bug from a real system, or a well-known pitfall, and records
+//! where it was seen, what triggers it and which checks should catch it. The test suite requires
+//! every bug to be detected within its seed limit, so a change that weakens a check or a scenario
+//! fails the build.
 //!
-//! * `planted`: the node with a filter around it.
-//! * `order`: the order of writes, syncs, messages and replies.
-//! * `disk`: disk errors, and what recovery makes of them.
-//! * `reads`: how reads are served.
-//! * `snapshots`: how snapshots are written, marked, sent and installed.
-//! * `leases`: what a leader's lease promises.
-//! * `members`: elections and membership.
-//! * `client`: replies to clients, and their retries.
-//! * `apply`: when a committed entry is applied, acknowledged and read.
-//! * `recovery`: what a node saves, and what it does with that after a restart.
-//! * `transport`: what happens to messages between nodes.
-//! * `values`: what only keys and values at their bounds show.
-//! * `delays`: what only makes recovery slower.
+//! A scenario selects a bug by its ID, and [`run`] injects it into every node. An
+//! [`InjectionPoint`] works from outside the node where possible: it changes the node's
+//! configuration, or wraps the node in a [`Filter`] that rewrites its inputs and effects. The
+//! simulator and the checkers don't know that a bug is present.
 //!
-//! **Not done here:** how long it takes to find one; that is `squall gauntlet`.
+//! The bugs are grouped by area: persistence order, disk errors, reads, snapshots, leases,
+//! membership, clients, applying entries, crash recovery, transport, boundary values and slow
+//! recovery.
 
 mod apply;
 mod client;
@@ -45,20 +39,21 @@ use squall_trace::Event;
 pub use planted::{Effect, Effects, Filter, Input};
 use planted::{Planted, PlantedConfig};
 
-/// How a flaw is planted.
+/// A way of injecting a bug into the reference node.
 #[derive(Clone, Copy, Debug)]
 pub enum Plant {
-    /// Changes the options of the node.
+    /// Modifies the node's configuration.
     Options(fn(&mut squall_node::Config)),
-    /// Changes the options of the world around the nodes.
+    /// Modifies the scenario, for bugs that live outside the node, such as in its transport.
     Scenario(fn(&mut Scenario)),
-    /// Changes what a node is given when it starts.
+    /// Modifies the startup information that a node receives.
     Boot(fn(Boot) -> Boot),
-    /// Changes an input before the node takes it.
+    /// Modifies each input before the node handles it.
     Input(fn(&RaftNode, &mut Input)),
-    /// Changes the effects of a turn.
+    /// Modifies the effects of each step before they are performed.
     Effects(fn(&RaftNode, &mut Vec<Effect>)),
-    /// All of that, with a memory.
+    /// Wraps each incarnation of the node in a new [`Filter`], which can combine these changes and
+    /// keep state.
     Filter(fn() -> Box<dyn Filter>),
 }
 
@@ -86,7 +81,7 @@ fn inject(plant: Plant, scenario: &mut Scenario) -> PlantedConfig {
     config
 }
 
-/// Every flaw there is, family by family.
+/// Returns all injectable bugs, grouped by area.
 pub fn all() -> impl Iterator<Item = &'static InjectedBug<Plant>> {
     let families = [
         order::FLAWS,

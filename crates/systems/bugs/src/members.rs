@@ -1,4 +1,4 @@
-//! Flaws in elections and membership (*Raft §5.2, §6, thesis §4*).
+//! Bugs in elections and membership changes (*Raft §5.2 and §6; thesis §4*).
 
 use squall_system::{Boot, Halt, HaltReason, NodeId, NodeSet, Start, System};
 
@@ -70,7 +70,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// A node that joins starts with a list of peers: those with smaller ids, and itself.
+/// Makes a joining node bootstrap a configuration that consists of itself and all nodes with lower
+/// IDs.
 fn join_as_founder(boot: Boot) -> Boot {
     let start = match boot.start {
         Start::Join => Start::Found { voters: NodeSet::first(boot.id), learners: NodeSet::EMPTY },
@@ -79,7 +80,7 @@ fn join_as_founder(boot: Boot) -> Boot {
     Boot { start, ..boot }
 }
 
-/// The node halts in the turn in which it learns that it is not a member, and sends nothing more.
+/// Halts the node as soon as it learns of its removal, and drops the messages from that step.
 #[derive(Default)]
 struct StopsEarly {
     id: NodeId,

@@ -1,5 +1,5 @@
-//! Flaws in the order of what is written, synced, sent and answered (*Raft figure 2: updated on
-//! stable storage before responding to RPCs*).
+//! Bugs in the order of writes, fsyncs, messages and replies. Raft requires persistent state to be
+//! "updated on stable storage before responding to RPCs" (*Raft, figure 2*).
 
 use raft::eraftpb::MessageType;
 use squall_system::{Boot, Halt, MessageKind, Nanos, NodeId, Note, System};
@@ -9,7 +9,7 @@ use crate::planted::{Effect, Effects, Filter, Input};
 use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 
-/// Answers and the requests of a candidate promise what is on the disk.
+/// The messages that must wait until the term and vote are durable.
 const VOTES: &[MessageKind] = &[MessageKind::Vote, MessageKind::VoteResponse];
 const APPENDS: &[MessageKind] = &[MessageKind::AppendResponse];
 
@@ -118,7 +118,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// Moves some effects before the first one that touches a file.
+/// Moves the effects that match `is_early` ahead of the first disk effect.
 pub(crate) fn move_first(effects: &mut Vec<Effect>, is_early: impl Fn(&Effect) -> bool) {
     if let Some(first) = effects.iter().position(Effect::is_disk) {
         let (early, late): (Vec<_>, Vec<_>) = effects.drain(first..).partition(is_early);
@@ -127,7 +127,7 @@ pub(crate) fn move_first(effects: &mut Vec<Effect>, is_early: impl Fn(&Effect) -
     }
 }
 
-/// Messages of these kinds leave before anything is written.
+/// Moves messages of the given kinds ahead of all disk effects.
 fn send_first(kinds: &[MessageKind], effects: &mut Vec<Effect>) {
     move_first(effects, |effect| match effect {
         Effect::Send { message, .. } => kinds.contains(&RaftNode::summary(message).kind),
@@ -139,7 +139,7 @@ fn is_sync(effect: &Effect) -> bool {
     matches!(effect, Effect::Sync { .. } | Effect::SyncDir { .. })
 }
 
-/// A leader's entries arrive as if they were committed.
+/// Raises the commit index of an incoming append to cover all of its entries.
 fn commit_at_once(input: &mut Input) {
     if let Input::Message { message, .. } = input
         && message.get_msg_type() == MessageType::MsgAppend
@@ -149,7 +149,7 @@ fn commit_at_once(input: &mut Input) {
     }
 }
 
-/// Takes away the syncs of the log.
+/// Removes the fsyncs of WAL files.
 fn without_log_syncs(effects: &mut Vec<Effect>) {
     effects.retain(|effect| match effect {
         Effect::Sync { path } => !path.starts_with("wal/"),
@@ -157,10 +157,10 @@ fn without_log_syncs(effects: &mut Vec<Effect>) {
     });
 }
 
-/// The node goes on while it saves, and hears at once that it has saved.
+/// Enables asynchronous persistence, and reports each write as complete as soon as it is submitted.
 #[derive(Default)]
 struct EarlyCompletion {
-    /// The last submission whose end it knows.
+    /// The token of the last submission that was reported as complete.
     last: u64,
 }
 
@@ -179,7 +179,7 @@ impl Filter for EarlyCompletion {
     }
 }
 
-/// The newest submission that has not been handed to the disk.
+/// Returns the token of the most recent `Submit` effect in the queue.
 fn last_submission(effects: &Effects) -> Option<u64> {
     let mut last = None;
     effects.rewrite(0, |list| {
@@ -192,7 +192,7 @@ fn last_submission(effects: &Effects) -> Option<u64> {
     last
 }
 
-/// No sync in a turn in which the node votes for itself.
+/// Skips the WAL fsync in any step in which the node votes for itself.
 #[derive(Default)]
 struct OwnVote {
     id: NodeId,
@@ -215,7 +215,7 @@ impl Filter for OwnVote {
     }
 }
 
-/// No sync in a turn that leaves term and vote alone.
+/// Skips the WAL fsync in any step that changes neither the term nor the vote.
 #[derive(Default)]
 struct HardStateOnly {
     synced: Option<(u64, NodeId)>,
@@ -231,7 +231,7 @@ impl Filter for HardStateOnly {
     }
 }
 
-/// The only voter answers before it writes.
+/// Moves client replies ahead of disk writes when the node is the only voter.
 #[derive(Default)]
 struct EarlyAnswers {
     id: NodeId,
@@ -251,7 +251,7 @@ impl Filter for EarlyAnswers {
     }
 }
 
-/// Nothing is done but in a turn with a request.
+/// Flushes the node only in steps that include a client request.
 #[derive(Default)]
 struct AwaitsRequest {
     has_request: bool,

@@ -1,6 +1,6 @@
-//! The node of this project, with a filter between it and its host.
+//! Wraps the reference node in a filter that can alter its inputs and effects.
 //!
-//! **Invariant:** with a filter that changes nothing, a run has the same events as one of the bare
+//! With a filter that changes nothing, a run has exactly the same events as it does with a plain
 //! [`RaftNode`].
 
 use raft::eraftpb::Message;
@@ -9,47 +9,50 @@ use squall_system::{Boot, Contract, EntryMark, Halt, Nanos, Setup, Summary, Syst
 
 use crate::Plant;
 
-/// What the node asks of its host.
+/// The effect queue of the reference node.
 pub type Effects = squall_system::Effects<Box<Message>>;
-/// One thing that it asks.
+/// An effect of the reference node, such as sending a message or writing a file.
 pub type Effect = squall_system::Effect<Box<Message>>;
-/// What it is given.
+/// An input to the reference node, such as a message, timer or client request.
 pub type Input = squall_system::Input<Box<Message>>;
 
-/// What is between a node and its host. Each method passes on what it gets, unless a flaw changes
-/// that. Each start of a node has a filter of its own.
+/// Intercepts the calls between the simulator and the reference node, in order to inject a bug.
+///
+/// The default methods delegate to the node unchanged. Each incarnation of a node gets a new
+/// filter.
 pub trait Filter {
     /// Starts the node.
     ///
     /// # Errors
     ///
-    /// If the node or the filter refuses to start.
+    /// Returns the reason if the node or the filter refuses to start.
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         RaftNode::boot(config, boot, effects)
     }
 
-    /// Hands an input to the node.
+    /// Passes an input to the node.
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
         node.handle(now, input, effects);
     }
 
-    /// Lets the node do what waited for the last input.
+    /// Flushes the node after a batch of inputs.
     fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {
         node.flush(now, effects);
     }
 
-    /// What the node keeps, with the filter.
+    /// Returns the node's memory usage, including any state that the filter adds.
     fn tables(&self, node: &RaftNode) -> Vec<Table> {
         node.tables()
     }
 
-    /// Changes the effects of a turn, which is a start or a batch of inputs and its flush.
+    /// Modifies the effects of one step. A step is either the node's startup, or a batch of inputs
+    /// followed by a flush.
     fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
         let _ = (node, effects);
     }
 }
 
-/// What needs no memory is its own filter.
+/// A stateless injection acts as its own filter.
 impl Filter for Plant {
     fn boot(
         &mut self,
@@ -80,16 +83,14 @@ impl Filter for Plant {
     }
 }
 
-/// The options of a node, and what is planted around it.
+/// The node's configuration and the bug to inject.
 #[derive(Clone)]
 pub(crate) struct PlantedConfig {
-    /// The options that the scenario asks for.
     pub(crate) node: Config,
-    /// What is planted.
     pub(crate) plant: Plant,
 }
 
-/// The node with its filter.
+/// The reference node, wrapped in a filter.
 pub(crate) struct Planted {
     node: RaftNode,
     filter: Box<dyn Filter>,

@@ -1,4 +1,4 @@
-//! Flaws in how reads are served (*Raft §8, thesis §6.4*).
+//! Bugs in serving reads (*Raft §8; thesis §6.4*).
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
@@ -90,7 +90,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// Whether a message says that its sender still follows the leader, for the sake of a read.
+/// Returns the message if `input` is a heartbeat response that confirms leadership for a pending
+/// read.
 fn confirms_a_read(input: &Input) -> Option<&Message> {
     match input {
         Input::Message { message, .. } => Some(&**message).filter(|message| {
@@ -101,7 +102,7 @@ fn confirms_a_read(input: &Input) -> Option<&Message> {
     }
 }
 
-/// The answer of a learner counts as that of a voter.
+/// Attributes a learner's read confirmation to a voter.
 struct CountsLearners;
 
 impl Filter for CountsLearners {
@@ -118,7 +119,7 @@ impl Filter for CountsLearners {
     }
 }
 
-/// The answer of a new voter counts as those of all old ones.
+/// Makes a new voter's read confirmation also count for every outgoing voter.
 struct CountsHalf;
 
 impl Filter for CountsHalf {
@@ -137,7 +138,7 @@ impl Filter for CountsHalf {
     }
 }
 
-/// Requests are remembered for ever.
+/// Retains every request ID forever.
 #[derive(Default)]
 struct KeepsRequests(Vec<RequestId>);
 
@@ -156,17 +157,18 @@ impl Filter for KeepsRequests {
     }
 }
 
-/// A read is served in this way, whatever the client asks for.
+/// Forces a read request to use `mode`, regardless of what the client requested.
 pub(crate) fn read_by(mode: ReadMode, input: &mut Input) {
     if let Input::Request { request: Request::Op { op: Op::Get { .. }, read, .. }, .. } = input {
         *read = mode;
     }
 }
 
-/// Bytes of what makes a question's name the only one of its kind.
+/// The length of the prefix that makes a ReadIndex context unique across nodes and incarnations.
 const PREFIX_BYTES: usize = 16;
 
-/// Questions travel with their numbers alone.
+/// Strips the unique prefix from outgoing ReadIndex contexts, and adds the current one to incoming
+/// responses.
 #[derive(Default)]
 struct Numbered {
     prefix: Bytes,
@@ -196,7 +198,7 @@ impl Filter for Numbered {
     }
 }
 
-/// Questions are asked once, and reads never given up.
+/// Disables ReadIndex retries and suppresses read timeouts.
 struct AskedOnce;
 
 impl Filter for AskedOnce {

@@ -1,5 +1,5 @@
-//! Flaws in what is kept of a life and in what the next one makes of it: snapshots, the commit
-//! index, damage (*Raft §5.1, §7; Protocol-Aware Recovery, FAST '18*).
+//! Bugs in what a node persists and in how it recovers after a restart (*Raft §5.1 and §7;
+//! Protocol-Aware Recovery, FAST '18*).
 
 use squall_node::semantics::{Apply, CommitMemory, Label};
 use squall_node::store::Store;
@@ -150,7 +150,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// A start sees the log alone.
+/// Hides the snapshot files from recovery.
 struct LogAlone;
 
 impl Filter for LogAlone {
@@ -165,7 +165,7 @@ impl Filter for LogAlone {
     }
 }
 
-/// A start cuts the log where it cannot go on.
+/// Truncates the log at each point of corruption until recovery succeeds.
 struct CutsDamage;
 
 impl Filter for CutsDamage {
@@ -183,8 +183,8 @@ impl Filter for CutsDamage {
     }
 }
 
-/// Cuts the log at the damage that a refusal reports, and removes the segments after it. False if
-/// nothing is left to be cut.
+/// Truncates the log at the corruption reported in `halt`, and deletes all later segments. Returns
+/// `false` if there is nothing to truncate.
 fn cut(halt: &Halt, effects: &Effects) -> bool {
     let Some((path, at)) = damage(halt) else { return false };
     let Ok(segments) = effects.list("wal") else { return false };
@@ -200,7 +200,7 @@ fn cut(halt: &Halt, effects: &Effects) -> bool {
     true
 }
 
-/// The place in the log that a refusal reports: `wal/1.wal at byte 512: ...`.
+/// Parses the file and offset from a corruption message of the form `wal/1.wal at byte 512: ...`.
 fn damage(halt: &Halt) -> Option<(FilePath, u64)> {
     if halt.reason != HaltReason::Corrupt {
         return None;
@@ -210,7 +210,7 @@ fn damage(halt: &Halt) -> Option<(FilePath, u64)> {
     Some((path.into(), byte.parse().ok()?))
 }
 
-/// A start does not write again what it could read.
+/// Drops the writes with which recovery rewrites the tail of the log.
 struct TrustsTail;
 
 impl Filter for TrustsTail {

@@ -1,4 +1,4 @@
-//! Flaws in how snapshots are written, marked, sent and installed (*Raft §7*).
+//! Bugs in writing, sending and installing snapshots (*Raft §7*).
 
 use raft::eraftpb::{ConfState, MessageType};
 use squall_system::{Nanos, NodeSet, Note, System};
@@ -84,7 +84,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// Whether an effect sends a snapshot that a transport with short frames does not take.
+/// Returns whether an effect sends a snapshot that exceeds the simulated frame size.
 fn is_above_frame(effect: &Effect) -> bool {
     match effect {
         Effect::Send { message, .. } => message.get_snapshot().data.len() > 1_500,
@@ -92,7 +92,7 @@ fn is_above_frame(effect: &Effect) -> bool {
     }
 }
 
-/// Whether an effect makes the content of a snapshot or its name durable.
+/// Returns whether an effect fsyncs a snapshot file or the snapshot directory.
 fn is_snapshot_sync(effect: &Effect) -> bool {
     match effect {
         Effect::Sync { path } => path.ends_with(".tmp"),
@@ -101,14 +101,14 @@ fn is_snapshot_sync(effect: &Effect) -> bool {
     }
 }
 
-/// Voters, voters of the configuration being left, and learners.
+/// The voters, outgoing voters and learners of a configuration.
 type Members = (NodeSet, NodeSet, NodeSet);
 
-/// Snapshots leave with the members of the last one that was taken.
+/// Replaces the configuration in outgoing snapshots with the one from the last local snapshot.
 #[derive(Default)]
 struct OldMembers {
     now: Members,
-    /// Those of the last snapshot that was taken, or of the start.
+    /// The configuration at the last local snapshot, or at startup.
     taken: Option<Members>,
 }
 
@@ -137,10 +137,10 @@ impl Filter for OldMembers {
     }
 }
 
-/// The answer to a snapshot is about the log as it was before.
+/// Acknowledges a snapshot with the last index of the follower's old log.
 #[derive(Default)]
 struct KeepsTail {
-    /// The last index of a snapshot, and of the longer log on which it came.
+    /// The index of a received snapshot and the last index of the longer log that it replaced.
     longer: Option<(u64, u64)>,
 }
 
@@ -168,7 +168,7 @@ impl Filter for KeepsTail {
     }
 }
 
-/// Makes room for a snapshot as soon as it arrives.
+/// Deletes older snapshot files as soon as a snapshot message arrives.
 struct RemovesOlder;
 
 impl Filter for RemovesOlder {

@@ -1,4 +1,4 @@
-//! Flaws in what carries messages between nodes.
+//! Bugs in the transport between nodes.
 
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, Nanos, System};
@@ -30,7 +30,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// The transport reports nothing.
+/// Drops delivery reports and disables the snapshot timeout.
 struct NoReports;
 
 impl Filter for NoReports {

@@ -1,4 +1,4 @@
-//! Flaws that only keys and values at their bounds show.
+//! Bugs that only appear with boundary values, such as empty values or very long keys.
 
 use squall_system::{Op, Request};
 
@@ -42,7 +42,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
 ];
 
-/// The operation that a client asks for.
+/// Returns the operation if `input` is a client request.
 fn operation(input: &mut Input) -> Option<&mut Op> {
     match input {
         Input::Request { request: Request::Op { op, .. }, .. } => Some(op),

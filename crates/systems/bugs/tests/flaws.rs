@@ -1,5 +1,5 @@
-//! The testbed's own test: each flaw is found by the stock scenarios within its ceiling, by a check
-//! that is expected to find it; and a filter that changes nothing is not noticed.
+//! Tests that the built-in scenarios detect every injected bug within its seed limit, with one of
+//! the expected checks.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ fn scenario(name: &str) -> Scenario {
         .unwrap_or_else(|p| panic!("{}", p.render(false)))
 }
 
-/// The signatures of a run; empty if it passes.
+/// Runs one seed and returns the signatures of its violations.
 fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
     match squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {}).verdict {
         Verdict::Fail(violations) => {
@@ -27,8 +27,8 @@ fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
     }
 }
 
-/// Whether a seed of `swarm` or of the flaw's own scenario below its ceiling finds it as expected;
-/// or else what was found.
+/// Runs `swarm` and the bug's own scenario until the bug is detected. If the seed limit is reached
+/// first, returns a message that lists the other signatures seen.
 fn is_found(flaw: &InjectedBug<Plant>) -> Result<(), String> {
     let stock = ["swarm", flaw.scenario]
         .map(|name| Scenario { flaw: Some(flaw.id.to_owned()), ..scenario(name) });
@@ -54,7 +54,8 @@ fn every_flaw_is_found_within_its_ceiling() {
     assert!(missed.is_empty(), "{missed:#?}");
 }
 
-/// After how many seeds, all of which pass, recoveries break a bound of the scenario.
+/// Returns the first seed at which the accumulated recovery times exceed the scenario's bounds.
+/// Every run must pass.
 fn slow_after(scenario: &Scenario, seeds: u64) -> Option<u64> {
     let mut all = Histogram::default();
     (0..seeds).find(|&seed| {

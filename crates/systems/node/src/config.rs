@@ -1,4 +1,4 @@
-//! How one node is set up, and what it means by "done".
+//! The settings of the reference node.
 
 use squall_system::options::{INT_MAX, Kind, Value};
 use squall_system::{
@@ -15,65 +15,70 @@ const RAFTEXAMPLE: &str = "raftexample";
 const ENTRY_BYTES_MIN: u64 = 32;
 
 system_options! {
-    /// How each node is set up. Every node of a cluster should have the same options; those that
-    /// must be equal for safety say so.
+    /// The settings of a reference node. Nodes should normally share the same settings; those that
+    /// must match for safety are marked.
     pub struct Config {
-        /// Size at which a segment of the write-ahead log is closed, in bytes.
+        /// The size in bytes at which the write-ahead log starts a new segment.
         pub segment_bytes: u64 = 64 << 10, Kind::Int(512, INT_MAX), per node;
-        /// Bytes of uncommitted proposals above which a leader refuses more.
+        /// The total size in bytes of uncommitted entries above which the leader rejects proposals.
         pub uncommitted_bytes_max: u64 = 1 << 20, Kind::Int(1, INT_MAX), per node;
-        /// Client sessions held; the one unused for the most entries is expired first. Equal on all
-        /// nodes: the table is replicated state.
+        /// The maximum number of client sessions. The least recently used session is evicted first.
+        /// Must be the same on all nodes, because the session table is replicated.
         pub sessions_max: u64 = 1_000, Kind::Int(1, INT_MAX);
-        /// Whether a follower forwards proposals to the leader. Otherwise it answers with the
-        /// leader that it knows. Forwarded proposals are always accepted.
+        /// Whether followers forward proposals to the leader instead of redirecting the client.
+        /// Leaders accept forwarded proposals regardless of this setting.
         pub forward: bool = true, Kind::Flag, per node;
-        /// Whether a node goes on while its log is saved. Messages that promise a part of the log
-        /// wait until that part is durable.
+        /// Whether the node keeps handling inputs while its log is written and synced. Messages
+        /// that acknowledge entries are held until those entries are durable.
         pub async_persist: bool = false, Kind::Flag;
-        /// Bytes of the state above which a snapshot is written and sent in pieces of this size, while the
-        /// node goes on.
+        /// The chunk size for snapshots, in bytes. A larger state is written and sent in chunks in
+        /// the background.
         pub snapshot_piece_bytes: u64 = INT_MAX, Kind::Int(64, INT_MAX);
-        /// Format in which a node writes commands and states, in messages, log and snapshots: 1 is that of the
-        /// release before, which knows no snapshots in pieces. Each node reads both.
+        /// The format in which the node writes commands and snapshots. Format 1 imitates an older
+        /// release and doesn't support chunked snapshots. Every node reads both formats.
         pub format: u64 = 2, Kind::Int(1, 2), per node;
     } and {
-        /// Time between two ticks.
+        /// The interval between ticks of the Raft clock.
         pub tick: Nanos = PortableSettings::default().tick;
-        /// Ticks without a leader before an election; each wait is drawn from this to twice this.
-        /// Above `heartbeat-ticks`. Equal on all nodes if reads use leases.
+        /// The minimum election timeout in ticks. Each timeout is random, between this value and
+        /// twice this value. Must be greater than `heartbeat-ticks`, and the same on all nodes if
+        /// lease reads are used.
         pub election_ticks: u32 = PortableSettings::default().election_ticks;
-        /// Ticks between heartbeats.
+        /// The heartbeat interval in ticks.
         pub heartbeat_ticks: u32 = PortableSettings::default().heartbeat_ticks;
-        /// Whether elections begin with a pre-vote (*thesis §9.6*).
+        /// Whether a node runs a pre-vote before starting an election (*thesis §9.6*).
         pub pre_vote: bool = PortableSettings::default().pre_vote;
-        /// Whether a leader without a quorum steps down, and followers that hear a leader refuse to
-        /// vote (*thesis §6.2, §4.2.3*).
+        /// Whether a leader steps down when it loses contact with a quorum, and followers ignore
+        /// vote requests while they hear from a leader (*thesis §6.2, §4.2.3*).
         pub check_quorum: bool = PortableSettings::default().check_quorum;
-        /// Applied entries between snapshots; 0 for never.
+        /// The number of applied entries between snapshots. 0 disables snapshots.
         pub snapshot_every: u64 = PortableSettings::default().snapshot_every;
-        /// Entries kept in the log after a snapshot, for slow followers. 0 counts as 1.
+        /// The number of entries retained after compaction so that slow followers can catch up. 0
+        /// is treated as 1.
         pub catch_up_entries: u64 = PortableSettings::default().catch_up_entries;
-        /// Bytes of applied entries after which a snapshot is due. The log may also grow to half of the
-        /// state, because a snapshot writes all of that. `u64::MAX`: entries alone are counted.
+        /// The size in bytes of applied entries that triggers a snapshot. If set, a snapshot is
+        /// also postponed until those entries reach half the size of the state, which bounds write
+        /// amplification. `u64::MAX` counts entries only.
         pub snapshot_bytes: u64 = u64::MAX;
-        /// Bytes of entries kept in the log after a snapshot, for slow followers.
+        /// The maximum size in bytes of the entries retained after compaction for slow followers.
         pub catch_up_bytes: u64 = u64::MAX;
-        /// Bytes of one record of the write-ahead log beyond which a start takes it for damage.
+        /// The size in bytes above which recovery treats a write-ahead log record as corrupt.
         pub record_bytes_max: u64 = u64::MAX;
-        /// Election timeouts after which a snapshot counts as lost if the transport reports
-        /// nothing; 0 for never.
+        /// The number of election timeouts after which an unacknowledged snapshot is considered
+        /// lost. 0 waits forever.
         pub snapshot_patience: u32 = 4;
-        /// Ticks after which a round of reads that was not answered is tried again. Above 0.
+        /// The number of ticks after which an unanswered read index request is retried. Must be
+        /// positive.
         pub read_retry_ticks: u32 = 5;
-        /// Whether lease reads are prepared: a node that heard a leader, or has just started, gives
-        /// no vote for `election_ticks` (unless leadership is being transferred). Equal on all
-        /// nodes. Off: [`squall_system::ReadMode::Lease`] is served as read-index.
+        /// Whether lease reads are enabled. If so, a node ignores vote requests for
+        /// `election_ticks` after it starts or hears from a leader, except during a leadership
+        /// transfer. Must be the same on all nodes. If disabled, [`squall_system::ReadMode::Lease`]
+        /// falls back to read index.
         pub leases: bool = true;
-        /// If not empty: the voters among whom votes and commits are counted, whatever the log says. For one
-        /// start, after a disaster.
+        /// If not empty, the voters that form quorums, overriding the configuration in the log. For
+        /// disaster recovery; applies to a single start.
         pub forced_members: NodeSet = NodeSet::EMPTY;
-        /// What the node promises.
+        /// Deviations from correct behavior, used to inject bugs.
         pub semantics: Semantics = Semantics::default();
     }
 }
@@ -129,9 +134,9 @@ impl Config {
         self.segment_bytes / ENTRY_BYTES_MIN
     }
 
-    /// The semantics of etcd's raftexample in 2018: acknowledged when proposed, forwarded by
-    /// followers, the snapshot marked before its file is durable, the hard state before the
-    /// entries, neither pre-vote nor check-quorum.
+    /// Returns a configuration that imitates etcd's raftexample as of 2018. It acknowledges writes
+    /// when they are proposed, records a snapshot before its file is durable, saves the hard state
+    /// before a snapshot, and uses neither pre-vote nor check-quorum.
     #[must_use]
     pub fn raftexample() -> Self {
         Config {
@@ -148,7 +153,7 @@ impl Config {
         }
     }
 
-    /// The same options but for what a setup names.
+    /// Returns this configuration with restart overrides applied.
     #[must_use]
     pub fn with(&self, setup: &Setup) -> Config {
         let mut portable = self.portable();
@@ -161,7 +166,7 @@ impl Config {
         config
     }
 
-    /// The options as the `raft` crate wants them.
+    /// Builds the `raft` crate's configuration.
     pub(crate) fn raft(&self, id: u64, applied: u64) -> raft::Config {
         assert!(self.tick > 0, "a timer without a duration would fire for ever");
         assert!(self.read_retry_ticks > 0, "a round of reads would be tried again for ever");
@@ -170,13 +175,13 @@ impl Config {
             election_tick: self.election_ticks as usize,
             heartbeat_tick: self.heartbeat_ticks as usize,
             applied,
-            // The library refuses to start with messages larger than what it lets wait.
+            // The library requires `max_size_per_msg <= max_uncommitted_size`.
             max_size_per_msg: self.uncommitted_bytes_max.min(64 << 10),
             max_inflight_msgs: 256,
             check_quorum: self.check_quorum,
             pre_vote: self.pre_vote,
             min_election_tick: self.election_ticks as usize,
-            // Used by the library's own draw alone, which `election_timeout` replaces.
+            // Only affects the library's own random timeout, which `ElectionTimeout` overrides.
             max_election_tick: usize::MAX / 2,
             read_only_option: raft::ReadOnlyOption::Safe,
             max_uncommitted_size: match self.semantics.unbounded_proposals {

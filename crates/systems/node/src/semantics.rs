@@ -1,124 +1,125 @@
-//! What a node means by its promises, where programs in the field differ.
+//! Switches that make the node imitate the behavior of other Raft systems.
 //!
-//! The default of each is right; each other value is what some system did. The testbed's flaws
-//! show the consequences.
+//! Each default is the correct behavior. The alternatives reproduce choices made by real systems,
+//! and the injected bugs use them to show the consequences.
 
 use raft::eraftpb::HardState;
 
-/// What a node promises, where programs in the field differ.
+/// Deviations from the node's normal behavior. The default has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Semantics {
-    /// When a write is acknowledged.
+    /// When to acknowledge a write.
     pub acknowledge: Acknowledge,
-    /// When committed entries are applied.
+    /// When to apply committed entries.
     pub apply: Apply,
-    /// What a confirmed read waits for.
+    /// Whether a confirmed read waits for its read index to be applied.
     pub read: ReadWait,
-    /// How long a lease may last.
+    /// Which events revoke a leader lease.
     pub lease: LeaseScope,
-    /// Which index a snapshot of the node's own state is labelled with.
+    /// Which index to record in a local snapshot.
     pub label: Label,
-    /// What is kept of the commit index.
+    /// How much of the commit index survives a restart.
     pub commit: CommitMemory,
-    /// Whether a snapshot is marked in the write-ahead log before its file is written, instead
-    /// of after the file is durable.
+    /// Whether to record a snapshot in the write-ahead log before its file is durable.
     pub mark_before_snapshot: bool,
-    /// Whether the hard state is written before the entries that it speaks of.
+    /// Whether to save the hard state before the snapshot that its commit index refers to.
     pub hard_state_first: bool,
-    /// Whether a start loads the snapshot after the entries of the log, instead of before them.
+    /// Whether startup restores the snapshot after replaying the log, which overwrites the replayed
+    /// entries' effects.
     pub restore_last: bool,
-    /// Whether entries without data are passed over whatever their kind, as the library's example
-    /// `five_mem_node` does.
+    /// Whether to skip all entries without data, as the library's `five_mem_node` example does.
+    /// This includes the entry that leaves a joint configuration.
     pub pass_empty: bool,
-    /// Whether a change of the configuration omits the configuration before it, as in etcd.
+    /// Whether membership change entries omit the previous configuration, as in etcd.
     pub bare_changes: bool,
-    /// Whether a change of the configuration may be proposed while another is under way
-    /// (*Ongaro, "bug in single-server membership changes", raft-dev 2015*).
+    /// Whether a membership change may be proposed while another is in progress (*Ongaro, "bug in
+    /// single-server membership changes", raft-dev 2015*).
     pub overlapping_changes: bool,
-    /// Whether a node that writes the older format passes over commands of the newer one, as a release does
-    /// that does not know them.
+    /// Whether a node configured with the old format skips commands in the new format, like a
+    /// release that doesn't recognize them.
     pub skip_newer: bool,
-    /// Whether a leader takes proposals beyond [`crate::Config::uncommitted_bytes_max`], as etcd's library
-    /// did at first.
+    /// Whether the leader ignores [`crate::Config::uncommitted_bytes_max`], like early versions of
+    /// etcd's library.
     pub unbounded_proposals: bool,
 }
 
-/// When a write is acknowledged.
+/// The point at which a write is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// When the node that took it has applied it: what `ok` means.
+    /// After the node that received the request has applied it.
     #[default]
     Applied,
-    /// When it is committed. What it answers is not known then.
+    /// As soon as it is committed. Only applies to writes whose result doesn't depend on the state.
     Committed,
-    /// When it has been handed to the Raft library, as etcd's raftexample answers 204. Such a
-    /// write may be lost.
+    /// As soon as it is proposed, like the HTTP 204 of etcd's raftexample. Such a write can be
+    /// lost.
     Proposed,
 }
 
-/// When committed entries are applied.
+/// The point at which committed entries are applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Apply {
-    /// In the turn in which their commit is known.
+    /// In the turn in which the node learns of the commit.
     #[default]
     AtOnce,
-    /// With the next tick: as by a thread of its own that is busy meanwhile.
+    /// On the next tick, imitating a separate apply thread that lags behind.
     WithTick,
 }
 
-/// What a confirmed read waits for (*thesis §6.4*).
+/// The condition that a confirmed read waits for (*thesis §6.4*).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadWait {
-    /// For the index with which it was confirmed to be applied.
+    /// The read waits until its read index is applied.
     #[default]
     Applied,
-    /// For nothing.
+    /// The read is served immediately, possibly from stale state.
     Nothing,
 }
 
-/// How long a lease may last.
+/// The events that revoke a leader lease before it expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeaseScope {
-    /// Until leadership is being transferred or the configuration changes, at most.
+    /// A new term, a leadership transfer or a membership change.
     #[default]
     Configuration,
-    /// As long as the term, at most.
+    /// Only a new term.
     Term,
 }
 
-/// Which index a snapshot of the node's own state is labelled with.
+/// The index that is recorded in a local snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Label {
-    /// The last one that is applied.
+    /// The applied index, which matches the state.
     #[default]
     Applied,
-    /// The last one that is committed: the last one that was handed to the state machine.
+    /// The commit index, which may be ahead of the state.
     Committed,
-    /// The one before the last that is applied: an index that is stored apart from the state and
-    /// lags by one.
+    /// The applied index minus one, imitating an index that is stored separately and lags behind
+    /// the state.
     Before,
 }
 
-/// What is kept of the commit index, which Raft allows to be forgotten (*Raft figure 2*).
+/// How the commit index is persisted. Raft allows it to be volatile (*Raft figure 2*).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommitMemory {
-    /// All that was saved, and what a snapshot implies.
+    /// Every update is saved. Recovery uses the higher of the saved index and the snapshot index.
     #[default]
     Saved,
-    /// What was saved with entries, a vote or a term.
+    /// It is only saved together with entries, a vote or a term.
     WithEntries,
-    /// What a snapshot implies; the rest is learnt from a leader.
+    /// Recovery uses the snapshot index, and the node relearns the rest from the leader.
     Snapshot,
 }
 
 impl CommitMemory {
-    /// Whether `state` is saved after `before`, alone or with entries.
+    /// Returns whether the hard state `state` should be written, given the previously saved one and
+    /// whether entries accompany it.
     pub(crate) fn keeps(self, before: &HardState, state: &HardState, with_entries: bool) -> bool {
         let only_commit = (before.term, before.vote) == (state.term, state.vote) && !with_entries;
         self != CommitMemory::WithEntries || !only_commit
     }
 
-    /// The commit index that a start believes, given what was saved and what a snapshot implies.
+    /// Returns the commit index to start with, given the saved one and the snapshot index.
     pub(crate) fn recovered(self, saved: u64, snapshot: u64) -> u64 {
         match self {
             CommitMemory::Saved => saved.max(snapshot),
@@ -129,7 +130,7 @@ impl CommitMemory {
 }
 
 impl ReadWait {
-    /// The index that must be applied before a read confirmed at `index` is answered.
+    /// Returns the index that must be applied before serving a read with read index `index`.
     pub(crate) fn until(self, index: u64) -> u64 {
         match self {
             ReadWait::Applied => index,
@@ -139,7 +140,7 @@ impl ReadWait {
 }
 
 impl Label {
-    /// The label of a snapshot taken now.
+    /// Returns the index to record in a snapshot taken now.
     pub(crate) fn of(self, applied: u64, committed: u64) -> u64 {
         assert!(applied <= committed, "{applied} is applied, but {committed} is committed");
         match self {

@@ -1,20 +1,20 @@
-//! Which revision of the source a program is built from; the build scripts of `squall` and `raftkv`
-//! share it.
+//! Determines the source revision of a build. Shared by the build scripts of `squall` and `raftkv`.
 //!
-//! The answer is `VERSION+HASH`, with `-dirty` if what the program is built from has changed since
-//! that commit, or `VERSION+unknown` outside a repository. In a package it is in the file that
-//! `cargo package` adds.
+//! The result is `VERSION+HASH`, with a `-dirty` suffix if the sources have uncommitted changes, or
+//! `VERSION+unknown` outside a git repository. A published package takes the hash from the
+//! `.cargo_vcs_info.json` file that `cargo package` adds.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-/// Digits of the hash.
+/// The length of the abbreviated commit hash.
 const DIGITS: usize = 12;
 
-/// Sets `VARIABLE` for the program's source, and tells cargo when to run this again.
+/// Sets the compile-time environment variable `variable` to the version and revision, and tells
+/// cargo when to rerun the build script.
 ///
-/// `crates` are the crates that the program is made of.
+/// `crates` lists the directories, under `crates`, whose changes mark the build as dirty.
 pub(crate) fn set(variable: &str, crates: &[&str]) {
     let root = package().join("../../..");
     let version = env::var("CARGO_PKG_VERSION").expect("cargo sets it");
@@ -23,13 +23,13 @@ pub(crate) fn set(variable: &str, crates: &[&str]) {
     println!("cargo::rustc-env={variable}={version}+{revision}");
 }
 
-/// The directory of the package. It is asked when the build script runs: a script that was compiled
-/// in another checkout must not read that one.
+/// Returns the package directory. This is read at run time rather than with `env!`, because the
+/// compiled build script may be reused in another checkout.
 pub(crate) fn package() -> PathBuf {
     env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it").into()
 }
 
-/// As `cargo package` has noted it.
+/// Returns the revision recorded by `cargo package`, if this is a packaged crate.
 fn packaged() -> Option<String> {
     let path = package().join(".cargo_vcs_info.json");
     let text = fs::read_to_string(path).ok()?;
@@ -40,7 +40,7 @@ fn packaged() -> Option<String> {
 }
 
 fn of_repository(root: &Path, crates: &[&str]) -> Option<String> {
-    // A copy of the source in another repository has no revision of its own.
+    // If the source is vendored into another repository, that repository's revision is irrelevant.
     let top = PathBuf::from(git(root, &["rev-parse", "--show-toplevel"])?);
     if top.canonicalize().ok()? != root.canonicalize().ok()? {
         return None;
@@ -60,7 +60,8 @@ fn of_repository(root: &Path, crates: &[&str]) -> Option<String> {
     Some(if changes.is_empty() { hash.to_owned() } else { format!("{hash}-dirty") })
 }
 
-/// The files that change with the commit that is checked out, also in a linked worktree.
+/// Returns the git files that change when a different commit is checked out, including in a linked
+/// worktree.
 fn heads(root: &Path) -> Vec<PathBuf> {
     let mut names = vec!["HEAD".to_owned(), "logs/HEAD".to_owned(), "packed-refs".to_owned()];
     names.extend(git(root, &["symbolic-ref", "--quiet", "HEAD"]));
@@ -68,10 +69,10 @@ fn heads(root: &Path) -> Vec<PathBuf> {
     names.iter().filter_map(path).map(|path| root.join(path)).collect()
 }
 
-/// What git answers, if there is git and it succeeds.
+/// Runs git and returns its trimmed output, or `None` if git is missing or fails.
 pub(crate) fn git(root: &Path, arguments: &[&str]) -> Option<String> {
     let mut command = Command::new("git");
-    // A build must not lock the index while a person works in the repository.
+    // Don't lock the index, which could make the user's own git commands fail.
     command.current_dir(root).env("GIT_OPTIONAL_LOCKS", "0").args(arguments);
     let output = command.output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())

@@ -1,16 +1,15 @@
-//! A seed, in the ways people write it.
+//! Parsing and generation of seeds.
 
 use std::fmt;
 #[cfg(feature = "cli")]
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::process::Command;
 
-/// The seed of a run, and where it came from.
+/// A seed, together with its origin for display.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seed {
-    /// The number.
     pub(crate) value: u64,
-    /// Printed after the number, in parentheses; empty for a seed that was given.
+    /// A suffix such as ` (random)`, or empty if the user gave the number.
     origin: &'static str,
 }
 
@@ -22,21 +21,20 @@ impl fmt::Display for Seed {
 
 #[cfg(feature = "cli")]
 impl Seed {
-    /// The seed of a case.
+    /// Creates a seed that was read from a case file.
     pub(crate) fn of_case(value: u64) -> Self {
         Seed { value, origin: " (of the case)" }
     }
 
-    /// A random seed. It has 32 bits: enough, and easier to copy.
+    /// Generates a random seed. It has only 32 bits, to keep it easy to copy.
     pub(crate) fn random() -> Self {
         let value = RandomState::new().build_hasher().finish() >> 32;
         Seed { value, origin: " (random)" }
     }
 }
 
-/// Reads `8841`, `0x2289`, a git hash of 40 digits (its last 64 bits), or `git`, the hash of
-/// `HEAD`.
-/// Fails if it is none of these; says what is accepted.
+/// Parses a decimal number, a `0x` hex number, a 40-digit git hash (using its low 64 bits), or
+/// `git` for the hash of `HEAD`.
 pub(crate) fn parse(text: &str) -> Result<Seed, String> {
     let given = |value| Seed { value, origin: "" };
     if text == "git" {

@@ -1,27 +1,27 @@
-//! The stock scenarios: the files of the repository's `scenarios/`, which are part of the program.
-//! An installed `squall run chaos` needs no file. A file of the user with the same stem goes first.
+//! The built-in scenarios, which are embedded in the binary so that `squall run chaos` works in any
+//! directory. A local scenario file with the same name takes precedence.
 //!
-//! They were written for the store of this project. What they demand of it beyond correct answers is
-//! not asked of another system.
+//! These scenarios were tuned for the reference node, so their coverage and timing requirements are
+//! dropped for other systems.
 
 use squall_scenario::{Expect, RecoveryBounds, Scenario};
 
-/// Stem and text of each, by stem. `build.rs` collects them, so that none is forgotten.
+/// The name and TOML source of each built-in scenario, sorted by name. The build script generates
+/// this list.
 pub(crate) const ALL: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/stock.rs"));
 
-/// The text of a stock scenario.
+/// Returns the TOML source of a built-in scenario.
 pub(crate) fn named(stem: &str) -> Option<&'static str> {
     ALL.iter().find(|(known, _)| *known == stem).map(|(_, text)| *text)
 }
 
-/// Whether a file is one of them, unchanged.
+/// Returns whether `bytes` is an unmodified copy of a built-in scenario.
 pub(crate) fn holds(bytes: &[u8]) -> bool {
     ALL.iter().any(|(_, text)| text.as_bytes() == bytes)
 }
 
-/// Removes from a stock scenario what another system need not do: reach required situations,
-/// recover within bounds, and fail in time in a world that breaks its contract. Any failure in such
-/// a world is expected.
+/// Drops the requirements that only apply to the reference node: coverage points and recovery
+/// bounds. If the scenario expects a failure, any signature is accepted and none is required.
 pub(crate) fn demand_less(scenario: &mut Scenario) {
     scenario.require.clear();
     scenario.recovery = RecoveryBounds::default();
@@ -31,7 +31,7 @@ pub(crate) fn demand_less(scenario: &mut Scenario) {
     }
 }
 
-/// What is printed where the name of its file would be.
+/// Returns the file name to use for a built-in scenario in error messages.
 pub(crate) fn file(stem: &str) -> String {
     format!("built-in/{stem}.toml")
 }

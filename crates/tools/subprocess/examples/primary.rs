@@ -1,8 +1,12 @@
-//! The smallest system behind pipes: one node holds the store, and the others name it.
+//! The smallest possible subprocess system: node 1 holds the store, and the other nodes redirect
+//! clients to it.
 //!
-//! `squall run steady --sut 'exec:target/debug/examples/primary'`. With the argument `stale` it answers reads
-//! with the value before the last one, with `die` it ends at the first write, and with `babble` it
-//! writes what is no effect: mistakes that must be found.
+//! Run it with `squall run steady --sut 'exec:target/debug/examples/primary'`. An optional argument
+//! injects a bug:
+//!
+//! * `stale`: reads return the previous value.
+//! * `die`: the process panics on the first write.
+//! * `babble`: the process responds with an invalid effect.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
@@ -16,7 +20,7 @@ const PRIMARY: u64 = 1;
 struct Node {
     id: u64,
     mistake: String,
-    /// The value of each key, and the one before it.
+    /// The current and previous value of each key.
     store: BTreeMap<String, [Value; 2]>,
 }
 

@@ -1,6 +1,6 @@
-//! What a process answers, as it is written. `README.md` says what the fields mean.
+//! The JSON schema of a process's responses.
 //!
-//! A field that may be left out may also be `null`. Fields that are not known are ignored.
+//! Optional fields may also be `null`. Unknown fields are ignored.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use squall_system::{HaltReason, MessageKind, Named, Nanos, NodeId, ReadPath, RequestId, Role};
 
-/// Reads a line.
-/// Fails with the place of what is wrong, and what was expected.
+/// Parses a response line. On failure, returns a message that identifies the invalid effect, if
+/// possible.
 pub(crate) fn read(line: &str) -> Result<Answer, String> {
     serde_json::from_str(line).map_err(|error| {
         let Ok(answer) = serde_json::from_str::<Value>(line) else {
@@ -32,7 +32,7 @@ pub(crate) struct Answer {
     pub(crate) view: Option<ViewChange>,
 }
 
-/// What has changed of the state of a node.
+/// The fields of the node's status that have changed.
 #[derive(Deserialize)]
 #[serde(expecting = "the fields of `view`")]
 pub(crate) struct ViewChange {
@@ -46,7 +46,7 @@ pub(crate) struct ViewChange {
     pub(crate) digest: Option<u64>,
 }
 
-/// An effect.
+/// An effect in its JSON form.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Asked {
@@ -68,7 +68,7 @@ pub(crate) enum Asked {
 
 pub(crate) type Ids = Option<Vec<NodeId>>;
 
-/// A message, with what people see of it.
+/// The arguments of `send`: the message body and its summary for the trace.
 #[derive(Deserialize)]
 #[serde(expecting = "the fields of `send`")]
 pub(crate) struct Sent {
@@ -92,7 +92,7 @@ pub(crate) struct Replied {
     pub(crate) id: RequestId,
     pub(crate) index: Option<u64>,
     pub(crate) path: Option<Name<ReadPath>>,
-    /// Here `null` is an answer: the key is absent.
+    /// Distinguishes a missing field from `null`, which means that the key is absent.
     #[serde(default, deserialize_with = "present")]
     pub(crate) value: Option<Option<String>>,
     pub(crate) done: Option<bool>,
@@ -107,7 +107,7 @@ fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<String>>,
     Option::deserialize(from).map(Some)
 }
 
-/// A value of an enum, by the name that it has in traces.
+/// An enum variant, deserialized from its name in traces.
 pub(crate) struct Name<T>(pub(crate) T);
 
 impl<'de, T: Named> Deserialize<'de> for Name<T> {
@@ -121,7 +121,7 @@ impl<'de, T: Named> Deserialize<'de> for Name<T> {
     }
 }
 
-/// Data of a file.
+/// Base64-encoded file contents.
 pub(crate) struct Base64(pub(crate) Vec<u8>);
 
 impl<'de> Deserialize<'de> for Base64 {

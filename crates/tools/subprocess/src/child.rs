@@ -1,4 +1,4 @@
-//! The process behind a node: started, asked, killed.
+//! Starting, communicating with and killing a node's process.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
@@ -13,22 +13,23 @@ use squall_system::NodeId;
 
 use crate::Config;
 
-/// A process that has not answered after so long hangs.
+/// The time after which a process that hasn't responded is considered hung.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Lines of stderr that are kept.
+/// The number of trailing stderr lines to keep.
 const WORDS_MAX: usize = 200;
 
-/// A process with its pipes. Killed when it is dropped, as a node is that crashes.
+/// A child process and its pipes. The process is killed on drop, which simulates a crash.
 pub(crate) struct Child {
     process: std::process::Child,
     stdin: ChildStdin,
     stdout: BufReader<TimedPipe>,
-    /// The last lines that it wrote to stderr; there when it has ended.
+    /// Receives the last lines of stderr once the process has closed it.
     words: Receiver<VecDeque<String>>,
 }
 
-/// A pipe that is read until a deadline. A thread that reads would cost one more switch of tasks for each line.
+/// A pipe whose reads time out at a deadline. Polling avoids the context switch per line that a
+/// reader thread would cost.
 struct TimedPipe {
     pipe: ChildStdout,
     deadline: Instant,
@@ -47,19 +48,18 @@ impl Read for TimedPipe {
 }
 
 impl Child {
-    /// Starts the process of a node.
+    /// Starts the process for node `id`.
     ///
     /// # Panics
     ///
-    /// If the program cannot be started.
+    /// Panics if the program cannot be started.
     pub(crate) fn start(config: &Config, id: NodeId) -> Child {
         let Config { program, arguments, .. } = config;
         Child::of(Command::new(program).args(arguments))
             .unwrap_or_else(|error| panic!("the process of n{id} cannot start: {error}"))
     }
 
-    /// Starts a process and listens to it.
-    /// Fails if it cannot be started.
+    /// Spawns `command` with piped standard streams, and a thread that collects its stderr.
     pub(crate) fn of(command: &mut Command) -> std::io::Result<Child> {
         let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = pipes.spawn()?;
@@ -81,10 +81,10 @@ impl Child {
         Ok(Child { process, stdin, stdout, words })
     }
 
-    /// Hands over a line, with its end, and waits for one.
-    /// Fails with what the process did instead.
+    /// Writes a newline-terminated line and waits for the response. On failure, describes what the
+    /// process did instead.
     pub(crate) fn ask(&mut self, line: &[u8]) -> Result<String, String> {
-        // A process that has ended is noticed below.
+        // If the process has exited, the read below reports it.
         let _ = self.stdin.write_all(line);
         self.stdout.get_mut().deadline = Instant::now() + TIMEOUT;
         match (&mut self.stdout).lines().next() {
@@ -100,23 +100,24 @@ impl Child {
         }
     }
 
-    /// Ends the process. Returns what it wrote to stderr last, for the end of a sentence.
+    /// Kills the process. Returns the relevant part of its stderr, formatted as a suffix for an
+    /// error message.
     pub(crate) fn last_words(&mut self) -> String {
-        // It may have ended already.
+        // The process may already have exited.
         let _ = self.process.kill();
-        // A process that it started itself may hold the pipe open.
+        // Don't wait forever: a grandchild may keep the pipe open.
         let words = self.words.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
         reason(&Vec::from(words)).map_or(String::new(), |reason| format!("; it said: {reason}"))
     }
 }
 
-/// The line that says why a process ended: of a panic the message, else the last one. Numbers of threads and
-/// addresses are left out, because the next run has others.
+/// Extracts the cause of an exit from stderr: the panic message if there is one, or else the last
+/// non-empty line. Strips thread IDs and addresses, which differ between runs.
 fn reason(lines: &[String]) -> Option<String> {
     let has_text = |line: &&String| !line.trim().is_empty();
     let panic = lines.iter().position(|line| line.contains("panic"));
     let found = match panic {
-        // Rust puts the message below the place.
+        // Rust prints the message on the line after the location.
         Some(place) if lines[place].ends_with(':') => lines[place..].iter().take(2).collect(),
         Some(place) => vec![&lines[place]],
         None => lines.iter().rev().find(has_text).into_iter().collect(),
@@ -133,7 +134,7 @@ fn reason(lines: &[String]) -> Option<String> {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may already have exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

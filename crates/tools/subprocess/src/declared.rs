@@ -1,4 +1,4 @@
-//! What a program says of itself: its name, its version and its contract.
+//! The `describe` handshake, in which a program declares its name, version and contract.
 
 use std::process::Command;
 
@@ -7,23 +7,24 @@ use squall_system::{Calls, Capabilities, Contract, LinkContract, RestartContract
 
 use crate::child::Child;
 
-/// The answer to `{"describe":{}}`.
+/// A program's response to `{"describe":{}}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Declared {
     /// The system's name.
     pub name: String,
-    /// Its version.
+    /// The system's version.
     pub version: String,
-    /// What it demands and offers.
+    /// The faults that the system tolerates and the operations it supports.
     pub contract: Contract,
 }
 
 impl Declared {
-    /// Starts a program once and asks.
+    /// Starts the program, requests its description, and kills it again.
     ///
     /// # Errors
     ///
-    /// If it cannot be started, or answers something else; says what was expected.
+    /// Returns a message if the program cannot be started or doesn't respond with a valid
+    /// description.
     pub fn ask(program: &str, arguments: &[String]) -> Result<Declared, String> {
         let mut child = Child::of(Command::new(program).args(arguments))
             .map_err(|error| format!("cannot start `{program}`: {error}"))?;
@@ -70,7 +71,8 @@ fn read(answer: &Value) -> Result<Declared, String> {
     Ok(Declared { name: text("name")?, version: text("version")?, contract })
 }
 
-/// What a process can offer. Sessions, leases and transfers have no form in the lines yet.
+/// The boolean capabilities that a process can declare. The protocol doesn't support sessions,
+/// lease reads or leadership transfer.
 const NAMES: [&str; 8] =
     ["delete", "cas", "append", "answers", "undisturbed", "membership", "joint", "learners"];
 

@@ -1,4 +1,4 @@
-//! From the answer of a process to its effects, in order, and the state of the node.
+//! Converts a process's response to effects and a status update.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +12,8 @@ use squall_system::{
 use crate::Message;
 use crate::answer::{Answer, Asked, Ids, Replied, Sent};
 
-/// Fails with the place of what is wrong, and what was expected.
+/// Pushes the effects in a response and updates the node's status. Fails at the first invalid
+/// effect.
 pub(crate) fn take(
     answer: Answer,
     view: &mut View,
@@ -93,7 +94,7 @@ fn nodes(key: &str, ids: Ids) -> Result<NodeSet, String> {
     nodes.ok_or_else(|| format!("`{key}` must be a list of ids from 1 to {}", NodeSet::MAX))
 }
 
-/// The body counts for the size of a message, unless the system reports that.
+/// Builds a message. Its size is that of the JSON body, unless the process reported one.
 pub(crate) fn message(sent: Sent) -> Message {
     let bytes = sent.bytes.filter(|bytes| *bytes > 0);
     let summary = Summary {
@@ -109,7 +110,7 @@ pub(crate) fn message(sent: Sent) -> Message {
     Message { body: sent.body, summary }
 }
 
-/// As [`Sent`] has it.
+/// Serializes a summary with the field names of [`SendArgs`].
 pub(crate) fn summary_document(of: &Summary) -> Value {
     let Summary { kind, reject, entries, bytes, term, index, log_term, commit } = of;
     json!({
@@ -118,7 +119,8 @@ pub(crate) fn summary_document(of: &Summary) -> Value {
     })
 }
 
-/// One of `value`, `done`, `swapped`, `changed`, `refused` and `unknown`.
+/// Builds a reply from whichever of `value`, `done`, `swapped`, `changed`, `refused` and `unknown`
+/// is set.
 fn reply(of: Replied) -> Result<Reply, String> {
     let index = of.index.unwrap_or_default();
     let output = if let Some(value) = of.value {
@@ -155,7 +157,8 @@ fn reply(of: Replied) -> Result<Reply, String> {
     Ok(Reply::Ok { response: Response::Output(output), index, path })
 }
 
-/// The timer with this name. Names live as long as the program, and a process has few.
+/// Interns a timer name. Each distinct name is leaked once, which is fine because systems have few
+/// timers.
 fn timer(name: &str) -> Timer {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);

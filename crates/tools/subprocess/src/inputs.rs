@@ -1,4 +1,4 @@
-//! What has happened to a node, as JSON.
+//! Serializes a node's inputs as JSON.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,13 +11,13 @@ use squall_system::{
 
 use crate::Message;
 
-/// Ids in ascending order.
+/// Returns the node IDs in ascending order.
 pub(crate) fn nodes(set: NodeSet) -> Vec<u64> {
     set.iter().collect()
 }
 
-/// Every file of the node, by its path, in base64.
-/// Fails if the disk cannot read one: then the node does not start.
+/// Returns an object that maps the name of each top-level file to its base64-encoded contents.
+/// Fails, so that the node doesn't start, if any read fails.
 pub(crate) fn files(effects: &Effects<Message>) -> Result<Value, Halt> {
     let halt = |path: &str, error: DiskError| Halt {
         reason: HaltReason::DiskFailed,
@@ -32,14 +32,14 @@ pub(crate) fn files(effects: &Effects<Message>) -> Result<Value, Halt> {
     Ok(files.into())
 }
 
-/// What has happened since the last line.
+/// The line that carries the inputs of one turn.
 #[derive(Serialize)]
 pub(crate) struct Line {
     pub(crate) inputs: Vec<Written>,
     pub(crate) now: Nanos,
 }
 
-/// An input, under the name of its kind.
+/// An input in its JSON form.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Written {
@@ -98,14 +98,14 @@ fn request_of(id: u64, request: &Request) -> Value {
                 "remove": of(ConfChange::Remove),
             })
         }
-        // A contract that a process can declare has neither, so nobody asks.
+        // Never sent in practice, because a process can't declare sessions or transfers.
         Request::OpenSession => json!({ "id": id, "op": "open-session" }),
         Request::Admin(Admin::Transfer { .. }) => json!({ "id": id, "op": "transfer" }),
     }
 }
 
 fn op_of(op: &Op) -> Value {
-    // Clients write text, unless a scenario says otherwise.
+    // Keys and values are UTF-8 unless the scenario asks for binary data.
     let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
     let mut fields = json!({ "op": op.name(), "key": text(op.key()) });
     if let Some(value) = op.value() {

@@ -1,14 +1,18 @@
-//! A system under test in any language: a program that reads lines and writes lines.
+//! Runs a system under test as a subprocess, so that it can be written in any language.
 //!
-//! The host starts one process for each node, hands it what has happened, and performs the effects that it
-//! answers with. The process has no clock, no network and no disk of its own, so the run follows from
-//! the seed. If a node crashes, its process is killed; with the next start a new one gets the files that
-//! are left. `README.md` has the lines.
+//! [`SubprocessNode`] starts one process per node and talks to it in newline-delimited JSON over
+//! stdin and stdout. For each turn, it writes one line with the node's inputs and reads one line
+//! with its effects. The process must not use its own clock, network or disk, which keeps runs
+//! deterministic. When the node crashes, its process is killed, and the next incarnation receives
+//! the files that survived.
 //!
-//! **Invariant:** one line in, one line out. A process that dies, hangs or writes something else is a
-//! finding against it, with the last lines that it wrote to stderr.
+//! A process that exits, hangs or writes invalid output is reported as a bug in the system,
+//! together with the relevant line of its stderr.
+//!
+//! [`SystemDescription::query`] asks a program for its name and contract. The book's reference
+//! chapter on the subprocess protocol describes every message.
 
-// Processes and their pipes belong to the machine; what goes through them follows from the seed.
+// This crate needs real processes and timeouts. The data exchanged is still deterministic.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod answer;
@@ -31,31 +35,31 @@ use squall_system::{
 use child::Child;
 pub use declared::Declared;
 
-/// The program of a node, and what it said of itself.
+/// The command that starts a node's process, and the settings passed to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The program.
+    /// The path of the executable.
     pub program: PathBuf,
-    /// Its arguments.
+    /// The command-line arguments.
     pub arguments: Vec<String>,
-    /// What it demands and offers.
+    /// The contract that the program declared.
     pub contract: Contract,
     /// The scenario's node settings, which each process receives when it boots.
     pub settings: NodeSettings,
 }
 
-/// A message between processes: the host only moves it.
+/// A message between processes. Its body is opaque JSON.
 #[derive(Clone, Debug)]
 pub struct Message {
     body: Value,
     summary: Summary,
 }
 
-/// One node.
+/// A node that runs as a child process.
 pub struct Process {
     id: NodeId,
     child: Child,
-    /// What the next line will hold.
+    /// The inputs to send at the end of this turn.
     inputs: Vec<inputs::Written>,
     view: View,
 }
@@ -99,7 +103,7 @@ impl System for Process {
             "learners": inputs::nodes(learners),
             "join": is_joining,
             "has_lived": boot.has_lived,
-            // As a text, because not every language has integers of this size.
+            // Send a string, because not every JSON parser supports 64-bit integers.
             "seed": random.next_u64().to_string(),
             "files": inputs::files(effects)?,
         }});
@@ -142,11 +146,12 @@ impl System for Process {
 }
 
 impl Process {
-    /// Hands a line over and takes the answer.
+    /// Sends one line to the process and pushes the effects in its response.
     ///
     /// # Panics
     ///
-    /// If the process does not answer as it should: that is a finding against it.
+    /// Panics if the process doesn't respond with a valid line. The host reports this as a bug in
+    /// the system under test.
     fn step(&mut self, line: &impl Serialize, effects: &Effects<Message>) {
         let mut line = serde_json::to_vec(line).expect("all keys are texts");
         line.push(b'\n');
@@ -154,7 +159,8 @@ impl Process {
         let taken = answer.and_then(|answer| effects::take(answer, &mut self.view, effects));
         if let Err(problem) = taken {
             let reason = self.child.last_words();
-            // Unlike `panic!` this names no place: a line of this file would be part of the signature.
+            // Unlike `panic!`, this has no source location, which would end up in the failure's
+            // signature.
             resume_unwind(Box::new(format!("the process of n{} {problem}{reason}", self.id)));
         }
     }

@@ -1,24 +1,23 @@
-//! Which shard is this process? Engines that start many copies of a program name it in the environment.
+//! Detects the current shard from the environment variables of a cluster scheduler or CI system.
 //!
-//! Nothing here is guessed: if an engine does not set the number of copies, or sets one
-//! that does not add up, the number must be given. A process that takes itself for the only one runs
-//! too much; one that wrongly takes itself for one of many leaves out seeds unseen.
+//! Detection never guesses. If the shard count is missing or inconsistent, the user must supply it,
+//! because a wrong count would silently skip seeds.
 
 use std::fmt;
 
 use crate::shard::Shard;
 
-/// Looks up a variable of the environment.
+/// A function that looks up an environment variable by name.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// A shard, and the variable that names it.
+/// A shard that was detected from the environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Detected {
-    /// The engine.
+    /// The name of the scheduler or CI system.
     pub engine: &'static str,
-    /// The variable that holds the index.
+    /// The environment variable that supplied the index.
     pub variable: &'static str,
-    /// Which shard this is.
+    /// The detected shard.
     pub shard: Shard,
 }
 
@@ -29,15 +28,17 @@ impl fmt::Display for Detected {
     }
 }
 
-/// An engine that sets index and count in two variables.
+/// A scheduler or CI system that exposes the job index, and usually the job count, as environment
+/// variables.
 struct Engine {
     name: &'static str,
     index: &'static str,
-    /// The first index.
+    /// The index of the first job: 0 or 1.
     base: u64,
-    /// `None` if the engine does not set the number of shards.
+    /// The variable with the job count, if the scheduler provides one.
     count: Option<&'static str>,
-    /// A variable that must be set, because other programs use the two names as well.
+    /// A variable that identifies the scheduler, for cases where other tools use the same index and
+    /// count variables.
     witness: Option<&'static str>,
 }
 
@@ -45,7 +46,7 @@ const fn engine(name: &'static str, index: &'static str, count: &'static str) ->
     Engine { name, index, base: 0, count: Some(count), witness: None }
 }
 
-/// Every engine but Slurm, in the order in which they are asked.
+/// The supported schedulers, in detection order. Slurm is handled separately.
 const ENGINES: [Engine; 7] = [
     Engine {
         name: "Kubernetes Indexed Job",
@@ -68,11 +69,13 @@ const ENGINES: [Engine; 7] = [
     engine("CircleCI", "CIRCLE_NODE_INDEX", "CIRCLE_NODE_TOTAL"),
 ];
 
-/// The shard that the environment names. `shards` is the number of shards on the command line.
+/// Detects the shard from the environment, or returns `None` if no supported scheduler is present.
+/// `shards` is the value of `--shards`, if given.
 ///
 /// # Errors
 ///
-/// If the variables of an engine are not enough, or contradict each other or `shards`.
+/// Returns a message if the scheduler's variables are incomplete, malformed, or inconsistent with
+/// each other or with `shards`.
 pub fn detect(env: Lookup<'_>, shards: Option<u64>) -> Result<Option<Detected>, String> {
     if let Some(task) = number(env, "SLURM_ARRAY_TASK_ID")? {
         return slurm(env, task, shards).map(Some);
@@ -119,8 +122,9 @@ fn plain(
     Ok(Detected { engine: name, variable, shard })
 }
 
-/// A Slurm array may begin anywhere and leave steps or gaps. Without gaps the place in the array is
-/// the index; with gaps only the task's own number is, and the count must be given.
+/// Maps a Slurm array task to a shard. An array can start at any index and have a step or gaps. For
+/// a regular array, the shard index is the task's position in it. Otherwise the task ID itself is
+/// the index, and `shards` is required.
 fn slurm(env: Lookup<'_>, task: u64, shards: Option<u64>) -> Result<Detected, String> {
     let need = |name| {
         number(env, name)?
@@ -146,7 +150,7 @@ fn slurm(env: Lookup<'_>, task: u64, shards: Option<u64>) -> Result<Detected, St
     Ok(Detected { engine: "Slurm", variable: "SLURM_ARRAY_TASK_ID", shard })
 }
 
-/// The number of processors that the environment names, if it does.
+/// Returns the number of CPUs that Slurm allocated to this task, if any.
 #[must_use]
 pub fn jobs(env: Lookup<'_>) -> Option<usize> {
     ["SLURM_CPUS_PER_TASK", "SLURM_CPUS_ON_NODE"]
@@ -237,7 +241,7 @@ mod tests {
         assert_eq!(ask_slurm(&slurm_array("6", "1", "6", "1", "6"), None), Ok(Some((5, 6))));
         assert_eq!(ask_slurm(&slurm_array("14", "10", "18", "4", "3"), None), Ok(Some((1, 3))));
         assert_eq!(ask_slurm(&slurm_array("6", "1", "6", "1", "6"), Some(6)), Ok(Some((5, 6))));
-        // `--array=5`: shard 1 of 1, which finishes whatever is missing.
+        // `--array=5` is shard 1 of 1, which runs all missing chunks.
         assert_eq!(ask_slurm(&slurm_array("5", "5", "5", "1", "1"), None), Ok(Some((0, 1))));
     }
 

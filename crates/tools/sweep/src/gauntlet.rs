@@ -1,16 +1,11 @@
-//! The gauntlet: known mistakes, planted one at a time, and how long the testbed takes to find
-//! each. What it measures is the testbed, not the node.
+//! Results of the detection benchmark, which measures how quickly Squall finds each injected bug.
 //!
-//! A *hunt* is one flaw in one scenario from one base: seeds are run one after the other until
-//! one fails. A *row* is all hunts of a flaw in a scenario, a *table* all rows. Seeds to a
-//! detection are a property of the build and can be compared over machines; CPU time cannot, but
-//! it is what a detection costs.
+//! A *trial* runs consecutive seeds of one scenario with one injected bug until a seed fails. A
+//! *row* holds all trials for one bug and scenario. The number of seeds until detection is
+//! deterministic for a given build, so it can be compared across machines. CPU time is
+//! machine-dependent, but reflects the real cost.
 //!
-//! * [`strategy`]: the ways to make a scenario harsher or milder that are compared.
-//! * [`table`](mod@table): the rows for people, in a terminal and in Markdown.
-//! * [`power`]: what has become harder to find than it was.
-//!
-//! **Not done here:** running a seed, and measuring CPU time.
+//! This module only stores, compares and formats the results; the CLI runs the trials.
 
 pub mod power;
 pub mod strategy;
@@ -22,68 +17,71 @@ pub use power::{Change, DetectionChange, compare};
 pub use strategy::Strategy;
 pub use table::{human, markdown};
 
-/// Seeds between two bases: hunts of different bases share none.
+/// The distance between the first seeds of consecutive trials, which keeps their seeds disjoint.
 pub const BASE_DISTANCE: u64 = 1_000_000;
 
-/// One flaw, hunted in one scenario from one base until it was found or the seeds ran out.
+/// One trial: consecutive seeds of a scenario with an injected bug, run until detection or the seed
+/// limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hunt {
-    /// Which base; its first seed is this times [`BASE_DISTANCE`].
+    /// The trial's number. Its first seed is this number times one million.
     pub base: u64,
-    /// Seeds that were run, with the one that found it.
+    /// The number of seeds run, including the one that detected the bug.
     pub seeds: u64,
-    /// CPU time of all these runs, in microseconds.
+    /// The total CPU time of those runs, in microseconds.
     pub cpu_us: u64,
-    /// What was found; nothing: the seeds ran out.
+    /// The detection, or `None` if the seed limit was reached first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<Found>,
 }
 
-/// The detection at the end of a hunt.
+/// The run that detected an injected bug.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Found {
-    /// The seed that failed.
+    /// The failing seed.
     pub seed: u64,
-    /// The signature of its first violation.
+    /// The signature of the run's first violation.
     pub sig: String,
 }
 
-/// All hunts of a flaw in a scenario.
+/// All trials for one injected bug in one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FlawHunts {
-    /// The flaw's id.
+    /// The ID of the injected bug.
     pub flaw: String,
-    /// The scenario's name.
+    /// The name of the scenario.
     pub scenario: String,
-    /// Signatures that name the mistake; see [`is_expected`].
+    /// The signature patterns that the bug is expected to produce; see [`is_expected`].
     pub expected: Vec<String>,
-    /// The hunts, by base.
+    /// The trials, in order of their numbers.
     pub hunts: Vec<Hunt>,
 }
 
-/// All that was hunted.
+/// The complete results of a detection benchmark.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
-    /// The version of `squall`.
+    /// The version of Squall that produced the results.
     pub squall: String,
-    /// How scenarios were changed; see [`Strategy`].
+    /// The name of the modification applied to the scenarios.
     pub strategy: String,
-    /// Seeds after which a hunt was given up, if it is the same for all flaws.
+    /// The seed limit per trial, or `None` if each bug used its own limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeds_max: Option<u64>,
-    /// The rows, in the order of the catalogue.
+    /// One row per bug and scenario, in the order in which the bugs were requested.
     pub rows: Vec<FlawHunts>,
 }
 
-/// Least, middle and most of several measurements; `None` means without an end. Of two
-/// middle ones, the greater.
+/// The minimum, median and maximum of a measurement across trials.
+///
+/// A trial that missed the bug counts as infinite, which is represented by `None`. For an even
+/// number of trials, the upper median is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MedianRange {
-    /// The least.
+    /// The minimum.
     pub least: Option<u64>,
     /// The median.
     pub median: Option<u64>,
-    /// The most.
+    /// The maximum.
     pub most: Option<u64>,
 }
 
@@ -101,32 +99,32 @@ impl MedianRange {
 }
 
 impl FlawHunts {
-    /// In how many hunts it was found.
+    /// Returns the number of trials that detected the bug.
     #[must_use]
     pub fn found(&self) -> usize {
         self.hunts.iter().filter(|hunt| hunt.found.is_some()).count()
     }
 
-    /// In how many hunts the signature names the mistake.
+    /// Returns the number of trials that detected the bug with an expected signature.
     #[must_use]
     pub fn as_expected(&self) -> usize {
         let found = self.hunts.iter().filter_map(|hunt| hunt.found.as_ref());
         found.filter(|found| is_expected(&self.expected, &found.sig)).count()
     }
 
-    /// Seeds to the detection.
+    /// Returns the spread of the number of seeds until detection.
     #[must_use]
     pub fn seeds(&self) -> MedianRange {
         MedianRange::of(self.hunts.iter().map(|hunt| hunt.found.as_ref().map(|_| hunt.seeds)))
     }
 
-    /// CPU time to the detection, in microseconds.
+    /// Returns the spread of the CPU time until detection, in microseconds.
     #[must_use]
     pub fn cpu_us(&self) -> MedianRange {
         MedianRange::of(self.hunts.iter().map(|hunt| hunt.found.as_ref().map(|_| hunt.cpu_us)))
     }
 
-    /// The signatures that were found and how often, the most frequent first.
+    /// Returns each detected signature with its count, most frequent first.
     #[must_use]
     pub fn signatures(&self) -> Vec<(&str, usize)> {
         let mut counted: Vec<(&str, usize)> = Vec::new();
@@ -142,7 +140,7 @@ impl FlawHunts {
 }
 
 impl Table {
-    /// The flaws that no hunt of no scenario found, in the order of the rows.
+    /// Returns the bugs that no trial detected in any scenario, in row order.
     #[must_use]
     pub fn never_found(&self) -> Vec<&str> {
         let found = |flaw: &str| self.rows.iter().any(|row| row.flaw == flaw && row.found() > 0);
@@ -155,7 +153,7 @@ impl Table {
         flaws
     }
 
-    /// The flaws that were found, but never by a signature that names the mistake.
+    /// Returns the bugs that were detected, but never with an expected signature.
     #[must_use]
     pub fn never_as_expected(&self) -> Vec<&str> {
         let rows = || self.rows.iter();
@@ -169,7 +167,8 @@ impl Table {
         flaws
     }
 
-    /// For each flaw the row that finds it for the least CPU time; those never found are left out.
+    /// Returns each bug's row with the lowest median CPU time. Rows whose median trial missed the
+    /// bug are ignored.
     #[must_use]
     pub fn best(&self) -> Vec<&FlawHunts> {
         let mut best: Vec<&FlawHunts> = Vec::new();
@@ -183,8 +182,8 @@ impl Table {
         best
     }
 
-    /// The geometric mean of the median CPU times of some rows, in microseconds; 0 of none. A hunt
-    /// in vain counts with what it has used.
+    /// Returns the geometric mean of the rows' median CPU times in microseconds, or 0 if there are
+    /// no rows. A trial that missed the bug contributes the time that it used.
     #[must_use]
     #[expect(clippy::float_arithmetic, reason = "a mean for people, in no event and no record")]
     pub fn geometric_mean_us<'a>(rows: impl Iterator<Item = &'a FlawHunts>) -> u64 {
@@ -198,11 +197,11 @@ impl Table {
         (logs.iter().sum::<f64>() / logs.len() as f64).exp().round() as u64
     }
 
-    /// The table as a file.
+    /// Serializes the results as JSON.
     #[must_use]
     pub fn write(&self) -> String {
         let mut text = serde_json::to_string(self).expect("a table has no odd keys");
-        // A line for each row and each hunt: differences are then read as such.
+        // Put each row and trial on its own line, to keep diffs readable.
         for (from, to) in [("{\"flaw\"", "\n{\"flaw\""), ("{\"base\"", "\n  {\"base\"")] {
             text = text.replace(from, to);
         }
@@ -210,18 +209,20 @@ impl Table {
         text
     }
 
-    /// Reads a table.
+    /// Parses results from JSON.
     ///
     /// # Errors
     ///
-    /// What is wrong with it, and in which line.
+    /// Returns the parser's message, which includes the line number.
     pub fn read(text: &str) -> Result<Table, String> {
         serde_json::from_str(text).map_err(|error| error.to_string())
     }
 }
 
-/// Whether a signature is one of those named: `check/kind`, wherever it is (`check/kind#place`), or
-/// `check` or `check/*` for all kinds.
+/// Returns whether `sig` matches any of the `expected` patterns.
+///
+/// The pattern `check/kind` also matches `check/kind#detail`, and `check` or `check/*` matches
+/// every signature of that check.
 #[must_use]
 pub fn is_expected(expected: &[String], sig: &str) -> bool {
     expected.iter().any(|expected| {

@@ -1,16 +1,16 @@
-//! Annotations for GitHub: one for each signature, shown on the page of the change.
+//! Formats a sweep's findings as GitHub Actions annotations, one per signature.
 //!
-//! GitHub shows ten errors of a step and drops the rest without a word; so the last one counts
-//! what is left out.
+//! GitHub shows at most ten errors per step and silently drops the rest, so the tenth annotation
+//! reports how many were omitted.
 
 use crate::summary::{Conclusion, Summary};
 use crate::words::grouped;
 
-/// Annotations of findings at most; one more counts the rest.
+/// Maximum number of findings to annotate, leaving room for the overflow message.
 const ANNOTATIONS_MAX: usize = 9;
 
-/// The lines that GitHub takes for annotations. `file_of` finds the file of a scenario, as the
-/// repository names it, by how it was named on the command line.
+/// Returns one `::error` workflow command per finding. `file_of` maps a scenario's command-line
+/// argument to its path in the repository, if it has one.
 #[must_use]
 pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let mut found: Vec<(String, String, String)> = Vec::new();
@@ -63,12 +63,12 @@ pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) 
     lines
 }
 
-/// Escapes the text of a command.
+/// Escapes the message of a workflow command.
 fn data(text: &str) -> String {
     text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
 }
 
-/// Escapes a property of a command.
+/// Escapes a property value of a workflow command.
 fn property(text: &str) -> String {
     data(text).replace(':', "%3A").replace(',', "%2C")
 }

@@ -1,4 +1,4 @@
-//! A sweep as a page: the Markdown report for a browser, with links to the pages of its failures.
+//! Renders a sweep summary as a standalone HTML page, by converting the Markdown report.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,15 @@ use pulldown_cmark::{CowStr, Event, Options, Parser, html::push_html};
 use crate::markdown::markdown;
 use crate::summary::{Conclusion, Summary};
 
-/// The page around the report: it may load nothing and run nothing.
+/// The start of the page. Its content security policy forbids scripts and external resources.
 const BEFORE: &str = include_str!("html/before.html");
 
-/// How the lines of HTML begin that the Markdown report writes itself. Any other came with a value.
+/// The raw HTML that the Markdown report itself emits. Any other HTML comes from untrusted data and
+/// is escaped.
 const OWN: [&str; 3] = ["<details>", "<details open>", "</details>"];
 
-/// The whole page. `pages` has the address of a page for signatures that have one.
+/// Renders the summary as an HTML page. `pages` maps signatures to the URLs of their failure
+/// reports, which become links.
 #[must_use]
 pub fn html(summary: &Summary, pages: &BTreeMap<String, String>) -> String {
     let (word, class) = match summary.conclusion {
@@ -43,7 +45,7 @@ fn link(page: &str, text: &str) -> CowStr<'static> {
     format!("<a href=\"{}\"><code>{}</code></a>", escaped(page), escaped(text)).into()
 }
 
-/// A text that markup does not take for markup.
+/// Escapes text for use in HTML content or a quoted attribute.
 fn escaped(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
     text.replace('>', "&gt;").replace('"', "&quot;")

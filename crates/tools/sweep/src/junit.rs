@@ -1,7 +1,7 @@
-//! A sweep as JUnit XML, for dashboards that follow tests over time.
+//! Renders a sweep summary as JUnit XML, for dashboards that track tests over time.
 //!
-//! **Invariant:** the name of a test is the same in every sweep: a scenario and what it is judged
-//! by, never a seed. Ten thousand seeds are a dozen tests.
+//! Test cases are named after a scenario and a check, never after a seed, so that the names are
+//! stable across sweeps.
 
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
@@ -11,12 +11,14 @@ use crate::signatures;
 use crate::summary::{ScenarioSummary, Signature, Summary};
 use crate::words::grouped;
 
-/// The whole report. `checks` are the names of what runs are judged by; each is a test, passed
-/// or failed, or skipped if no run had anything for it to judge.
+/// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
+///
+/// Each name in `checks` becomes a test case, which is marked as skipped if no run exercised that
+/// check.
 ///
 /// # Panics
 ///
-/// Never: names are plain, and memory takes what is written.
+/// Panics if XML serialization fails, which indicates a bug.
 #[must_use]
 pub fn junit(summary: &Summary, checks: &[&str]) -> String {
     let mut report = Report::new("squall");
@@ -27,7 +29,8 @@ pub fn junit(summary: &Summary, checks: &[&str]) -> String {
     report.to_string().expect("a report is text")
 }
 
-/// One scenario: its checks, the situations that it requires, and determinism.
+/// Builds the suite for one scenario: its checks, recovery bounds, required coverage points and
+/// determinism.
 fn suite(summary: &Summary, scenario: &ScenarioSummary, checks: &[&str]) -> TestSuite {
     let mut suite = TestSuite::new(format!("{} ({})", scenario.name, summary.system));
     let failures: Vec<&Signature> = summary
@@ -92,7 +95,7 @@ fn suite(summary: &Summary, scenario: &ScenarioSummary, checks: &[&str]) -> Test
     suite
 }
 
-/// The bounds of recovery that are broken; `None` if the scenario sets none.
+/// Returns a message for each exceeded recovery bound, or `None` if the scenario has no bounds.
 fn recovery(scenario: &ScenarioSummary) -> Option<Vec<String>> {
     let rerun = scenario.rerun.clone().unwrap_or_default();
     let found = scenario.slow.iter().map(|sentence| format!("{sentence}\n{rerun}"));
@@ -101,7 +104,7 @@ fn recovery(scenario: &ScenarioSummary) -> Option<Vec<String>> {
 
 const DETERMINISM: &str = "determinism";
 
-/// The sweep itself: whether it finds anything at all, and whether it is whole.
+/// Builds the suite that checks whether the sweep caught its canary and ran every chunk.
 fn sweep(summary: &Summary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
     let alive = summary.canary.iter().filter(|canary| !canary.caught).map(|canary| {
@@ -124,7 +127,7 @@ fn sweep(summary: &Summary) -> TestSuite {
     suite
 }
 
-/// A test: failed if something was found, with all of it.
+/// Builds a test case that passes if `found` is empty, and otherwise fails with those messages.
 fn case(name: &str, class: &str, kind: &str, found: &[String]) -> TestCase {
     let status = match found.first() {
         None => TestCaseStatus::success(),
@@ -141,7 +144,6 @@ fn case(name: &str, class: &str, kind: &str, found: &[String]) -> TestCase {
     case
 }
 
-/// A test that did not take place.
 fn skipped_case(name: &str, class: &str, reason: &str) -> TestCase {
     let mut status = TestCaseStatus::skipped();
     status.set_message(reason);
@@ -154,7 +156,7 @@ fn check_of(signature: &Signature) -> &str {
     signature.sig.split('/').next().unwrap_or(&signature.sig)
 }
 
-/// The text of a failure; the last line is the command that runs it again.
+/// Formats a failure's description, ending with the command that reproduces it.
 fn block(signature: &Signature, scenario: &ScenarioSummary) -> String {
     let seeds = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
     let head = format!("{}\n{}: {} seeds", signature.message, signature.sig, grouped(seeds));

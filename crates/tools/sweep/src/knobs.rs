@@ -1,17 +1,20 @@
-//! What did a seed draw? The kinds of random fault that it has, how strong each is, and the words
-//! that describe what struck: `crash`, `links loss=upper-half`, `crash target=leader`.
+//! Labels a run with the random choices that its seed made, so that failures can be correlated with
+//! them.
 //!
-//! Two seeds would hardly ever draw the same number; so a range has two halves, and the half counts.
+//! A *knob* is a label such as `crash` (that swarm fault was enabled), `links loss=upper-half` or
+//! `crash target=leader`. Two seeds rarely sample the same number, so a numeric value is reduced to
+//! the half of its range that it falls in.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use squall_scenario::{Plan, fault_document};
 
-/// Keys whose words name a node, which means nothing beyond one run.
+/// Fault parameters that name a node. They are omitted, because node IDs aren't comparable across
+/// runs.
 const NODES: [&str; 2] = ["node", "to"];
 
-/// The knobs of a plan.
+/// Returns the knob labels for a plan.
 #[must_use]
 pub fn knobs(plan: &Plan) -> BTreeSet<String> {
     let mut knobs = strengths(plan);
@@ -29,8 +32,8 @@ pub fn knobs(plan: &Plan) -> BTreeSet<String> {
     knobs
 }
 
-/// What the seed drew of the scenario, the entries of `[[swarm]]` that are on, and of each range the
-/// half in which the seed is.
+/// Returns the labels for the sampled scenario settings, the enabled `[[swarm]]` entries, and the
+/// half of each range that was sampled.
 fn strengths(plan: &Plan) -> BTreeSet<String> {
     let drawn: BTreeMap<&str, u64> =
         plan.knobs.iter().map(|(name, value)| (name.as_str(), *value)).collect();
@@ -63,7 +66,7 @@ fn is_word(text: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// A plan of the scenario whose seed drew these strengths.
+    /// Builds a plan as if its seed had sampled the given values.
     fn plan(drawn: &[(&str, u64)]) -> Plan {
         let text = "about = 'A test.'\n[[swarm]]\nlinks = { on = 0.5, every = ['1s', '3s'], \
                     for = '100ms', loss = [0.1, 0.3] }\n[[swarm]]\nlinks = { every = '1s', \
@@ -83,7 +86,7 @@ mod tests {
     fn of_a_range_the_half_is_told() {
         let drawn = [("links", 1), ("links.every", 1_999_999_999), ("links.loss", 200_000)];
         assert_eq!(links(&drawn), ["links", "links every=lower-half", "links loss=upper-half"]);
-        // What is no range is no draw, and the smallest one has two halves.
+        // A constant gets no label, but even a two-value range has two halves.
         for (value, half) in [(0, "lower-half"), (1, "upper-half")] {
             let drawn =
                 [("links-2", 1), ("links-2.every", 1_000_000_000), ("links-2.reorder", value)];

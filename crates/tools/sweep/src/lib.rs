@@ -1,29 +1,32 @@
-//! Many seeds: the plan, the results, and their sum.
+//! Plans, runs and summarizes *sweeps*: large batches of seeds over one or more scenarios.
 //!
 //! ```text
-//! plan --work()--> chunks --(workers run them)--> records --merge()--> summary --> text
+//! SweepPlan -> chunks -> worker processes -> ChunkRecords -> merge -> Summary -> reports
 //! ```
 //!
-//! * [`plan`]: everything that a sweep depends on, in one file; its hash is its name.
-//! * [`seeds`]: which ones, and which are run twice.
-//! * [`knobs`](mod@knobs): which random faults a seed drew.
-//! * [`shard`], [`detect`]: which process runs which chunks, and how an engine names the shard.
-//! * [`record`]: the result of a chunk: a line for each seed that did not pass, and a footer.
-//! * [`set`]: records from anywhere, each chunk once; two that differ are non-determinism.
-//! * [`mod@merge`], [`summary`]: the sum over a set of records.
-//! * [`stop_condition`]: when a sweep is over, and which chunks count.
-//! * [`recovery`]: how long it took until the cluster answered again.
-//! * [`signatures`]: what a sweep can fail with, besides its runs.
-//! * [`gauntlet`]: seeds and CPU time until planted mistakes were found.
-//! * [`words`]: numbers, arguments and sentences as people read them.
-//! * [`text`], [`markdown`](mod@markdown), [`html`](mod@html), [`junit`](mod@junit), [`github`]: the summary
-//!   for people, browsers, dashboards and GitHub; [`view`] is what they have in common.
+//! 1. A [`SweepPlan`] lists the scenarios and seeds, and divides the runs into numbered *chunks*.
+//!    Its ID is a hash of its contents, including the build of the binary.
+//! 2. A [`Shard`] selects the chunks that one machine runs. The [`workers`] module runs them in
+//!    child processes, so that a seed that crashes or hangs can't take down the sweep.
+//! 3. Each chunk produces a [`ChunkRecord`]: one [`Finding`] for every seed that didn't pass, and a
+//!    checksummed [`Footer`] with totals.
+//! 4. A [`RecordSet`] collects and deduplicates records from any number of shards and attempts, and
+//!    [`merge()`] reduces it to a [`Summary`].
+//! 5. The summary is rendered as [`text`], or with [`markdown()`], [`html()`], [`junit()`] or
+//!    [`github::annotations`].
 //!
-//! **Invariant:** no clock, no thread, no process, no path is opened here, and nothing that is
-//! written names a host, a time or a process: equal chunks are equal bytes, and a summary is a
-//! function of the set of chunks, however they were shared out.
+//! Every plan also includes a *canary*: a scenario with a known bug. If the canary doesn't fail,
+//! the sweep's passes can't be trusted.
 //!
-//! **Not done here:** running a seed, and deciding when to stop.
+//! # Reproducibility
+//!
+//! Records contain no host names, timestamps or process IDs, so the same chunk always serializes to
+//! the same bytes. The summary depends only on the set of records, not on their order or on how the
+//! chunks were distributed. This is what makes it safe to resume a sweep, retry a shard or change
+//! the number of shards. Two different records for the same chunk are reported as nondeterminism.
+//!
+//! Only [`workers`] uses processes, threads, files or the clock. This crate doesn't simulate
+//! anything itself; the worker processes do.
 
 pub mod detect;
 pub mod gauntlet;

@@ -1,5 +1,5 @@
-//! A sweep as Markdown, for the summary of a CI job: what failed and how to do it again, what the
-//! sweep has seen, and what failures go together with.
+//! Renders a sweep summary as Markdown for a CI job summary: failures and how to reproduce them,
+//! coverage, and the faults that correlate with failures.
 
 mod tables;
 
@@ -12,16 +12,16 @@ use crate::view::{self, percent};
 use crate::words::grouped;
 use tables::cell;
 
-/// Bytes at most: GitHub takes a megabyte, and refuses the whole if there is more.
+/// The size limit of the report. GitHub rejects a job summary larger than 1 MiB.
 const BYTES_MAX: usize = 900 << 10;
 
-/// Signatures that are shown in full.
+/// Maximum number of signatures shown in detail.
 const DETAILS_MAX: usize = 10;
 
-/// Signs of a bar.
+/// Width of the longest histogram bar, in characters.
 const BAR: u64 = 40;
 
-/// The whole report.
+/// Renders the summary as GitHub-flavored Markdown, truncated to fit in a job summary.
 #[must_use]
 pub fn markdown(summary: &Summary) -> String {
     let mut text = String::new();
@@ -41,7 +41,8 @@ pub fn markdown(summary: &Summary) -> String {
     cut(text)
 }
 
-/// The checks that had nothing to judge in any run, and what the contract rules out.
+/// Appends the checks that no run exercised, and the faults and operations that the system doesn't
+/// support.
 fn unexercised(text: &mut String, summary: &Summary) {
     let (bare, excused) = view::not_exercised(summary);
     if !bare.is_empty() {
@@ -55,7 +56,7 @@ fn unexercised(text: &mut String, summary: &Summary) {
     }
 }
 
-/// The bounds of recovery that are broken.
+/// Appends the exceeded recovery bounds.
 fn slow(text: &mut String, summary: &Summary) {
     for scenario in &summary.scenarios {
         let rerun = scenario.rerun.as_deref().unwrap_or_default();
@@ -161,7 +162,7 @@ fn signatures(text: &mut String, summary: &Summary) {
     }
 }
 
-/// What happened in the best run of a signature.
+/// Appends a collapsible section that describes the earliest failure with this signature.
 fn details(text: &mut String, signature: &Signature) {
     let mut lines = vec![signature.message.clone()];
     if !signature.story.is_empty() {
@@ -202,7 +203,7 @@ fn nondeterminism(text: &mut String, summary: &Summary) {
     }
 }
 
-/// When runs failed, in virtual time.
+/// Appends a histogram of the simulated time to failure for each signature.
 fn times(text: &mut String, summary: &Summary) {
     let timed: Vec<&Signature> =
         summary.signatures.iter().filter(|signature| !signature.times.is_empty()).collect();
@@ -261,13 +262,13 @@ fn environment(text: &mut String, summary: &Summary) {
     ));
 }
 
-/// A block of text as it is; a fence in it ends nothing.
+/// Appends a fenced code block. Fences inside `content` are replaced, so that they can't close it.
 fn block(text: &mut String, language: &str, content: &str) {
     let content = content.replace("```", "'''");
     text.push_str(&format!("```{language}\n{content}\n```\n"));
 }
 
-/// Keeps a report below [`BYTES_MAX`].
+/// Truncates a report that exceeds the size limit.
 fn cut(mut text: String) -> String {
     if text.len() > BYTES_MAX {
         let end = (0..=BYTES_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);

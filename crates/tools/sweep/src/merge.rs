@@ -1,5 +1,7 @@
-//! From records to the sum: a function of the plan, the set of records, and which chunks were
-//! asked for. The order of the records, and who made them, changes nothing.
+//! Reduces chunk records to a summary.
+//!
+//! The summary is a pure function of the plan, the set of records and the requested chunks. It
+//! doesn't depend on the order of the records or on which shard produced them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +20,13 @@ use crate::words::grouped;
 
 mod groups;
 
-/// Sums up the records of the chunks that were asked for. `finish` is the command that runs what
-/// is missing.
+/// Merges the records of the requested chunks into a summary. `finish` is the command line to
+/// suggest if any of them are missing.
 ///
 /// # Panics
 ///
-/// If a chunk that was asked for is not in the plan, or a scenario of the plan cannot be read.
+/// Panics if the set has a record for a chunk that isn't in the plan, or if one of the plan's
+/// scenarios is invalid.
 #[must_use]
 pub fn merge(set: &RecordSet<'_>, asked: &[u64], finish: &str) -> Summary {
     let plan = set.plan();
@@ -83,7 +86,8 @@ pub fn merge(set: &RecordSet<'_>, asked: &[u64], finish: &str) -> Summary {
 }
 
 impl Summary {
-    /// Takes failures for expected if an earlier sweep has their signature, too: what is left is new.
+    /// Marks the failures whose signature also appears in `earlier` as expected, so that only new
+    /// signatures fail the sweep.
     pub fn expect_known(&mut self, earlier: &Summary) {
         let is_known = |sig: &str| earlier.signatures.iter().any(|known| known.sig == sig);
         for signature in &mut self.signatures {
@@ -103,7 +107,7 @@ impl Summary {
         self.conclusion = self.conclude();
     }
 
-    /// The conclusion over all scenarios.
+    /// Computes the overall conclusion from the most severe condition that applies.
     pub(crate) fn conclude(&self) -> Conclusion {
         let is_blind = self.canary.as_ref().is_some_and(|canary| !canary.caught);
         if !self.nondeterminism.is_empty() {
@@ -126,7 +130,7 @@ impl Summary {
     }
 }
 
-/// The summary of a scenario, from the sum of its records.
+/// Builds a scenario's summary from the sum of its records.
 fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioSummary {
     let scenario = planned.parse().expect("the scenarios of a plan are read before it is run");
     let footer = &sum.footer;
@@ -167,7 +171,8 @@ fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> S
     }
 }
 
-/// What a scenario must fail with and did not, although it was run as often as that may take.
+/// Returns a message if the scenario expects a failure, enough seeds were run, and none produced
+/// it.
 fn missed(name: &str, run: u64, expected: u64, expect: &Expect) -> Option<String> {
     let Expect::Fail { signatures, within } = expect else { return None };
     let (names, runs) = (signatures.join(" or "), grouped(run));
@@ -176,7 +181,7 @@ fn missed(name: &str, run: u64, expected: u64, expect: &Expect) -> Option<String
     })
 }
 
-/// The situations that cannot come about, and what each needs.
+/// Returns the coverage points that the scenario can't reach, each with the missing prerequisite.
 fn impossible(scenario: &Scenario) -> BTreeMap<String, String> {
     let needs = Situation::ALL.iter().filter_map(|situation| {
         Some((situation.name().to_owned(), scenario.lacks(*situation)?.to_string()))
@@ -184,7 +189,7 @@ fn impossible(scenario: &Scenario) -> BTreeMap<String, String> {
     needs.collect()
 }
 
-/// The random faults that seeds drew, and how often those failed that did.
+/// Counts, for each knob, the seeds that had it and their failures by signature.
 fn knobs(sum: &ChunkRecord) -> BTreeMap<String, Knob> {
     let drawn = sum.footer.knobs.iter();
     let knob = |seeds: &u64| Knob { seeds: *seeds, failing: BTreeMap::new() };
@@ -210,7 +215,7 @@ fn canary_of(record: &ChunkRecord) -> Canary {
     }
 }
 
-/// Runs that a fresh process did not repeat, and chunks of which there are two records.
+/// Collects the runs that differed in a fresh process and the chunks that have conflicting records.
 fn nondeterminism(
     set: &RecordSet<'_>,
     asked: &BTreeSet<u64>,
@@ -242,7 +247,7 @@ fn nondeterminism(
     all
 }
 
-/// Numbers that follow each other as first and last.
+/// Collapses sorted numbers into inclusive ranges, such as `[1, 2, 3, 7]` into `[(1, 3), (7, 7)]`.
 fn rows(numbers: &[u64]) -> Vec<(u64, u64)> {
     let mut rows: Vec<(u64, u64)> = Vec::new();
     for number in numbers {

@@ -1,7 +1,13 @@
-//! What is a sweep made of? Scenarios, seeds, and the size of the chunks they are cut into.
+//! The sweep plan: scenarios, seeds, and their division into chunks.
 //!
-//! A plan is a file that every worker and the merge read, so that all of them mean the same runs. Its
-//! name is a hash of its content. Records have that name, and those of another plan are refused.
+//! Every shard and the merge step read the same plan file, so they agree on what each chunk
+//! contains. A plan's ID is a hash of its contents. Each record carries that ID, so results from
+//! different plans can't be mixed.
+//!
+//! Chunks are numbered scenario by scenario, and the canary is last. With scenarios `a` and `b`,
+//! seeds `0..10` and a chunk size of 5, chunks 0 and 1 run `a`, chunks 2 and 3 run `b`, and chunk 4
+//! is the canary. They are executed in the order 4, 0, 2, 1, 3, so that a sweep that stops early
+//! has covered every scenario.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,71 +26,73 @@ mod work;
 
 pub use work::Work;
 
-/// Chunks of a plan at most: each becomes a file.
+/// The maximum number of chunks in a plan, since each chunk is saved as a file.
 pub const CHUNKS_MAX: u64 = 1_000_000;
 
-/// The program that a sweep is run by.
+/// Identifies the binary that runs a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProgramInfo {
-    /// What people type to start it.
+    /// The command that starts the binary, for use in suggested command lines.
     pub command: String,
-    /// Its version, and that of the system under test.
+    /// The versions of Squall and the system under test.
     pub version: Build,
-    /// Which build of it: a hash of the program.
+    /// The build ID: a hash of the executable.
     pub build: String,
 }
 
-/// Everything that a sweep depends on.
+/// A complete description of a sweep: the binary, the scenarios, the seeds and the chunk size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SweepPlan {
     #[serde(rename = "type")]
     kind: String,
     v: String,
-    /// The name of the plan: a hash of all that follows, 16 hex digits.
+    /// The plan's ID: a hash of all other fields, as 16 hex digits.
     pub plan: String,
-    /// What people type to start this program.
+    /// The command that starts the binary, for use in suggested command lines.
     pub program: String,
-    /// The version of this program.
+    /// The version of Squall.
     pub squall: String,
-    /// Which build of it: a hash of the program. Another build may run other events.
+    /// A hash of the executable. A different build may produce different runs, so it can't run this
+    /// plan.
     pub build: String,
     /// The name of the system under test.
     pub system: String,
-    /// Its version.
+    /// The version of the system under test.
     pub system_version: String,
-    /// The scenarios, each of which runs every seed.
+    /// The scenarios. Each one is run with every seed.
     pub scenarios: Vec<PlannedScenario>,
-    /// What the command line changed in the scenarios; they hold it already.
+    /// The command-line overrides, which have already been applied to the scenarios.
     pub set: Vec<(String, String)>,
-    /// The seeds.
+    /// The seeds to run for each scenario.
     pub seeds: Seeds,
-    /// Seeds in a chunk; the last chunk of a scenario may have fewer. At least 1.
+    /// The number of seeds per chunk, at least 1. A scenario's last chunk may have fewer.
     pub chunk: u64,
-    /// Which passing seeds are run twice.
+    /// Selects the passing seeds that are rerun to check determinism.
     pub verify: Verify,
-    /// A scenario that must fail. A sweep that finds nothing in it would find nothing elsewhere.
+    /// A scenario with a known bug. If the sweep doesn't detect it, its other passes are
+    /// meaningless.
     pub canary: PlannedScenario,
-    /// A mistake planted in the worker, for tests of the engine itself.
+    /// A fault to inject into the workers, for testing the sweep itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker_fault: Option<String>,
 }
 
-/// A scenario of a plan.
+/// A scenario as stored in a sweep plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedScenario {
-    /// Its name.
+    /// The scenario's name.
     pub name: String,
-    /// How it was named on the command line, for the command that does it again.
+    /// The name or path given on the command line, for use in reproduce commands.
     pub argument: String,
-    /// All of it, as [`Scenario::to_document`] writes it.
+    /// The full scenario, as serialized by [`Scenario::to_document`].
     pub scenario: Value,
-    /// The options of the program under test in this scenario, in its own words. Programs may read
-    /// them from elsewhere, and then runs of one scenario are not runs of another mode.
+    /// A textual form of the system's configuration for this scenario. It can depend on inputs
+    /// outside the scenario, such as environment variables, so it is included in the plan's ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub options: String,
 }
 
-/// What is wrong with the text of a plan.
+/// The error returned for an invalid sweep plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlanProblem(pub String);
 
@@ -95,7 +103,8 @@ impl fmt::Display for PlanProblem {
 }
 
 impl PlannedScenario {
-    /// Takes up a scenario, with its overrides applied.
+    /// Creates a plan entry from a scenario whose overrides have been applied. `argument` is its
+    /// name or path on the command line.
     #[must_use]
     pub fn new(argument: &str, scenario: &Scenario) -> Self {
         PlannedScenario {
@@ -106,17 +115,17 @@ impl PlannedScenario {
         }
     }
 
-    /// The same with the options that the program under test has in it.
+    /// Sets the textual form of the system's configuration.
     #[must_use]
     pub fn with_options(self, options: String) -> Self {
         PlannedScenario { options, ..self }
     }
 
-    /// The scenario.
+    /// Parses the stored scenario.
     ///
     /// # Errors
     ///
-    /// If its text is none, as after an edit by hand.
+    /// Fails if the scenario is invalid, for example because the plan was edited by hand.
     pub fn parse(&self) -> Result<Scenario, PlanProblem> {
         let text = self.scenario.to_string();
         squall_scenario::parse_scenario(&self.name, &text, &[]).map_err(|problems| {
@@ -125,7 +134,7 @@ impl PlannedScenario {
         })
     }
 
-    /// How many seeds of a canary are tried: those within which it is expected to fail.
+    /// Returns the maximum number of seeds to try when this scenario is the canary.
     fn within(&self) -> Result<u64, PlanProblem> {
         match self.parse()?.expect {
             Expect::Fail { within, .. } => Ok(within),
@@ -134,33 +143,33 @@ impl PlannedScenario {
     }
 }
 
-/// How each scenario of a plan is expected to end, by its name.
+/// The expected verdict of each scenario in a plan.
 #[derive(Clone, Debug)]
 pub struct Expectations(BTreeMap<String, Expect>);
 
 impl Expectations {
-    /// Whether a seed failed as its scenario expects.
+    /// Returns whether a finding is a failure that its scenario expects.
     #[must_use]
     pub fn allow(&self, finding: &Finding) -> bool {
         self.0.get(&finding.scenario).is_some_and(|expect| finding.is_expected(expect))
     }
 
-    /// The failures of a record that no scenario expects.
+    /// Returns the failures in `record` that their scenario doesn't expect.
     pub fn unexpected<'a>(&'a self, record: &'a ChunkRecord) -> impl Iterator<Item = &'a Finding> {
         let failed = record.findings.iter().filter(|found| found.verdict == FindingVerdict::Fail);
         failed.filter(|found| !self.allow(found))
     }
 }
 
-/// Seeds that are tried of a canary without a number of its own.
+/// The seed limit for a canary that has no `[expect]` table.
 const CANARY_SEEDS: u64 = 50;
 
 impl SweepPlan {
-    /// How each scenario is expected to end.
+    /// Returns the expected verdict of each scenario.
     ///
     /// # Panics
     ///
-    /// If a scenario of the plan cannot be read.
+    /// Panics if one of the plan's scenarios is invalid.
     #[must_use]
     pub fn expectations(&self) -> Expectations {
         let read = |planned: &PlannedScenario| {
@@ -171,11 +180,13 @@ impl SweepPlan {
         Expectations(self.scenarios.iter().map(read).collect())
     }
 
-    /// Makes a plan and names it.
+    /// Creates a plan and computes its ID. If `chunk` is `None`, the chunk size is derived from the
+    /// number of seeds.
     ///
     /// # Errors
     ///
-    /// If there is nothing to run, a scenario is in it twice, or it is too large.
+    /// Fails if the seed range is reversed, a seed or scenario is listed twice, the chunk size is
+    /// 0, there would be too many chunks, or the canary is invalid.
     pub fn new(
         program: &ProgramInfo,
         scenarios: Vec<PlannedScenario>,
@@ -208,7 +219,7 @@ impl SweepPlan {
         Ok(plan)
     }
 
-    /// The same plan with a mistake planted in its workers, under a name of its own.
+    /// Sets the fault to inject into the workers, and recomputes the plan's ID.
     #[must_use]
     pub fn with_worker_fault(mut self, worker_fault: Option<String>) -> Self {
         self.worker_fault = worker_fault;
@@ -216,7 +227,7 @@ impl SweepPlan {
         self
     }
 
-    /// The same plan for another build, under a name of its own.
+    /// Replaces the build ID, and recomputes the plan's ID.
     #[must_use]
     pub fn of_build(mut self, build: &str) -> Self {
         build.clone_into(&mut self.build);
@@ -224,11 +235,12 @@ impl SweepPlan {
         self
     }
 
-    /// Reads a plan.
+    /// Parses and validates a plan.
     ///
     /// # Errors
     ///
-    /// If the text is no plan, or its name does not fit its content.
+    /// Fails if the text isn't a valid plan of a supported version, or if its ID doesn't match its
+    /// contents.
     pub fn read(text: &str) -> Result<SweepPlan, PlanProblem> {
         let plan: SweepPlan = serde_json::from_str(text)
             .map_err(|error| PlanProblem(format!("this is not a plan of a sweep: {error}")))?;
@@ -246,7 +258,7 @@ impl SweepPlan {
         Ok(plan)
     }
 
-    /// The text of the plan: one line, with its line feed.
+    /// Serializes the plan as one newline-terminated line of JSON.
     #[must_use]
     pub fn write(&self) -> String {
         let mut text = serde_json::to_string(self).expect("a plan is plain data");

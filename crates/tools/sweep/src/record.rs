@@ -1,7 +1,10 @@
-//! The result of a chunk: a line for each seed that did not pass, then a footer with the sums.
+//! Chunk records: the results of one chunk, and their JSON Lines format.
 //!
-//! Records of parts of a chunk add up to the record of the chunk, and sums over chunks do not
-//! depend on where they were cut: even the digest over all runs is a sum.
+//! A record has one line for each seed that didn't pass, followed by a footer with totals. The
+//! footer's checksum covers the whole record, so truncated or corrupt records are rejected.
+//!
+//! Every total, including the digest, is combined with an associative and commutative operation.
+//! The overall totals therefore don't depend on how the seeds were divided into chunks.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,8 @@ use squall_system::Digest;
 
 use crate::recovery::Slowest;
 
-/// The version of plans and records. Readers take no other major.
+/// The format version of plans, records and summaries. A plan with a different major version is
+/// rejected.
 pub const VERSION: &str = "1.0";
 
 mod finding;
@@ -22,95 +26,98 @@ pub use finding::{Divergence, Finding, FindingVerdict};
 pub use lines::{Assembler, RecordLine};
 pub use run::{RunRecord, SituationHits};
 
-/// How often a situation was reached.
+/// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SituationSum {
-    /// Seeds that reached it.
+    /// The number of seeds that reached the coverage point.
     pub seeds: u64,
-    /// How often they did, all together.
+    /// The total number of times it was reached.
     pub hits: u64,
-    /// The lowest seed that did.
+    /// The lowest seed that reached it.
     pub first: u64,
 }
 
-/// What a number was over many runs.
+/// The distribution of a per-run counter across many runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Distribution {
-    /// All together.
+    /// The sum over all runs.
     pub sum: u64,
-    /// In the run that had the least.
+    /// The minimum value.
     pub least: u64,
-    /// In the run that had the most.
+    /// The maximum value.
     pub most: u64,
-    /// Runs by the length of the number in bits: under `k` those with 2^(k-1) to below 2^k, under
-    /// 0 those with nothing.
+    /// A histogram by bit length: bucket `k` counts the runs with a value from 2^(k-1) to 2^k - 1,
+    /// and bucket 0 counts zeros.
     pub bits: BTreeMap<u32, u64>,
 }
 
-/// The sums over a chunk.
+/// The last line of a chunk record, with the chunk's identity and totals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Footer {
     #[serde(rename = "type")]
     kind: String,
-    /// The version of the format.
+    /// The format version.
     v: String,
-    /// The name of the plan.
+    /// The ID of the plan.
     pub plan: String,
-    /// The number of the chunk.
+    /// The chunk number.
     pub chunk: u64,
-    /// Its scenario.
+    /// The name of the chunk's scenario.
     pub scenario: String,
-    /// Its first seed.
+    /// The chunk's first seed.
     pub first: u64,
-    /// Seeds that were run.
+    /// The number of seeds that were run.
     pub run: u64,
-    /// Those that passed.
+    /// The number of seeds that passed.
     pub pass: u64,
-    /// Those that failed.
+    /// The number of seeds that failed.
     pub fail: u64,
-    /// Those with an unknown verdict.
+    /// The number of inconclusive seeds.
     pub unknown: u64,
-    /// Seeds that were run again in a fresh process, passing or not.
+    /// The number of seeds that were rerun in a fresh process.
     pub twice: u64,
-    /// Those of them that ran other events; they count neither as passed nor as failed.
+    /// The number of reruns that produced different events. These count as neither passed nor
+    /// failed.
     pub differed: u64,
-    /// A sum over the hashes of all runs: equal if and only if, as good as surely, each run was.
+    /// An order-independent hash of every run's scenario, seed and trace hash, as 16 hex digits.
     pub digest: String,
-    /// What happened in the runs, in numbers.
+    /// The distribution of each per-run counter, such as elections or crashes.
     pub counters: BTreeMap<String, Distribution>,
-    /// Situations that were reached.
+    /// Totals for each coverage point that was reached.
     pub situations: BTreeMap<String, SituationSum>,
-    /// Runs in which a check had something to judge, by check.
+    /// The number of runs that exercised each check.
     #[serde(default)]
     pub checks: BTreeMap<String, u64>,
-    /// Seeds in which a situation was reached while a fault was on: situation, fault, seeds.
+    /// For each coverage point and fault kind, the number of seeds that reached the point while
+    /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Runs without something that the contract of the system rules out: why, what, runs.
+    /// The number of runs that skipped an unsupported fault or operation, keyed by reason and then
+    /// by what was skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Seeds that drew a random fault; see [`crate::knobs`].
+    /// The number of seeds with each knob label; see [`crate::knobs()`].
     pub knobs: BTreeMap<String, u64>,
-    /// Recoveries by how long they took: see [`squall_trace::Histogram::buckets`].
+    /// A histogram of recovery times, in the form of [`squall_trace::Histogram::buckets`].
     #[serde(default)]
     pub recoveries: BTreeMap<u32, u64>,
-    /// The run with the longest recovery; `None` if there was no recovery.
+    /// The run with the longest recovery, or `None` if there were no recoveries.
     #[serde(default)]
     pub slowest: Option<Slowest>,
-    /// A checksum of this record, 16 hex digits.
+    /// A checksum of the whole record, as 16 hex digits. Only set in the serialized form.
     check: String,
 }
 
-/// The result of a chunk or of a part of one.
+/// The results of a chunk, or of a consecutive part of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkRecord {
-    /// The seeds that did not pass, in the order in which they were run.
+    /// The seeds that didn't pass, in execution order.
     pub findings: Vec<Finding>,
-    /// The sums.
+    /// The totals over all seeds.
     pub footer: Footer,
 }
 
 impl SituationSum {
-    /// Takes in what others saw.
+    /// Adds the totals from other runs.
     pub fn add(&mut self, other: &SituationSum) {
         self.seeds += other.seeds;
         self.hits += other.hits;
@@ -124,7 +131,7 @@ impl Distribution {
         Distribution { sum: value, least: value, most: value, bits }
     }
 
-    /// Takes in other runs.
+    /// Adds the values from other runs.
     pub fn add(&mut self, other: &Distribution) {
         self.sum += other.sum;
         self.least = self.least.min(other.least);
@@ -136,7 +143,7 @@ impl Distribution {
 }
 
 impl ChunkRecord {
-    /// A record of no run yet.
+    /// Creates an empty record for a chunk of the plan with ID `plan`, starting at seed `first`.
     #[must_use]
     pub fn new(plan: &str, chunk: u64, scenario: &str, first: u64) -> Self {
         let footer = Footer {
@@ -152,13 +159,13 @@ impl ChunkRecord {
         ChunkRecord { findings: Vec::new(), footer }
     }
 
-    /// The first seed that failed.
+    /// Returns the first failing seed's finding, if any.
     #[must_use]
     pub fn failure(&self) -> Option<&Finding> {
         self.findings.iter().find(|finding| finding.verdict == FindingVerdict::Fail)
     }
 
-    /// Takes in one run.
+    /// Adds the result of one run.
     pub fn push(&mut self, run: RunRecord) {
         let verdict = run.finding.as_ref().map(|finding| finding.verdict);
         let count = |ending| u64::from(verdict == ending);
@@ -194,7 +201,7 @@ impl ChunkRecord {
         self.append(ChunkRecord { findings: run.finding.into_iter().collect(), footer });
     }
 
-    /// Takes in the record of more seeds of the same scenario.
+    /// Adds the findings and totals of another record for the same scenario.
     pub fn append(&mut self, part: ChunkRecord) {
         let (sum, footer) = (&mut self.footer, part.footer);
         sum.run += footer.run;
@@ -221,7 +228,7 @@ impl ChunkRecord {
     }
 }
 
-/// Adds one map of sums to another.
+/// Merges `more` into `sum`, combining the values of shared keys with `add`.
 pub(crate) fn add_all<K: Clone + Ord, V: Clone>(
     sum: &mut BTreeMap<K, V>,
     more: &BTreeMap<K, V>,
@@ -235,17 +242,17 @@ pub(crate) fn add_all<K: Clone + Ord, V: Clone>(
     }
 }
 
-/// Adds one map of counts to another.
+/// Adds the counts in `more` to those in `sum`.
 pub(crate) fn add_counts<K: Clone + Ord>(sum: &mut BTreeMap<K, u64>, more: &BTreeMap<K, u64>) {
     add_all(sum, more, |sum, more| *sum += more);
 }
 
-/// A number as 16 hex digits.
+/// Formats a digest as 16 hex digits.
 pub(crate) fn digits(value: u64) -> String {
     format!("{value:016x}")
 }
 
-/// The sum of two numbers that are written as hex digits; what is none counts nothing.
+/// Adds two hex digests, wrapping on overflow. An empty or invalid digest counts as 0.
 pub(crate) fn add_digits(a: &str, b: &str) -> String {
     let number = |text| u64::from_str_radix(text, 16).unwrap_or_default();
     digits(number(a).wrapping_add(number(b)))

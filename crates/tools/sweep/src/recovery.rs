@@ -1,9 +1,10 @@
-//! How long did the cluster give no answer, once everything worked again?
+//! Recovery time statistics, and their comparison with a scenario's `[expect] recovery` bounds.
 //!
-//! Durations are kept by their size ([`squall_trace::Histogram`]), so that sums over chunks are exact and
-//! do not depend on where they were cut; a percentile is the upper end of its bucket. A bound of
-//! `[expect] recovery` is broken if even the lower end is above it: that may overlook an eighth,
-//! and is never wrong.
+//! A recovery lasts from the moment when the cluster is able to make progress again until its first
+//! response. Durations are stored in a [`squall_trace::Histogram`], so that chunks can be merged
+//! exactly. A reported percentile is the upper edge of its bucket, but a bound only counts as
+//! exceeded if the lower edge is above it. The check can therefore miss an excess of up to 12.5 %,
+//! but it has no false positives.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,32 +17,33 @@ use squall_trace::text::time;
 
 use crate::summary::Summary;
 
-/// Recoveries over many runs. Times are virtual, in nanoseconds, rounded up by an eighth at most.
+/// Recovery time statistics across many runs. Times are in simulated nanoseconds, rounded up by at
+/// most 12.5 %.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recovery {
-    /// How many there were; the start of a run is one.
+    /// The number of recoveries. Cluster startup counts as one.
     pub count: u64,
-    /// Half of them took no longer.
+    /// The median recovery time.
     pub p50: u64,
-    /// 99 of 100 took no longer.
+    /// The 99th percentile recovery time.
     pub p99: u64,
-    /// None took longer.
+    /// The longest recovery time.
     pub max: u64,
-    /// How many there were of each size: see [`Histogram::buckets`].
+    /// The full histogram, in the form of [`Histogram::buckets`].
     pub buckets: BTreeMap<u32, u64>,
 }
 
-/// A run, and its longest recovery.
+/// The run with the longest recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Slowest {
-    /// How long it took, in nanoseconds of virtual time, rounded up by an eighth at most.
+    /// The recovery time in simulated nanoseconds, rounded up by at most 12.5 %.
     pub t: u64,
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
 }
 
 impl Slowest {
-    /// The slower of two; of equal ones that with the lower seed.
+    /// Returns the slower of two runs, preferring the lower seed in a tie.
     #[must_use]
     pub fn of(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         let both = one.into_iter().chain(other);
@@ -49,7 +51,8 @@ impl Slowest {
     }
 }
 
-/// Recoveries from which a percentile is judged: below, one slow run decides it.
+/// Returns the minimum sample size for checking a percentile, given in thousandths. With fewer
+/// samples, one slow recovery would decide the result.
 fn enough(part: u64) -> u64 {
     match part {
         1_000 => 1,
@@ -58,7 +61,8 @@ fn enough(part: u64) -> u64 {
     }
 }
 
-/// Which bounds are surely broken, each in a sentence; and which could not be judged.
+/// Checks recovery times against their bounds. Returns two lists of messages: the bounds that are
+/// definitely exceeded, and those with too few samples to check.
 #[must_use]
 pub fn judge(bounds: RecoveryBounds, all: &Histogram) -> (Vec<String>, Vec<String>) {
     let (mut broken, mut open) = (Vec::new(), Vec::new());
@@ -76,7 +80,7 @@ pub fn judge(bounds: RecoveryBounds, all: &Histogram) -> (Vec<String>, Vec<Strin
 }
 
 impl Recovery {
-    /// Count and percentiles of these durations; `None` if there are none.
+    /// Computes the statistics of a histogram, or returns `None` if it is empty.
     #[must_use]
     pub fn of(all: &Histogram) -> Option<Self> {
         Some(Recovery {
@@ -88,7 +92,8 @@ impl Recovery {
         })
     }
 
-    /// Over all scenarios of a sweep.
+    /// Computes the statistics across all scenarios of a sweep, or returns `None` if there were no
+    /// recoveries.
     #[must_use]
     pub fn of_all(summary: &Summary) -> Option<Self> {
         let each = summary.scenarios.iter().filter_map(|scenario| scenario.recovery.as_ref());
@@ -98,7 +103,7 @@ impl Recovery {
         }))
     }
 
-    /// The durations.
+    /// Returns the recovery times as a histogram.
     #[must_use]
     pub fn histogram(&self) -> Histogram {
         Histogram::from_buckets(self.buckets.clone())
@@ -124,14 +129,14 @@ mod tests {
         let (broken, open) = judge(bound(300), &all(100, 400));
         assert_eq!(broken, ["p99 of 100 recoveries is 0.402s; the bound is 0.300s"]);
         assert_eq!(open, [""; 0]);
-        // Within the same bucket the bound is not surely broken.
+        // A bound that falls inside the percentile's bucket isn't definitely exceeded.
         assert_eq!(judge(bound(399), &all(100, 400)).0, [""; 0]);
         let (broken, open) = judge(bound(1), &all(99, 400));
         assert_eq!(broken, [""; 0]);
         let sentence =
             "p99 is not judged: it takes 100 recoveries, and there were 99; run more seeds";
         assert_eq!(open, [sentence]);
-        // One slow run of two hundred is no matter of the 99th percentile, but of the longest.
+        // One slow recovery in 200 affects the maximum but not the 99th percentile.
         let mut mixed = all(199, 10);
         mixed.join(&all(1, 400));
         assert_eq!(judge(bound(300), &mixed).0, [""; 0]);

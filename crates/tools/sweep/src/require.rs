@@ -1,16 +1,17 @@
-//! Did the sweep see what it must have seen? Each scenario requires situations of its own, because
-//! what is certain in one is impossible in another.
+//! Coverage requirements. They are tracked per scenario, because a coverage point that is routine
+//! in one scenario can be unreachable in another.
 
 use squall_trace::Situation;
 
 use crate::summary::{ScenarioSummary, Summary};
 
 impl Summary {
-    /// Requires further situations, of each scenario in which they can come about.
+    /// Requires additional coverage points in every scenario that can reach them, and updates the
+    /// conclusion.
     ///
     /// # Errors
     ///
-    /// If one of them can come about in no scenario of the sweep. The error names what it needs.
+    /// Fails if no scenario can reach one of them. The message names the missing prerequisite.
     pub fn require(&mut self, further: &[Situation]) -> Result<(), String> {
         for situation in further {
             let name = situation.name();
@@ -35,13 +36,14 @@ impl Summary {
         Ok(())
     }
 
-    /// Requires nothing, whatever the scenarios require.
+    /// Removes all coverage requirements and updates the conclusion.
     pub fn require_nothing(&mut self) {
         self.scenarios.iter_mut().for_each(|scenario| scenario.require.clear());
         self.conclusion = self.conclude();
     }
 
-    /// What is required and was not reached: scenario and situation.
+    /// Returns each required coverage point that wasn't reached, with the scenario that requires
+    /// it.
     #[must_use]
     pub fn not_reached(&self) -> Vec<(&ScenarioSummary, &str)> {
         let scenarios = self.scenarios.iter();

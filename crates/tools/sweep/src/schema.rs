@@ -1,11 +1,12 @@
-//! The JSON schema of a summary, for programs that read one.
+//! The JSON Schema of a sweep summary.
 
 use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
 use crate::summary::Summary;
 
-/// The schema of the last line of `--format json`, and of `squall merge --format json`.
+/// Returns the JSON Schema of a [`Summary`], which is the last line of
+/// `squall sweep --format json`.
 #[must_use]
 pub fn summary_schema() -> Value {
     let settings =

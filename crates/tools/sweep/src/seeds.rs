@@ -1,37 +1,37 @@
-//! Which seeds, and which of those that pass are run twice.
+//! The seeds of a sweep, and the policy for rerunning passing seeds.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Which seeds.
+/// The seeds that a sweep runs for each scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Seeds {
-    /// All from the first to below the end.
+    /// A half-open range of seeds.
     Range {
-        /// The first.
+        /// The first seed.
         first: u64,
-        /// The one after the last.
+        /// The seed after the last one.
         end: u64,
     },
-    /// These, in this order.
+    /// An explicit list of seeds, which are run in order.
     List(Vec<u64>),
 }
 
-/// Which passing seeds are run twice, the second time in a fresh process.
+/// Selects the passing seeds that are rerun in a fresh process to check determinism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verify {
-    /// The first of each hundred of a scenario.
+    /// Rerun the first seed of every hundred in each scenario.
     Sample,
-    /// Every one.
+    /// Rerun every passing seed.
     All,
-    /// None.
+    /// Rerun no passing seeds.
     None,
 }
 
 impl Seeds {
-    /// How many there are.
+    /// Returns the number of seeds.
     #[must_use]
     pub fn count(&self) -> u64 {
         match self {
@@ -40,11 +40,11 @@ impl Seeds {
         }
     }
 
-    /// The seed at a place, from 0.
+    /// Returns the seed at a zero-based index.
     ///
     /// # Panics
     ///
-    /// If there is none.
+    /// Panics if the index is past the end of an explicit list.
     #[must_use]
     pub fn at(&self, place: u64) -> u64 {
         match self {
@@ -53,9 +53,11 @@ impl Seeds {
         }
     }
 
-    /// The default size of chunks: some two hundred chunks for each scenario,
-    /// so that all cores stay busy to the end, but no fewer than 5 seeds and, unless there would
-    /// be more than ten thousand chunks, no more than 100.
+    /// Returns the default chunk size for these seeds.
+    ///
+    /// The size aims for about 200 chunks per scenario, to keep every core busy until the end, and
+    /// is clamped to between 5 and 100 seeds. It grows beyond 100 only to stay within 10,000 chunks
+    /// per scenario.
     #[must_use]
     pub fn chunk(&self) -> u64 {
         let count = self.count();
@@ -64,7 +66,7 @@ impl Seeds {
 }
 
 impl Verify {
-    /// Whether a passing seed at this place of its scenario is run twice.
+    /// Returns whether the passing seed at this index should be rerun.
     #[must_use]
     pub fn wants(self, place: u64) -> bool {
         match self {

@@ -1,7 +1,8 @@
-//! Records from anywhere, each chunk once.
+//! Collects and deduplicates the chunk records of one plan.
 //!
-//! The same chunk may come twice, as when a worker was thought dead and was not: equal records
-//! are one. Records of one chunk that differ are a finding: the same plan led to two runs.
+//! A chunk can be run more than once, for example when a scheduler retries a job that was still
+//! alive. Identical records are merged. Conflicting records for the same chunk are retained as
+//! evidence of nondeterminism.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,35 +11,35 @@ use std::io::{self, BufRead};
 use crate::plan::{SweepPlan, Work};
 use crate::record::{Assembler, ChunkRecord, RecordLine};
 
-/// The records of a plan that were found, and what was found besides.
+/// The chunk records collected for a plan, along with any conflicting or invalid ones.
 #[derive(Debug)]
 pub struct RecordSet<'a> {
     plan: &'a SweepPlan,
-    /// The texts of the records, packed: a sweep of millions has ten thousand of them, and most
-    /// of each is like the others.
+    /// Each chunk's serialized record, compressed with zstd because a large sweep has tens of
+    /// thousands of them.
     records: BTreeMap<u64, Box<[u8]>>,
-    /// The texts of chunks of which there are several.
+    /// All versions of each chunk that has conflicting records.
     differing: BTreeMap<u64, BTreeSet<String>>,
     refused: Vec<RefusedRecord>,
 }
 
-/// Something that was read and is no record of the plan. Its chunk is as good as not there.
+/// A record that was read but rejected. Its chunk is treated as missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedRecord {
-    /// Where it was read.
+    /// The file or stream that contained the record.
     pub origin: String,
-    /// What is wrong with it.
+    /// The reason for the rejection.
     pub why: RecordProblem,
 }
 
-/// What is wrong with something that should be a record.
+/// The reason why a record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordProblem {
-    /// It ends before its footer.
+    /// The input ended before the record's footer.
     Torn,
-    /// It was changed since it was written; with the reason.
+    /// The record is corrupt or doesn't match its chunk, for the given reason.
     Damaged(String),
-    /// It belongs to another plan, with this name.
+    /// The record belongs to the plan with the given ID.
     OtherPlan(String),
 }
 
@@ -56,7 +57,7 @@ impl fmt::Display for RefusedRecord {
 }
 
 impl<'a> RecordSet<'a> {
-    /// No record yet.
+    /// Creates an empty set for a plan.
     #[must_use]
     pub fn new(plan: &'a SweepPlan) -> Self {
         RecordSet {
@@ -67,12 +68,12 @@ impl<'a> RecordSet<'a> {
         }
     }
 
-    /// Reads the records of a file or stream; lines that belong to none are passed over.
-    /// `origin` names it in complaints.
+    /// Reads all records from `input`, skipping unrelated lines. Invalid records are added to the
+    /// rejected list, labeled with `origin`.
     ///
     /// # Errors
     ///
-    /// If it cannot be read.
+    /// Returns any I/O error from `input`.
     pub fn read(&mut self, origin: &str, mut input: impl BufRead) -> io::Result<()> {
         let mut assembler = Assembler::default();
         let mut whole = 0_u64;
@@ -113,7 +114,7 @@ impl<'a> RecordSet<'a> {
         self.refused.push(RefusedRecord { origin, why });
     }
 
-    /// Whether a record holds what its chunk asks for.
+    /// Checks that a record's scenario and number of runs match its chunk in the plan.
     fn fits(&self, record: &ChunkRecord) -> Result<(), String> {
         let chunk = record.footer.chunk;
         let work = self.plan.work(chunk).ok_or(format!("the plan has no chunk {chunk}"))?;
@@ -130,7 +131,8 @@ impl<'a> RecordSet<'a> {
         Err(format!("chunk {chunk} is {seeds} seeds of {}, this is {run} of {found}", planned.name))
     }
 
-    /// Takes up a record of the plan.
+    /// Adds a record without validating it against the plan. If the chunk already has a different
+    /// record, the conflict is retained.
     pub fn insert(&mut self, record: ChunkRecord) {
         let chunk = record.footer.chunk;
         let new = record.write();
@@ -138,7 +140,8 @@ impl<'a> RecordSet<'a> {
         if old.as_ref() == Some(&new) {
             return;
         }
-        // Whichever came first: the same one is counted.
+        // Keep the lexicographically smaller record, so that the result doesn't depend on arrival
+        // order.
         if old.as_ref().is_none_or(|old| new < *old) {
             self.records.insert(chunk, pack(&new));
         }
@@ -147,30 +150,30 @@ impl<'a> RecordSet<'a> {
         }
     }
 
-    /// The plan.
+    /// Returns the plan that the records belong to.
     #[must_use]
     pub fn plan(&self) -> &'a SweepPlan {
         self.plan
     }
 
-    /// The record of a chunk.
+    /// Decompresses and returns a chunk's record, if there is one.
     #[must_use]
     pub fn get(&self, chunk: u64) -> Option<ChunkRecord> {
         self.records.get(&chunk).map(|packed| unpack(packed))
     }
 
-    /// Whether there is a record of a chunk.
+    /// Returns whether the set has a record for a chunk.
     #[must_use]
     pub fn contains(&self, chunk: u64) -> bool {
         self.records.contains_key(&chunk)
     }
 
-    /// Chunks of which there are records that differ: the texts of these.
+    /// Returns each chunk that has conflicting records, with their serialized forms.
     pub fn differing(&self) -> impl Iterator<Item = (u64, &BTreeSet<String>)> {
         self.differing.iter().map(|(chunk, texts)| (*chunk, texts))
     }
 
-    /// What was read and is no record.
+    /// Returns the records that were rejected.
     #[must_use]
     pub fn refused(&self) -> &[RefusedRecord] {
         &self.refused

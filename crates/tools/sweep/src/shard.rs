@@ -1,13 +1,14 @@
-//! Which chunks are mine? Those whose number, divided by the number of shards, leaves my index.
+//! Assigns chunks to shards round-robin: shard `i` of `n` runs the chunks whose number is `i`
+//! modulo `n`.
 //!
-//! Chunks and not shards are the unit: the number of shards may change between two attempts, and
-//! nothing is run twice or left out for it.
+//! Results are stored per chunk rather than per shard, so the number of shards can change between
+//! attempts without losing or repeating work.
 
 use std::fmt;
 
 use crate::plan::SweepPlan;
 
-/// One of several that share a sweep.
+/// One of several equal shares of a sweep's chunks, typically run by one machine or CI job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
     index: u64,
@@ -15,14 +16,14 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// The only one.
+    /// The single shard of an unsharded sweep.
     pub const WHOLE: Shard = Shard { index: 0, count: 1 };
 
-    /// The shard with this index, from 0, of so many.
+    /// Creates the shard with zero-based `index`, out of `count` shards.
     ///
     /// # Errors
     ///
-    /// If there is none.
+    /// Fails unless `index < count`.
     pub fn new(index: u64, count: u64) -> Result<Shard, String> {
         if count == 0 {
             return Err("there is at least 1 shard".to_owned());
@@ -36,11 +37,11 @@ impl Shard {
         Ok(Shard { index, count })
     }
 
-    /// Reads `M/N`, where M counts from 1.
+    /// Parses `M/N`, where `M` counts from 1.
     ///
     /// # Errors
     ///
-    /// If it is not of that form, or there is no such shard.
+    /// Fails if the text is malformed or `M` isn't between 1 and `N`.
     pub fn parse(text: &str) -> Result<Shard, String> {
         let expected =
             || format!("`{text}` is not a shard: expected M/N, from 1/N to N/N, or auto");
@@ -50,25 +51,25 @@ impl Shard {
         number.checked_sub(1).and_then(|index| Shard::new(index, count).ok()).ok_or_else(expected)
     }
 
-    /// The index, from 0.
+    /// Returns the zero-based index of this shard.
     #[must_use]
     pub fn index(self) -> u64 {
         self.index
     }
 
-    /// How many shards there are.
+    /// Returns the total number of shards.
     #[must_use]
     pub fn count(self) -> u64 {
         self.count
     }
 
-    /// Whether this shard runs a chunk.
+    /// Returns whether this shard runs the given chunk.
     #[must_use]
     pub fn owns(self, chunk: u64) -> bool {
         chunk % self.count == self.index
     }
 
-    /// The chunks of this shard, in the order in which they are run.
+    /// Returns this shard's chunk numbers in execution order.
     #[must_use]
     pub fn order(self, plan: &SweepPlan) -> Vec<u64> {
         plan.order().into_iter().filter(|chunk| self.owns(*chunk)).collect()
@@ -76,7 +77,7 @@ impl Shard {
 }
 
 impl fmt::Display for Shard {
-    /// As people count: from 1.
+    /// Formats the shard as `M/N`, where `M` counts from 1.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}/{}", self.index + 1, self.count)
     }

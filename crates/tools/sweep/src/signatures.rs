@@ -1,16 +1,15 @@
-//! What can a sweep fail with, besides what its runs fail with? Nothing of this can be seen in a
-//! single run.
+//! Failure signatures that apply to a whole sweep rather than to a single run.
 
 use squall_scenario::RecoveryBounds;
 
-/// A scenario whose `[expect]` names a failure passed in all of its seeds.
+/// A scenario expects a failure, but no seed produced it.
 pub(crate) const MISSED: &str = "expected/missed";
-/// A situation that a scenario requires never came about.
+/// No seed reached a required coverage point.
 pub(crate) const NOT_REACHED: &str = "situation/not-reached";
-/// The canary passed.
+/// The canary scenario didn't fail.
 pub(crate) const CANARY: &str = "canary/not-caught";
 
-/// Every signature that a sweep adds to those of its runs, with its meaning.
+/// Every sweep-level failure signature, with its description.
 pub const SIGNATURES: &[(&str, &str)] = &[
     (
         RecoveryBounds::BROKEN,

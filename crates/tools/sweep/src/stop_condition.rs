@@ -1,44 +1,45 @@
-//! When is a sweep over, and which chunks count?
+//! Decides when a sweep stops early, and which chunks count toward its result.
 //!
-//! The end is a place in the order of the chunks, not a moment: a sweep that stops after so many
-//! signatures counts the chunks up to the one in which the last of them appeared, and no other
-//! that happened to be done by then. So the result is the same however many seeds run at once.
+//! The `--max-fail` cutoff is a position in the chunk order rather than a point in time. The result
+//! includes exactly the chunks up to the one in which the last permitted signature first appears,
+//! and ignores later chunks that happened to finish already. It is therefore independent of the
+//! number of workers.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::words::grouped;
 use crate::{ChunkRecord, Expectations, RecordSet, SweepPlan, Work};
 
-/// Why no further chunk was begun.
+/// The reason why a sweep stopped starting new chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// A signal asked for it.
+    /// The process received SIGINT or SIGTERM.
     Signal,
-    /// The time was over.
+    /// The `--budget` time ran out.
     Budget,
 }
 
-/// When a sweep ends, and what counts then.
+/// Tracks a shard's completed chunks to decide when it should stop and which chunks count.
 #[derive(Debug)]
 pub struct StopCondition {
-    /// The chunks of this shard, in order.
+    /// This shard's chunks, in execution order.
     order: Vec<u64>,
-    /// How many of them, from the first, are done.
+    /// The length of the completed prefix of `order` that has been examined.
     prefix: usize,
-    /// How each scenario is expected to end.
     expectations: Expectations,
-    /// Signatures in these that no scenario expects.
+    /// The unexpected failure signatures in that prefix.
     signatures: BTreeSet<String>,
-    /// After how many signatures it is over; 0 for never.
+    /// The number of signatures after which to stop, or 0 for no limit.
     signatures_max: u64,
-    /// How many chunks count, if that many signatures were found.
+    /// The length of the prefix at which the signature limit was reached.
     full: Option<usize>,
     stopped: Option<Reason>,
 }
 
 impl StopCondition {
-    /// The condition for the chunks of a shard, some of which may be done. The sweep is over after
-    /// `signatures_max` signatures that no scenario expects; 0 for never.
+    /// Creates a stop condition for the chunks in `order`, taking the records already in `set` into
+    /// account. The sweep stops after `signatures_max` distinct unexpected signatures, or never if
+    /// that is 0.
     #[must_use]
     pub fn new(signatures_max: u64, order: Vec<u64>, set: &RecordSet<'_>) -> Self {
         let mut condition = StopCondition {
@@ -54,7 +55,7 @@ impl StopCondition {
         condition
     }
 
-    /// Whether so many signatures were found that it is over.
+    /// Examines newly completed chunks, and returns whether the signature limit has been reached.
     pub fn reached(&mut self, set: &RecordSet<'_>) -> bool {
         while self.full.is_none()
             && let Some(record) = self.order.get(self.prefix).and_then(|chunk| set.get(*chunk))
@@ -73,25 +74,25 @@ impl StopCondition {
         self.full.is_some()
     }
 
-    /// Nothing further is begun, for this reason.
+    /// Records that the sweep is stopping early. Only the first reason is retained.
     pub fn stop(&mut self, reason: Reason) {
         self.stopped.get_or_insert(reason);
     }
 
-    /// The chunks that are still to be run, in order.
+    /// Returns the chunks that still need to run, in execution order.
     #[must_use]
     pub fn missing(&self, set: &RecordSet<'_>) -> VecDeque<u64> {
         let rest = if self.full.is_some() { &[] } else { &self.order[self.prefix..] };
         rest.iter().copied().filter(|chunk| !set.contains(*chunk)).collect()
     }
 
-    /// The records of chunks that are done.
+    /// Returns the records of this shard's completed chunks, excluding the canary.
     pub fn done<'a>(&'a self, set: &'a RecordSet<'_>) -> impl Iterator<Item = ChunkRecord> + 'a {
         let of_seeds = |chunk: &&u64| set.plan().work(**chunk) != Some(Work::Canary);
         self.order.iter().filter(of_seeds).filter_map(|chunk| set.get(*chunk))
     }
 
-    /// How many runs are asked for, and how many of them are done; without the canary's.
+    /// Returns this shard's total and completed numbers of runs, excluding the canary's.
     #[must_use]
     pub fn runs(&self, plan: &SweepPlan, set: &RecordSet<'_>) -> (u64, u64) {
         let seeds = |chunk: &u64| match plan.work(*chunk) {
@@ -102,7 +103,8 @@ impl StopCondition {
         (total, self.done(set).map(|record| record.footer.run).sum())
     }
 
-    /// The chunks that count: all, or those up to the end; and why the others do not.
+    /// Returns the chunks that count toward the result and, if some are excluded, the reason.
+    /// `budget` is the formatted time budget for that message.
     #[must_use]
     pub fn counted(&self, set: &RecordSet<'_>, budget: &str) -> (Vec<u64>, Option<String>) {
         let all = self.order.len();
@@ -125,7 +127,7 @@ impl StopCondition {
         (self.order.clone(), None)
     }
 
-    /// Whether a signal ended it.
+    /// Returns whether a signal stopped the sweep.
     #[must_use]
     pub fn signalled(&self) -> bool {
         self.stopped == Some(Reason::Signal)

@@ -1,4 +1,4 @@
-//! The sum over a sweep, as plain data: what reports are made from.
+//! The summary of a sweep: the serializable data from which every report is rendered.
 
 use std::collections::BTreeMap;
 
@@ -9,266 +9,272 @@ use crate::record::{Distribution, Divergence, SituationSum};
 use crate::recovery::{Recovery, Slowest};
 use crate::seeds::Seeds;
 
-/// The width of a bar of [`Signature::times`], in milliseconds of virtual time.
+/// The bucket width of the time-to-failure histogram, in simulated milliseconds.
 pub const BAR_MILLIS: u64 = 500;
 
-/// Seeds that are named of each signature.
+/// The maximum number of example runs listed for each signature or reason.
 pub const EXAMPLES_MAX: usize = 4;
 
-/// All results of a sweep.
+/// The merged results of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Summary {
-    /// Always `summary`.
+    /// The line's type tag, which is always `summary`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The version of the format.
+    /// The format version.
     pub v: String,
-    /// The name of the plan.
+    /// The ID of the plan.
     pub plan: String,
-    /// The version of this program.
+    /// The version of Squall.
     pub squall: String,
-    /// Which build of it.
+    /// The build ID: a hash of the executable.
     pub build: String,
     /// The name of the system under test.
     pub system: String,
-    /// Its version.
+    /// The version of the system under test.
     pub system_version: String,
-    /// What the command line changed in the scenarios.
+    /// The scenario overrides given on the command line.
     pub set: Vec<(String, String)>,
-    /// The seeds of each scenario.
+    /// The seeds that were planned for each scenario.
     pub seeds: Seeds,
-    /// The conclusion over all scenarios.
+    /// The overall verdict.
     pub conclusion: Conclusion,
-    /// Why not all of the plan was asked for, in words.
+    /// The reason why only part of the plan is included, if the sweep stopped early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
-    /// What was asked for, and what is missing of it.
+    /// The numbers of expected and missing chunks.
     pub chunks: Chunks,
-    /// Runs that the plan asks for.
+    /// The number of runs in the plan.
     pub planned: u64,
-    /// Runs that were done, without the canary's.
+    /// The number of completed runs, excluding the canary's.
     pub run: u64,
-    /// Those that passed.
+    /// The number of runs that passed.
     pub pass: u64,
-    /// Those that failed, without those that failed as their scenario expects.
+    /// The number of runs that failed unexpectedly.
     pub fail: u64,
-    /// Those that failed as their scenario expects.
+    /// The number of runs that failed with a signature expected by their scenario or the baseline.
     #[serde(default)]
     pub expected: u64,
-    /// Those with an unknown verdict.
+    /// The number of inconclusive runs.
     pub unknown: u64,
-    /// Those that were run again in a fresh process.
+    /// The number of runs that were repeated in a fresh process.
     pub twice: u64,
-    /// Those of them that ran other events.
+    /// The number of repeated runs that produced different events.
     pub differed: u64,
-    /// A sum over the hashes of all runs.
+    /// An order-independent hash of all runs. Two sweeps with the same digest produced the same
+    /// traces.
     pub digest: String,
-    /// What was found in the scenario that must fail; `None` if it was not asked for or is
-    /// missing.
+    /// The result of the canary scenario, or `None` if its chunk is missing or belongs to another
+    /// shard.
     pub canary: Option<Canary>,
-    /// The failures, by signature; the most frequent first.
+    /// The failures, grouped by signature. Unexpected ones come first, ordered by descending
+    /// frequency.
     pub signatures: Vec<Signature>,
-    /// The runs with an unknown verdict, by reason; the most frequent first.
+    /// The inconclusive runs, grouped by reason, most frequent first.
     pub unknowns: Vec<Unknown>,
-    /// Plans that led to two different runs.
+    /// The runs and chunks that produced different results when repeated.
     pub nondeterminism: Vec<Nondeterminism>,
-    /// Each scenario by itself.
+    /// The results of each scenario.
     pub scenarios: Vec<ScenarioSummary>,
 }
 
-/// The conclusion of a sweep, the worst first.
+/// The overall verdict of a sweep. The variants are ordered from most to least severe.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Conclusion {
-    /// One plan led to two different runs.
+    /// The same seed produced two different runs.
     Nondeterminism,
-    /// A failure was found.
+    /// A run failed unexpectedly, an expected failure didn't occur, or recovery was too slow.
     Failure,
-    /// Chunks are missing; nothing bad was found in the others.
+    /// Some chunks are missing, and the others had no failures.
     Incomplete,
-    /// Some runs have an unknown verdict.
+    /// Some runs were inconclusive.
     Unknown,
-    /// The canary was not caught, or a situation was not reached that must be.
+    /// The sweep passed vacuously: it missed its canary bug or a required coverage point.
     Blind,
-    /// There was nothing to run.
+    /// There were no seeds to run.
     Nothing,
-    /// Every run passed.
+    /// Every run passed or failed as expected.
     Pass,
 }
 
-/// What was asked for, in chunks.
+/// The completeness of a sweep's results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Chunks {
-    /// How many.
+    /// The number of chunks expected.
     pub planned: u64,
-    /// Of how many there is a record.
+    /// The number of expected chunks that have a record.
     pub found: u64,
-    /// Those of which there is none: first and last of each row.
+    /// The missing chunks, as inclusive ranges of chunk numbers.
     pub missing: Vec<(u64, u64)>,
-    /// The command that runs them.
+    /// The command line that runs the missing chunks, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finish: Option<String>,
 }
 
-/// A run.
+/// Identifies one run of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct RunId {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// The scenario.
+    /// The name of the scenario.
     pub scenario: String,
 }
 
-/// A kind of failure.
+/// A group of failures with the same signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Signature {
-    /// `check/kind`.
+    /// The signature, as `check/kind`.
     pub sig: String,
-    /// How many runs failed like this.
+    /// The number of runs that failed with this signature.
     pub seeds: u64,
-    /// How many in each scenario.
+    /// The number of those runs in each scenario.
     pub scenarios: BTreeMap<String, u64>,
-    /// Whether the scenarios expect this failure: it is no finding then.
+    /// Whether the scenarios or the baseline expect this failure. If so, it doesn't fail the sweep.
     pub expected: bool,
-    /// The lowest seed.
+    /// The failing run with the lowest seed.
     pub first: RunId,
-    /// The run that fails earliest in virtual time; without times, the first.
+    /// The run that fails earliest in simulated time, which is usually the easiest to debug. If no
+    /// times are known, the run with the lowest seed.
     pub best: RunId,
-    /// When that one fails, in nanoseconds of virtual time.
+    /// The simulated time of the earliest failure, in nanoseconds.
     pub t: Option<u64>,
-    /// The lowest seeds, at most [`EXAMPLES_MAX`].
+    /// The failing runs with the lowest seeds, at most four.
     pub examples: Vec<RunId>,
-    /// What happened in the best run, in a sentence.
+    /// The violation message of the earliest failure.
     pub message: String,
-    /// The operations and faults around it, a line each.
+    /// The operations and faults related to the earliest failure, one per line.
     pub story: Vec<String>,
-    /// Failures by virtual time: under each multiple of [`BAR_MILLIS`] those from there to the
-    /// next.
+    /// A histogram of the simulated time to failure. Each key is the start of a 500 ms bucket, in
+    /// milliseconds.
     pub times: BTreeMap<u64, u64>,
-    /// The command that runs the best run again.
+    /// The command line that reproduces the earliest failure.
     pub reproduce: String,
 }
 
-/// A reason for unknown verdicts.
+/// A group of runs that were inconclusive for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unknown {
-    /// The reason, in words.
+    /// The reason why the runs were inconclusive.
     pub reason: String,
-    /// How many runs.
+    /// The number of runs in the group.
     pub seeds: u64,
-    /// The lowest seeds, at most [`EXAMPLES_MAX`].
+    /// The runs with the lowest seeds, at most four.
     pub examples: Vec<RunId>,
-    /// The command that runs the first of them again.
+    /// The command line that reproduces the first example.
     pub reproduce: String,
 }
 
-/// A plan that led to two different runs.
+/// A run or chunk that produced different results when repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Nondeterminism {
-    /// The chunk.
+    /// The chunk number.
     pub chunk: u64,
-    /// The run, if it is known which; else the first one of the chunk.
+    /// The affected run, or the chunk's first run if the exact one is unknown.
     pub place: RunId,
-    /// What differed, in words.
+    /// A description of the discrepancy.
     pub message: String,
-    /// Where two runs parted, if that was seen.
+    /// The first differing event, if it is known.
     pub diverged: Option<Divergence>,
-    /// The command that runs it again.
+    /// The command line that repeats the run.
     pub reproduce: String,
 }
 
-/// What was found in the scenario that must fail.
+/// The result of the canary, a scenario with a known bug that every sweep must detect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Canary {
-    /// The scenario.
+    /// The name of the canary scenario.
     pub scenario: String,
-    /// How many seeds were tried.
+    /// The number of seeds that were tried.
     pub seeds: u64,
-    /// Whether one failed.
+    /// Whether one of the seeds failed.
     pub caught: bool,
-    /// The signature with which it did; empty if none did.
+    /// The signature of the failure, or empty if no seed failed.
     pub sig: String,
-    /// The seed that failed.
+    /// The seed that failed, if any.
     pub seed: Option<u64>,
 }
 
-/// One scenario of a sweep.
+/// The merged results of one scenario in a sweep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScenarioSummary {
-    /// Its name.
+    /// The scenario's name.
     pub name: String,
-    /// How it was named on the command line.
+    /// The name or path given on the command line.
     pub argument: String,
-    /// Whether the scenario expects seeds that fail.
+    /// Whether the scenario expects some seeds to fail.
     pub fails: bool,
-    /// Runs that were done.
+    /// The number of completed runs.
     pub run: u64,
-    /// Those that passed.
+    /// The number of runs that passed.
     pub pass: u64,
-    /// Those that failed, without those that failed as the scenario expects.
+    /// The number of runs that failed unexpectedly.
     pub fail: u64,
-    /// Those that failed as the scenario expects.
+    /// The number of runs that failed with an expected signature.
     #[serde(default)]
     pub expected: u64,
-    /// What the scenario must fail with and did not, in a sentence, although it was run often enough.
+    /// A message if the scenario's expected failure didn't occur within its allowed number of
+    /// seeds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed: Option<String>,
-    /// Those with an unknown verdict.
+    /// The number of inconclusive runs.
     pub unknown: u64,
-    /// A sum over the hashes of all runs.
+    /// An order-independent hash of this scenario's runs.
     pub digest: String,
-    /// What happened in the runs, in numbers.
+    /// The distribution of each per-run counter, such as elections or crashes.
     pub counters: BTreeMap<String, Distribution>,
-    /// Situations that a sweep of the scenario must reach.
+    /// The coverage points that at least one seed must reach.
     pub require: Vec<String>,
-    /// Situations that cannot come about in the scenario, and what each needs.
+    /// The coverage points that this scenario can't reach, each with the missing prerequisite.
     pub impossible: BTreeMap<String, String>,
-    /// Situations that were reached.
+    /// Totals for each coverage point that was reached.
     pub situations: BTreeMap<String, SituationSum>,
-    /// Runs in which a check had something to judge, by check.
+    /// The number of runs that exercised each check.
     #[serde(default)]
     pub checks: BTreeMap<String, u64>,
-    /// Checks that need not have had anything to judge, each with the reason.
+    /// The checks that the scenario doesn't need to exercise, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub excuse: BTreeMap<String, String>,
-    /// Runs without something that the contract of the system rules out: why, what, runs.
+    /// The number of runs that skipped an unsupported fault or operation, keyed by reason and then
+    /// by what was skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Seeds in which a situation was reached while a fault was on: situation, fault, seeds.
+    /// For each coverage point and fault kind, the number of seeds that reached the point while
+    /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The random faults that seeds drew, and how often those failed that did.
+    /// Seed and failure counts for each random choice that the seeds made.
     pub knobs: BTreeMap<String, Knob>,
-    /// How long it took until the cluster answered again; `None` if it was never kept from it.
+    /// Recovery time statistics, or `None` if there were no recoveries.
     pub recovery: Option<Recovery>,
-    /// The run with the longest of these.
+    /// The run with the longest recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slowest: Option<Slowest>,
-    /// Whether the scenario bounds its recoveries.
+    /// Whether the scenario sets any `[expect] recovery` bounds.
     #[serde(default)]
     pub bounded: bool,
-    /// The bounds of recovery that are broken, each in a sentence.
+    /// A message for each recovery bound that was exceeded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slow: Vec<String>,
-    /// The bounds of recovery that could not be judged, each in a sentence.
+    /// A message for each recovery bound that had too few samples to check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unjudged: Vec<String>,
-    /// The command that runs the slowest again, if a bound is broken.
+    /// The command line that reproduces the slowest recovery, if a bound was exceeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rerun: Option<String>,
 }
 
 impl ScenarioSummary {
-    /// Whether the scenario as a whole failed, whatever its runs did: it must fail and did not, or
-    /// a bound of its recoveries is broken.
+    /// Returns whether the scenario failed as a whole, because its expected failure didn't occur or
+    /// a recovery bound was exceeded.
     #[must_use]
     pub fn is_broken(&self) -> bool {
         self.missed.is_some() || !self.slow.is_empty()
     }
 
-    /// Why a check was not exercised in this scenario, in a sentence: no run had anything for it to
-    /// judge. `None` if one had, or if nothing was run.
+    /// Returns a message if none of this scenario's runs exercised `check`. Returns `None` if one
+    /// did, or if there were no runs.
     #[must_use]
     pub fn not_exercised(&self, check: &str) -> Option<String> {
         if self.checks.get(check) != Some(&0) || self.run == 0 {
@@ -281,22 +287,22 @@ impl ScenarioSummary {
     }
 }
 
-/// A random fault and the failures beside it.
+/// Seed and failure counts for one random choice, such as enabling a kind of fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Knob {
-    /// Seeds that drew it.
+    /// The number of seeds that made this choice.
     pub seeds: u64,
-    /// How many of these failed, by signature.
+    /// The number of those seeds that failed, by signature.
     pub failing: BTreeMap<String, u64>,
 }
 
 impl Summary {
-    /// The failures that no scenario expects.
+    /// Returns the groups of unexpected failures.
     pub fn failures(&self) -> impl Iterator<Item = &Signature> {
         self.signatures.iter().filter(|signature| !signature.expected)
     }
 
-    /// What scenarios must fail with and did not, in sentences.
+    /// Returns each scenario whose expected failure didn't occur, with a message.
     pub fn missed(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.missed.as_deref()?)))
     }

@@ -1,4 +1,4 @@
-//! The summary for people. The most important line is the last one.
+//! Renders a sweep summary as terminal text, ending with the commands that reproduce its failures.
 
 use squall_trace::text::time;
 
@@ -8,16 +8,16 @@ use crate::summary::{Conclusion, Summary};
 use crate::view::{self, SituationRow};
 use crate::words::{folded, grouped, quoted};
 
-/// Commands that are shown at most.
+/// Maximum number of reproduce commands to print.
 const COMMANDS_MAX: usize = 10;
 
-/// Situations that are named as never reached, at most.
+/// Maximum number of unreached coverage points to name.
 const NEVER_MAX: usize = 5;
 
-/// Where the text after a label begins.
+/// The column where text starts after a status label.
 const TEXT: usize = 10;
 
-/// The command that runs a seed of a scenario with what the command line changed in it.
+/// Builds the shell command that runs one seed of a scenario with the given overrides.
 #[must_use]
 pub fn run_command(program: &str, scenario: &str, seed: u64, set: &[(String, String)]) -> String {
     let mut command = format!("{program} run {} --seed {seed}", quoted(scenario));
@@ -31,7 +31,7 @@ pub fn run_command(program: &str, scenario: &str, seed: u64, set: &[(String, Str
     command
 }
 
-/// The command that runs a seed of a plan again.
+/// Builds the shell command that reproduces one run of a plan.
 #[must_use]
 pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
     let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
@@ -39,7 +39,7 @@ pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
     run_command(&plan.program, argument, seed, &plan.set)
 }
 
-/// The summary for people.
+/// Renders the summary as plain text, wrapped to 80 columns.
 #[must_use]
 pub fn human(summary: &Summary) -> String {
     let runs = format!(
@@ -77,7 +77,8 @@ pub fn human(summary: &Summary) -> String {
     text
 }
 
-/// How many runs failed as their scenario expects, in words; nothing if none did.
+/// Formats the number of expected failures as a suffix for the totals, or returns an empty string
+/// if there were none.
 pub(crate) fn expected(summary: &Summary) -> String {
     match summary.expected {
         0 => String::new(),
@@ -85,7 +86,7 @@ pub(crate) fn expected(summary: &Summary) -> String {
     }
 }
 
-/// A sentence after a label of eight columns.
+/// Appends a wrapped line with an eight-column label.
 fn write_line(text: &mut String, label: &str, sentence: &str) {
     text.push_str(&format!("{label:<8}  {}\n", folded(sentence, TEXT, TEXT)));
 }
@@ -153,7 +154,7 @@ fn write_signatures(text: &mut String, summary: &Summary) {
     }
 }
 
-/// Those that are required, and how many others there were; the bad ones last.
+/// Appends the required coverage points, with missed ones last, and a count of the optional ones.
 fn write_situations(text: &mut String, summary: &Summary) {
     let rows = view::situations(summary);
     let (required, others): (Vec<SituationRow>, Vec<SituationRow>) =
@@ -193,7 +194,7 @@ fn write_situations(text: &mut String, summary: &Summary) {
     }
 }
 
-/// The checks that had nothing to judge in any run.
+/// Appends the checks that no run exercised.
 fn write_unexercised(text: &mut String, summary: &Summary) {
     let (bare, excused) = view::not_exercised(summary);
     if !bare.is_empty() {
@@ -205,7 +206,7 @@ fn write_unexercised(text: &mut String, summary: &Summary) {
     }
 }
 
-/// What was not done, because the contract of the system rules it out.
+/// Appends the faults and operations that were skipped because the system doesn't support them.
 fn write_left_out(text: &mut String, summary: &Summary) {
     for (position, sentence) in view::left_out(summary).iter().enumerate() {
         let head = if position == 0 { "\n" } else { "" };
@@ -262,7 +263,7 @@ fn write_commands(text: &mut String, summary: &Summary) {
     }
 }
 
-/// The commands that run again what is bad, one for each signature.
+/// Returns a reproduce command for each unexpected signature and each nondeterministic run.
 pub(crate) fn reproduce_lines(summary: &Summary) -> Vec<&str> {
     let bad = matches!(summary.conclusion, Conclusion::Nondeterminism | Conclusion::Failure);
     if !bad {

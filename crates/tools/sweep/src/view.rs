@@ -1,6 +1,7 @@
-//! What reports have in common: situations over all scenarios, failures beside what was drawn.
+//! Derives the cross-scenario tables that the report formats share: coverage totals and failure
+//! correlations.
 //!
-//! Shares are parts per million; there are no floats here.
+//! Fractions are `(part, whole)` pairs or parts per million, so no floating point is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,29 +9,30 @@ use squall_trace::Situation;
 
 use crate::summary::{RunId, Summary};
 
-/// With fewer failing seeds of a signature, what they drew is not compared.
+/// The minimum number of failures with one signature in a scenario for computing correlations.
 pub const ASSOCIATION_MIN: u64 = 20;
 
-/// A situation over all scenarios of a sweep.
+/// The totals for one coverage point across all scenarios of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SituationRow {
-    /// Its name.
+    /// The name of the coverage point.
     pub name: String,
-    /// Runs that reached it.
+    /// The number of runs that reached it.
     pub seeds: u64,
-    /// How often they did.
+    /// The total number of times it was reached.
     pub hits: u64,
-    /// The lowest seed that did.
+    /// The run with the lowest seed that reached it.
     pub first: Option<RunId>,
     /// The scenarios that require it.
     pub required_by: Vec<String>,
-    /// Those of them in which it was not reached.
+    /// The scenarios that require it but didn't reach it.
     pub missing_in: Vec<String>,
-    /// What it needs, if no scenario has it.
+    /// The missing prerequisite, if no scenario can reach it.
     pub needs: Option<String>,
 }
 
-/// The checks that had nothing to judge in any run: those without an excuse, and those with one.
+/// Returns the checks that no run exercised, as two lists: the unexcused ones, and the excused ones
+/// with their reasons.
 #[must_use]
 pub fn not_exercised(summary: &Summary) -> (Vec<&str>, Vec<(&str, &str)>) {
     let scenarios = || summary.scenarios.iter().filter(|scenario| scenario.run > 0);
@@ -49,7 +51,8 @@ pub fn not_exercised(summary: &Summary) -> (Vec<&str>, Vec<(&str, &str)>) {
     (bare, excused)
 }
 
-/// What the contract of the system rules out of the scenarios: a sentence for each reason.
+/// Describes the faults and operations that were skipped as unsupported, with one string per
+/// reason.
 #[must_use]
 pub fn left_out(summary: &Summary) -> Vec<String> {
     let mut reasons: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -62,15 +65,14 @@ pub fn left_out(summary: &Summary) -> Vec<String> {
     reasons.into_iter().map(sentence).collect()
 }
 
-/// The situations: first those that are required and were not reached, then the others that are
-/// required, then the others that were reached, then those that were not; each in the order of
-/// the catalogue.
+/// Returns a row for every coverage point. Missed requirements come first, then the other required
+/// points, then optional points that were reached, and finally those that weren't.
 #[must_use]
 pub fn situations(summary: &Summary) -> Vec<SituationRow> {
     let known = Situation::ALL.iter().map(|situation| situation.name().to_owned());
     let scenarios = || summary.scenarios.iter();
     let mut names: Vec<String> = known.collect();
-    // A newer program may have counted situations that this one does not know.
+    // A summary from a newer version may include coverage points that this build doesn't know.
     let counted: BTreeSet<&String> = scenarios().flat_map(|s| s.situations.keys()).collect();
     names.extend(counted.into_iter().filter(|name| Situation::named(name).is_none()).cloned());
     let mut rows: Vec<SituationRow> = names.into_iter().map(|name| row(summary, name)).collect();
@@ -109,7 +111,7 @@ fn row(summary: &Summary, name: String) -> SituationRow {
     row
 }
 
-/// Who requires a situation: `all`, or the names of the scenarios.
+/// Formats the scenarios that require a coverage point, as `all` or a list of names.
 #[must_use]
 pub fn required_by(summary: &Summary, row: &SituationRow) -> String {
     match row.required_by.len() {
@@ -119,7 +121,8 @@ pub fn required_by(summary: &Summary, row: &SituationRow) -> String {
     }
 }
 
-/// Seeds in which a situation was reached while a fault was on, over all scenarios.
+/// Returns, for each coverage point and fault kind, the number of seeds across all scenarios that
+/// reached the point while such a fault was active.
 #[must_use]
 pub fn matrix(summary: &Summary) -> BTreeMap<&str, BTreeMap<&str, u64>> {
     let mut matrix: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
@@ -134,23 +137,23 @@ pub fn matrix(summary: &Summary) -> BTreeMap<&str, BTreeMap<&str, u64>> {
     matrix
 }
 
-/// How often seeds failed that drew a random fault, beside those that did not.
+/// The failure rates of the seeds with and without one knob, for one signature and scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Association {
-    /// The scenario.
+    /// The name of the scenario.
     pub scenario: String,
-    /// `check/kind`.
+    /// The failure signature.
     pub sig: String,
-    /// What was drawn; see [`crate::knobs`].
+    /// The knob label; see [`crate::knobs()`].
     pub knob: String,
-    /// Failing seeds that drew it, of all that did.
+    /// The numbers of failing and total seeds that had the knob.
     pub with: (u64, u64),
-    /// Failing seeds that did not draw it, of all that did not.
+    /// The numbers of failing and total seeds that didn't have the knob.
     pub without: (u64, u64),
 }
 
-/// What failures go together with, or without, the greatest difference of shares first. A signature with
-/// fewer than [`ASSOCIATION_MIN`] failing seeds in a scenario is left out.
+/// Returns the knobs that correlate with failures, positively or negatively, ordered by the
+/// difference in failure rate. Signatures with fewer than 20 failures in a scenario are skipped.
 #[must_use]
 pub fn associations(summary: &Summary) -> Vec<Association> {
     let mut found = Vec::new();
@@ -182,13 +185,13 @@ pub fn associations(summary: &Summary) -> Vec<Association> {
     found
 }
 
-/// A share in parts per million.
+/// Converts a fraction to parts per million. Returns 0 if the denominator is 0.
 #[must_use]
 pub fn ppm((part, whole): (u64, u64)) -> u64 {
     part.saturating_mul(1_000_000).checked_div(whole).unwrap_or(0)
 }
 
-/// A share as people read it: `4.1 %`.
+/// Formats a fraction as a percentage, such as `4.1 %`.
 #[must_use]
 pub fn percent(share: (u64, u64)) -> String {
     let tenths = (ppm(share) + 500) / 1_000;
@@ -198,7 +201,8 @@ pub fn percent(share: (u64, u64)) -> String {
     }
 }
 
-/// A bar of at most `width` signs for a part of a whole; at least one for what is not nothing.
+/// Draws `part / whole` as a bar of up to `width` characters. A nonzero part gets at least one
+/// character.
 #[must_use]
 pub fn bar(part: u64, whole: u64, width: u64) -> String {
     let signs = part.saturating_mul(width).checked_div(whole).unwrap_or(0);

@@ -1,13 +1,13 @@
-//! Numbers, arguments and long sentences as people read them.
+//! Helpers for shell quoting, number formatting and line wrapping.
 
 use textwrap::core::Word;
 pub use textwrap::core::display_width as width;
 use textwrap::{WordSeparator, WordSplitter};
 
-/// Columns of a terminal. Commands and paths are never broken, and may go beyond.
+/// The assumed terminal width. Commands and paths are never broken, so they may exceed it.
 const COLUMNS: usize = 80;
 
-/// Quotes an argument for a POSIX shell, if it needs it.
+/// Quotes an argument for a POSIX shell, if necessary.
 #[must_use]
 pub fn quoted(argument: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c);
@@ -18,7 +18,7 @@ pub fn quoted(argument: &str) -> String {
     }
 }
 
-/// A number in groups of three: `41,377`.
+/// Formats a number with thousands separators, such as `41,377`.
 #[must_use]
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(folded("two  and   three spaces", 0, 0), "two  and   three spaces");
         let text = folded(&format!("{} `squall check -`", "x".repeat(70)), 0, 2);
         assert!(text.ends_with("x\n  `squall check -`"), "{text}");
-        // What has no spaces is never broken, such as a path.
+        // A long word, such as a path, is never broken.
         let path = "a/".repeat(60);
         assert_eq!(
             folded(&format!("see {path} there"), 10, 10),

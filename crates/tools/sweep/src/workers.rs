@@ -1,15 +1,14 @@
-//! Many seeds as processes: which worker runs which chunk, and what happens if one dies.
+//! Runs chunks on a pool of worker processes, and handles workers that crash or hang.
 //!
-//! * [`pool`]: worker processes and the threads that feed them.
-//! * [`worker`]: one worker process, as its parent sees it.
-//! * [`isolate`]: a chunk in which a worker died, one seed at a time.
-//! * [`journal`]: what was under way when the whole sweep was killed.
-//! * [`usage`]: what the workers cost.
+//! Each thread of a [`WorkerPool`] drives one long-lived child process. If a child dies, the seeds
+//! of its chunk are rerun one per process to find the culprit. A crash record on disk does the same
+//! for crashes that take down the whole sweep.
 //!
-//! **Invariant:** no judgement on a run. The only findings made here are about how a process ended.
-//! **Invariant:** which worker runs a chunk changes no result.
+//! Results never depend on which worker ran a chunk. The only findings that this module creates
+//! itself describe how a process ended.
 
-// Processes, threads, files and the wall clock are what this crate is for. None reaches an event.
+// This module manages real processes, threads, files and timeouts. None of them affect a
+// simulation's events.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 pub mod isolate;
@@ -28,11 +27,11 @@ pub use journal::Journal;
 pub use pool::{Busy, PoolEvent, WorkerPool};
 pub use usage::Usage;
 
-/// The program that the workers run.
+/// The callbacks that connect a worker pool to a particular binary.
 #[derive(Clone, Copy, Debug)]
 pub struct WorkerProgram {
-    /// The command that starts a worker. It reads a plan and then chunks from stdin.
+    /// Creates the command that starts the binary. The pool appends the `__worker` argument.
     pub command: fn() -> io::Result<Command>,
-    /// The knobs that a seed draws: a run whose process died cannot report them.
+    /// Computes a seed's knob labels, for runs whose process died before reporting them.
     pub knobs: fn(&Scenario, u64) -> BTreeSet<String>,
 }

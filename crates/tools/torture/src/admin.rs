@@ -1,5 +1,5 @@
-//! Changes of the cluster that the nemesis asks for, again and again until they are done or their
-//! time is up.
+//! Performs the nemesis's membership changes and leadership transfers, retrying each until it
+//! succeeds or times out.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,26 +13,26 @@ use crate::api::{Answer, Api};
 use crate::cluster::Cluster;
 use crate::recorder::Recorder;
 
-/// Between attempts.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How long a process may take to answer.
+/// Timeout for a single attempt.
 const ASK: Duration = Duration::from_secs(2);
 
-/// Asks for changes.
+/// Sends administrative requests to the cluster and records their outcomes.
 #[derive(Debug)]
 pub(crate) struct Administrator<'a> {
     pub(crate) cluster: &'a Mutex<Cluster>,
     pub(crate) recorder: &'a Arc<Recorder>,
     pub(crate) api: Api,
-    /// When everything stops.
+    /// Set when the fault phase ends.
     pub(crate) over: &'a AtomicBool,
-    /// Changes asked for.
+    /// The number of requests issued so far.
     pub(crate) number: AtomicU64,
 }
 
 impl Administrator<'_> {
-    /// Asks for changes that follow each other. Together they have this long.
+    /// Performs `steps` in order, stopping at the first failure. `lasts` is the time limit for all
+    /// of them together.
     pub(crate) fn ask(&self, fault: FaultId, steps: &[Admin], lasts: Nanos, cause: u64) {
         let deadline = self.recorder.now() + lasts;
         for step in single(steps) {
@@ -43,7 +43,7 @@ impl Administrator<'_> {
         self.recorder.record(cause, Kind::FaultEnd { fault, name: "admin".into() });
     }
 
-    /// Whether the change is made, as far as the answers show.
+    /// Retries one request until `deadline`. Returns true if it appears to have succeeded.
     pub(crate) fn ask_one(&self, admin: &Admin, deadline: Nanos, cause: u64) -> bool {
         let number = self.number.fetch_add(1, Ordering::Relaxed) + 1;
         let id = OpId { client: 0, number };
@@ -58,7 +58,7 @@ impl Administrator<'_> {
             attempts += 1;
             match self.attempt(admin, left.min(ASK)) {
                 Answer::Done(()) => break None,
-                // An earlier attempt may have made the change; then it makes no sense any more.
+                // An earlier attempt may have succeeded, which would make the change invalid now.
                 Answer::Refused { why: "invalid-change" | "bad-request", .. } if attempts > 1 => {
                     break None;
                 }
@@ -78,7 +78,8 @@ impl Administrator<'_> {
         error.is_none()
     }
 
-    /// One attempt, at the leader or else at any node. A node that is added is started first.
+    /// Sends the request once, to the leader if there is one and otherwise to any running node.
+    /// Starts any node that the request adds.
     fn attempt(&self, admin: &Admin, within: Duration) -> Answer<()> {
         let mut cluster = self.cluster();
         let leader = cluster.roster().map_or(0, |roster| roster.leader);
@@ -88,7 +89,7 @@ impl Administrator<'_> {
         for id in joiners(admin) {
             use crate::process::Life;
             if matches!(cluster.process(id).life, Life::Unborn | Life::Left) {
-                // If it cannot be started, it is missing like one that crashed.
+                // A node that fails to start is treated like one that crashed.
                 let _ = cluster.start(id);
             }
         }
@@ -109,8 +110,8 @@ impl Administrator<'_> {
     }
 }
 
-/// Changes of several nodes as changes of one: the public interface has no others. Nodes
-/// are added before others are removed.
+/// Splits joint changes into single-node changes, because the HTTP API supports only those.
+/// Additions come before removals.
 fn single(steps: &[Admin]) -> Vec<Admin> {
     let mut all = Vec::new();
     for step in steps {
@@ -132,7 +133,7 @@ fn single(steps: &[Admin]) -> Vec<Admin> {
     all
 }
 
-/// The nodes that a change makes members.
+/// Returns the nodes that `admin` adds as voters or learners.
 fn joiners(admin: &Admin) -> impl Iterator<Item = u64> {
     let changes = match admin {
         Admin::Reconfigure { changes, .. } => &changes[..],

@@ -1,7 +1,8 @@
-//! `raftkv` over HTTP: one request, and what its answer means for a history.
+//! The HTTP client, which sends one request and classifies its outcome for the history.
 //!
-//! An answer is a success, a refusal (it did not happen and never will), or open:
-//! it may have happened, and may still. Whatever is not surely one of the first two is the third.
+//! A request has either succeeded, definitely failed, or has an unknown outcome, meaning that it
+//! may have taken effect or may still do so. Anything that is not provably a success or a failure
+//! counts as unknown.
 
 mod answers;
 
@@ -18,43 +19,43 @@ use crate::credentials::Credentials;
 use crate::templates::{Meaning, Templates};
 use answers::{json, read_output, refused, unanswered};
 
-/// What an operation answered, and how.
+/// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Done {
     pub(crate) output: Output,
-    /// The index of the log at which it took effect or was read; 0 if it has none.
+    /// The log index at which the operation was executed, or 0 if it was not reported.
     pub(crate) index: u64,
-    /// How it was served; `None` if the server does not report it.
+    /// The mechanism that served the operation, if the server reported it.
     pub(crate) path: Option<ReadPath>,
 }
 
-/// The result of a request.
+/// The outcome of a single request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer<T> {
-    /// It happened.
+    /// The request succeeded.
     Done(T),
-    /// It did not happen and never will.
+    /// The request had no effect and never will.
     Refused {
-        /// Why, in the word of [`squall_system::Refusal`] if the node refused.
+        /// The reason, using the names of [`squall_system::Refusal`] where one applies.
         why: &'static str,
-        /// Where the leader is, if that is known.
+        /// The leader's client URL, if the server sent a hint.
         leader: Option<String>,
     },
-    /// It is not known whether it happened.
+    /// The request may or may not have taken effect.
     Lost(&'static str),
 }
 
-/// How a server is asked.
+/// The HTTP API that the servers implement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// `/v1`.
+    /// raftkv's `/v1` API.
     #[default]
     Own,
-    /// As a file says. There are no sessions, and nobody names the leader.
+    /// An API described by a [`ServerSpec`], without sessions or leader hints.
     Templates(Arc<Templates>),
 }
 
-/// A connection to each server, kept for the next request.
+/// An HTTP client that keeps its connections to the servers alive between requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
     agent: Agent,
@@ -77,7 +78,7 @@ impl Api {
         Api { agent: config.build().new_agent(), dialect: dialect.clone(), token }
     }
 
-    /// An operation on the store.
+    /// Sends a key-value operation to `server`.
     pub(crate) fn operate(
         &self,
         server: &str,
@@ -98,7 +99,7 @@ impl Api {
         }
     }
 
-    /// An operation as a file describes it.
+    /// Sends an operation using a request template.
     fn operate_by(
         &self,
         templates: &Templates,
@@ -129,7 +130,7 @@ impl Api {
         Answer::Done(Done { output, index: 0, path: None })
     }
 
-    /// Opens a session.
+    /// Opens a client session and returns its id.
     pub(crate) fn open_session(&self, server: &str, within: Duration) -> Answer<u64> {
         let uri = format!("{server}/v1/session");
         match self.send("POST", &uri, None, None, within) {
@@ -142,7 +143,8 @@ impl Api {
         }
     }
 
-    /// A change of the cluster of one node. `address` is where a node that is added is dialed.
+    /// Requests a leadership transfer or membership change. `address` returns the peer URL of a
+    /// node that is being added.
     pub(crate) fn change(
         &self,
         server: &str,
@@ -169,7 +171,7 @@ impl Api {
         sent
     }
 
-    /// A document that the server has about itself.
+    /// Fetches a JSON document, or returns `None` on any error.
     pub(crate) fn document(&self, server: &str, path: &str, within: Duration) -> Option<Json> {
         let mut response = self.send("GET", &format!("{server}{path}"), None, None, within).ok()?;
         response.status().is_success().then(|| json(&mut response)).flatten()
@@ -205,7 +207,7 @@ impl Api {
     }
 }
 
-/// Method, address and body of a request.
+/// The method, URL and body of a request.
 type Asked = (String, String, Option<Value>);
 
 fn own_changes(server: &str, admin: &Admin, address: impl Fn(u64) -> String) -> Vec<Asked> {
@@ -217,7 +219,7 @@ fn own_changes(server: &str, admin: &Admin, address: impl Fn(u64) -> String) -> 
     };
     let request = |change: &ConfChange| {
         let id = change.node();
-        // A cluster under test may also be stopped.
+        // Bypass raftkv's quorum check: the nemesis is allowed to make the cluster unavailable.
         let uri = format!("{server}/v1/members/{id}?force");
         let peer = || Some(Value::from(address(id)));
         match change {
@@ -229,7 +231,8 @@ fn own_changes(server: &str, admin: &Admin, address: impl Fn(u64) -> String) -> 
     changes.iter().map(request).collect()
 }
 
-/// `None` if the store has no such change.
+/// Builds the requests for `admin` from templates, or returns `None` if the server does not support
+/// the change.
 fn described_changes(
     templates: &Templates,
     server: &str,
@@ -255,7 +258,7 @@ fn query(op: &Op, read: ReadMode) -> String {
     }
 }
 
-/// Bytes in a path or a query.
+/// Percent-encodes bytes for use in a URL path or query.
 fn escaped(bytes: &[u8]) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -280,7 +283,7 @@ mod tests {
         let ask = |within| {
             Api::new(&Dialect::Own, None).operate(&server, &op, ReadMode::ReadIndex, None, within)
         };
-        // The system takes the connection, and no answer ever comes.
+        // The kernel accepts the connection, but no response ever arrives.
         assert_eq!(ask(Duration::from_millis(50)), Answer::Lost("timeout"));
         drop(listener);
         let refused = Answer::Refused { why: "unreachable", leader: None };

@@ -1,10 +1,11 @@
-//! Clients: the simulator's (`testbed`), with a thread and a socket each.
+//! Workload clients, each running on its own thread.
 //!
-//! * The n-th operation of a client is the simulator's: a function of scenario, seed, client and
-//!   n. When it begins is not.
-//! * An attempt that gets no answer leaves the operation *ambiguous*. It is tried again only if a
-//!   session makes that safe, or if it is a read; an operation that ends ambiguous is `unknown`.
-//! * After an unknown outcome a client opens a new session, as a restarted process would.
+//! Clients use the simulator's operation generator, so a client's nth operation comes from the same
+//! scenario, seed and client id. Only the timing differs.
+//!
+//! An attempt that gets no response makes the operation *ambiguous*. It is then retried only if it
+//! is a read or belongs to a session. A write that is still ambiguous at the end is recorded as
+//! `unknown`, after which the client opens a new session, as a restarted process would.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,23 +21,23 @@ use squall_trace::{Event, Kind};
 use crate::api::{Answer, Api, Done};
 use crate::recorder::Recorder;
 
-/// Before an attempt that was refused is repeated.
+/// The delay before retrying when there is no leader hint.
 const BACKOFF: Duration = Duration::from_millis(20);
 
-/// What all clients share.
+/// The state shared by all clients.
 #[derive(Debug)]
 pub(crate) struct Field<'a> {
     pub(crate) workload: &'a Workload,
     pub(crate) recorder: &'a Recorder,
-    /// Where each node answers; `n1` first.
+    /// The client URL of each node, starting with `n1`.
     pub(crate) servers: &'a [String],
-    /// When clients begin nothing more.
+    /// Set when the fault phase ends and clients should start no more operations.
     pub(crate) over: &'a AtomicBool,
-    /// When everything ends at once.
+    /// Set when the run is interrupted.
     pub(crate) stop: &'a AtomicBool,
 }
 
-/// One client.
+/// A client that issues one operation at a time.
 #[derive(Debug)]
 pub(crate) struct Client<'a> {
     field: &'a Field<'a>,
@@ -49,20 +50,20 @@ pub(crate) struct Client<'a> {
     prefer: NodeId,
 }
 
-/// An operation under way.
+/// An operation in flight.
 struct Open {
     id: OpId,
     op: Op,
     key: Option<usize>,
     deadline: Instant,
-    /// Whether an earlier attempt may have happened.
+    /// True if an earlier attempt may have taken effect.
     ambiguous: bool,
     session: Option<SessionSeq>,
     attempts: u32,
     cause: u64,
 }
 
-/// The result of an attempt.
+/// The next step after an attempt.
 enum Step {
     Again,
     End(Outcome),
@@ -75,7 +76,8 @@ impl<'a> Client<'a> {
         Client { field, id, api, generator, number: 0, session: None, sequence: 0, prefer }
     }
 
-    /// Works until `over` becomes true. The times of a script count from `begun`, as those of faults do.
+    /// Issues operations until the fault phase ends. Scripted times are relative to `begun`, like
+    /// those of faults.
     pub(crate) fn work(&mut self, begun: Nanos) {
         let workload = self.field.workload;
         if !workload.script.is_empty() {
@@ -108,8 +110,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Reads keys at the end, each until it is read or the time is up. Returns those that were
-    /// not.
+    /// Reads each of `keys` for the final check, within a shared time limit. Returns the reads that
+    /// did not succeed.
     pub(crate) fn read_all(&mut self, reads: Vec<Op>, within: Duration) -> Vec<OpId> {
         let until = Instant::now() + within;
         let mut missing = Vec::new();
@@ -123,8 +125,8 @@ impl<'a> Client<'a> {
         missing
     }
 
-    /// Completes a write at the end, if clients of this workload write: to a key of its own, so
-    /// that it hides nothing of what was lost. Returns the last attempt if the time is up.
+    /// Retries the final write until it succeeds, if the workload has writes. It uses a separate
+    /// key, so that it cannot mask a lost write. Returns the last attempt if time runs out.
     pub(crate) fn write_at_end(&mut self, within: Duration) -> Option<OpId> {
         let until = Instant::now() + within;
         loop {
@@ -140,7 +142,7 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// One operation from its invocation to its return; why it got no answer, if it got none.
+    /// Runs an operation to completion and records it. Returns the reason if it did not succeed.
     fn operate(&mut self, op: Op, key: Option<usize>, timeout: u64) -> Option<Cow<'static, str>> {
         self.number += 1;
         let id = OpId { client: self.id, number: self.number };
@@ -233,7 +235,7 @@ impl<'a> Client<'a> {
         Step::Again
     }
 
-    /// Chooses the node to ask next: the reported leader, or else the node after the last one.
+    /// Chooses the next node to try: the hinted leader, or else the next node in order.
     fn turn_to(&mut self, leader: Option<&str>) {
         let servers = self.field.servers;
         let known = leader.and_then(|url| servers.iter().position(|server| server == url));
@@ -250,7 +252,7 @@ impl<'a> Client<'a> {
         self.field.over.load(Ordering::Relaxed)
     }
 
-    /// Whether the time came before the end.
+    /// Sleeps until `due`. Returns false if the fault phase ends first.
     fn sleep_until(&self, due: Instant) -> bool {
         const SLICE: Duration = Duration::from_millis(50);
         loop {
@@ -266,13 +268,13 @@ impl<'a> Client<'a> {
     }
 }
 
-/// An operation without an answer.
+/// Returns the outcome of an operation that the client has given up on.
 fn ended(open: &Open, why: &'static str) -> Outcome {
     let why = why.into();
     if open.ambiguous && !open.op.is_read() { Outcome::Unknown(why) } else { Outcome::Failed(why) }
 }
 
-/// How an operation is served if the answer does not report it.
+/// Returns the read path to assume when the server does not report one.
 fn usual_path(op: &Op, read: ReadMode) -> ReadPath {
     match read {
         _ if !op.is_read() => ReadPath::Log,

@@ -1,4 +1,5 @@
-//! All processes, the links between them, and what they report of the leader.
+//! The server processes of a run: starting and killing them, querying their status, and replacing a
+//! member that lost its disk.
 
 mod view;
 mod wipe;
@@ -29,36 +30,37 @@ use crate::recorder::Recorder;
 pub(crate) use view::View;
 use wipe::Wipe;
 
-/// How long a process may take to report its status.
+/// Timeout for a status request or probe.
 const ASK: Duration = Duration::from_millis(250);
 
-/// A key that no client uses.
+/// The key used for probes, which no workload client uses.
 const PROBE: &str = "squall-probe";
 
-/// The processes of a run.
+/// All server processes of a run, including spares that have not been started.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) processes: Vec<Process>,
-    /// Where one process dials another one.
+    /// The proxy address for each directed link.
     dialed: BTreeMap<Pair, SocketAddr>,
     program: Program,
     founders: u64,
-    /// The members, as far as changes were accepted; for programs that do not report them.
+    /// The voters according to the accepted membership changes, for servers that do not report
+    /// their membership.
     assumed: NodeSet,
-    /// The member that has lost its disk, until it is replaced.
+    /// The member that lost its disk, until it has been replaced.
     wipe: Option<Wipe>,
     api: Api,
     recorder: Arc<Recorder>,
-    /// Processes that ended without being asked to.
+    /// Violations for processes that exited unexpectedly.
     pub(crate) findings: Vec<Violation>,
 }
 
 impl Cluster {
-    /// Processes that are not started yet, and the proxies in front of them.
+    /// Allocates ports and starts the proxies, but does not start any process.
     ///
     /// # Errors
     ///
-    /// If there are no ports, or the proxies cannot be started.
+    /// Fails if no ports are available or the proxies cannot be started.
     pub(crate) fn new(
         scenario: &Scenario,
         program: Program,
@@ -103,21 +105,21 @@ impl Cluster {
         Ok((cluster, proxies))
     }
 
-    /// Where clients find each process; `n1` first.
+    /// Returns the client URL of each process, starting with `n1`.
     pub(crate) fn urls(&self) -> Vec<String> {
         self.processes.iter().map(Process::url).collect()
     }
 
-    /// The address of a member.
+    /// Returns the URL on which a node listens for peers.
     pub(crate) fn address(&self, id: NodeId) -> String {
         format!("http://{}", self.processes[id as usize - 1].peer)
     }
 
-    /// Starts a process, if it is not up.
+    /// Starts a process unless it is already running.
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Fails if the process cannot be spawned.
     pub(crate) fn start(&mut self, id: NodeId) -> io::Result<()> {
         if self.process(id).is_up() {
             return Ok(());
@@ -131,7 +133,7 @@ impl Cluster {
     }
 
     fn command(&self, id: NodeId) -> Command {
-        // A node that joins names itself last, as in etcd's raftexample.
+        // A joining node lists itself last in `--cluster`, as in etcd's raftexample.
         let joins = id > self.founders;
         let cluster: Vec<String> = (1..=self.founders.max(id)).map(|id| self.address(id)).collect();
         let links = self.dialed.iter().filter(|((from, _), _)| *from == id);
@@ -140,7 +142,7 @@ impl Cluster {
         self.program.command(&self.processes[id as usize - 1], &cluster, &peers, joins)
     }
 
-    /// Kills a process.
+    /// Kills a process, if it is running, and records the crash.
     pub(crate) fn kill(&mut self, id: NodeId, fault: FaultId) {
         let process = self.process(id);
         if !process.is_up() {
@@ -153,8 +155,10 @@ impl Cluster {
         self.recorder.record(Event::NO_CAUSE, kind);
     }
 
-    /// Notices which processes have ended. A node may leave in good order when it is no member any more or was
-    /// asked to, and must end if it has lost its disk; any other end is a finding.
+    /// Records the processes that have exited.
+    ///
+    /// A node may exit successfully when it has been removed or asked to stop, and must exit with
+    /// code 1 after losing its disk. Any other exit is a violation.
     pub(crate) fn reap(&mut self) {
         for process in &mut self.processes {
             let Some(status) = process.exited() else { continue };
@@ -175,7 +179,7 @@ impl Cluster {
         }
     }
 
-    /// The processes that run, are not paused, and were not asked to end.
+    /// Returns the processes that are running, not paused and not shutting down.
     pub(crate) fn up(&self) -> NodeSet {
         let is_awake =
             |process: &&Process| process.is_up() && process.paused == 0 && !process.is_asked;
@@ -183,8 +187,8 @@ impl Cluster {
         awake.map(|process| process.id).collect()
     }
 
-    /// What a member knows of the cluster: the leader of the highest term, or else the member that
-    /// knows most. If the members report nothing, any of them is taken for the leader.
+    /// Returns the membership according to the leader with the highest term or, without a leader,
+    /// the most up-to-date node. For servers that do not report their status, guesses the leader.
     pub(crate) fn roster(&self) -> Option<Roster> {
         if !self.program.reports_itself() {
             let up: Vec<NodeId> = self.assumed.intersection(self.up()).iter().collect();
@@ -206,7 +210,7 @@ impl Cluster {
         })
     }
 
-    /// The processes that have not failed.
+    /// Returns the processes that have not failed or been rejected.
     fn able(&self) -> NodeSet {
         let able = self
             .processes
@@ -215,7 +219,8 @@ impl Cluster {
         able.map(|process| process.id).collect()
     }
 
-    /// Whether the cluster can decide.
+    /// Returns whether the cluster has a leader or, for servers that do not report one, replicates
+    /// a probe write.
     pub(crate) fn has_leader(&self) -> bool {
         match self.program.reports_itself() {
             true => self.roster().is_some_and(|roster| roster.leader != 0),
@@ -223,12 +228,13 @@ impl Cluster {
         }
     }
 
-    /// Whether the members report what they have applied.
+    /// Returns whether the servers report their role, membership and applied index.
     pub(crate) fn reports_itself(&self) -> bool {
         self.program.reports_itself()
     }
 
-    /// Writes something new through one member. Returns who does not read it soon, unless a majority does.
+    /// Writes a fresh value through one member and reads it back from all of them. Returns a
+    /// description of the problem unless a majority returns the value.
     pub(crate) fn echo(&self) -> Option<String> {
         let members = self.assumed.intersection(self.up());
         let Some(writer) = members.iter().next() else { return Some("no member is up".into()) };
@@ -249,7 +255,7 @@ impl Cluster {
         (!self.assumed.has_majority_in(readers)).then(words)
     }
 
-    /// A change was accepted.
+    /// Updates the assumed membership after a change was accepted.
     pub(crate) fn note_change(&mut self, admin: &Admin) {
         let Admin::Reconfigure { changes, .. } = admin else { return };
         for change in changes {
@@ -260,13 +266,13 @@ impl Cluster {
         }
     }
 
-    /// What a process reports of itself; `None` if it does not answer.
+    /// Fetches a process's status, or returns `None` if it does not respond.
     pub(crate) fn view(&self, id: NodeId) -> Option<View> {
         let url = self.processes[id as usize - 1].url();
         View::of(id, &self.api.document(&url, "/v1/status", ASK)?)
     }
 
-    /// The end of each log, for people who want to know why nothing works.
+    /// Returns the last lines of each process's log, for error messages.
     pub(crate) fn last_words(&self) -> String {
         let words = self.processes.iter().map(|process| (process.id, process.last_words()));
         let words = words.filter(|(_, words)| !words.is_empty());
@@ -278,7 +284,7 @@ impl Cluster {
     }
 }
 
-/// A process that ended in this event, without being asked to.
+/// Creates the violation for an unexpected exit, which was recorded as `event`.
 fn ended(node: NodeId, event: u64, status: std::process::ExitStatus, words: &str) -> Violation {
     let signature = if status.code() == Some(101) { "sut/panic" } else { crate::EXIT };
     let message = format!("n{node} ended itself ({status}): {words}");

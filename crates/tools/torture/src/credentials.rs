@@ -1,4 +1,4 @@
-//! Token and certificate for the client port of `raftkv`, made for one run.
+//! A token and a self-signed certificate for raftkv's client API, generated for each run.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::path::Path;
 use ureq::config::ConfigBuilder;
 use ureq::typestate::AgentScope;
 
-/// Whether this build can speak TLS: the feature `tls`.
+/// Whether this build supports TLS, which requires the `tls` feature.
 pub const HAS_TLS: bool = cfg!(feature = "tls");
 
-/// What servers demand and clients show.
+/// The credentials with which clients and servers authenticate each other.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
-    /// The flags of each server.
+    /// The flags that make a server use these credentials.
     pub(crate) flags: Vec<OsString>,
     pub(crate) token: String,
     #[cfg(feature = "tls")]
@@ -21,7 +21,7 @@ pub(crate) struct Credentials {
 
 #[cfg(feature = "tls")]
 impl Credentials {
-    /// Makes them, with their files in `place`.
+    /// Generates the credentials and writes their files into `dir`.
     pub(crate) fn make(place: &Path) -> Result<Self, Box<dyn std::error::Error>> {
         use std::io::Write;
         use std::os::unix::fs::OpenOptionsExt;
@@ -51,13 +51,13 @@ impl Credentials {
 }
 
 impl Credentials {
-    /// Fails: this build has no TLS.
+    /// Always fails, because this build has no TLS support.
     #[cfg(not(feature = "tls"))]
     pub(crate) fn make(_: &Path) -> Result<Self, Box<dyn std::error::Error>> {
         Err("this program was built without the feature `tls`".into())
     }
 
-    /// Lets a client trust the certificate, and nothing else.
+    /// Configures a client to require HTTPS and to trust only the generated certificate.
     pub(crate) fn trust(&self, config: ConfigBuilder<AgentScope>) -> ConfigBuilder<AgentScope> {
         #[cfg(feature = "tls")]
         let config = config.tls_config(self.tls.clone());

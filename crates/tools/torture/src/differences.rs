@@ -1,4 +1,4 @@
-//! What real processes do not have of a scenario. It is left out, and reported before the run.
+//! Reports the parts of a scenario that cannot be applied to real processes.
 
 use crate::program::RESTART_KEYS;
 use squall_scenario::{
@@ -9,7 +9,7 @@ use squall_system::Transition;
 
 use crate::links::Change;
 
-/// What is left out or is another thing on real processes, a sentence each.
+/// Returns one message for each part of `plan` that a torture test skips or approximates.
 #[must_use]
 pub fn differences(plan: &Plan) -> Vec<String> {
     let scenario = &plan.scenario;
@@ -80,7 +80,7 @@ fn left_out((kind, count): (&str, usize)) -> String {
     format!("`{kind}` (planned {times}) does not exist for real processes: left out")
 }
 
-/// Whether a fault asks for several changes at once, or for joint consensus.
+/// Returns whether a fault needs joint consensus or changes several members at once.
 fn is_joint(fault: &Fault) -> bool {
     use MemberKind::{Grow, Replace, Reshape, Shrink};
     match fault {
@@ -94,7 +94,7 @@ fn is_joint(fault: &Fault) -> bool {
     }
 }
 
-/// The kinds of fault that are left out, and how often each was planned.
+/// Returns each unsupported kind of fault in `plan`, with the number of times that it occurs.
 fn missing(plan: &Plan) -> Vec<(&'static str, usize)> {
     let mut missing: Vec<(&'static str, usize)> = Vec::new();
     for fault in plan.faults.iter().map(|scripted| &scripted.fault) {
@@ -108,10 +108,10 @@ fn missing(plan: &Plan) -> Vec<(&'static str, usize)> {
     missing
 }
 
-/// Whether real processes have a fault. A kind that is not named here does not exist for them.
+/// Returns whether `fault` can be injected into real processes.
 pub(crate) fn exists(fault: &Fault) -> bool {
     match fault {
-        // Other qualities that are left out are reported for the network as a whole.
+        // Unsupported link conditions, such as loss, are reported once for the whole network.
         Fault::Links(Links { shape: Some(_), .. }) => false,
         Fault::Links(Links { quality, kinds, .. }) if kinds.is_empty() => {
             quality.in_order != Some(false) || of_links(quality).is_some()
@@ -131,7 +131,8 @@ pub(crate) fn exists(fault: &Fault) -> bool {
     }
 }
 
-/// What is left of a change of links; `None` if nothing is.
+/// Extracts the supported parts of a link fault, delay and bandwidth. Returns `None` if it sets
+/// neither.
 pub(crate) fn of_links(fault: &LinkFault) -> Option<Change> {
     let change = Change { delay: fault.delay, bandwidth: fault.bandwidth };
     (change != Change::default()).then_some(change)

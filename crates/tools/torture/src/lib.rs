@@ -1,22 +1,24 @@
-//! The storm on real processes: the same scenarios, the same operations, the same judge, and
-//! `raftkv`, or another program, instead of the simulator's nodes.
+//! Torture tests: runs a scenario against real server processes instead of simulated nodes.
+//!
+//! [`run`] takes the same plan as the simulator, so the scenario and seed determine the same
+//! operations and faults. It starts `raftkv`, or any HTTP key-value server described by a
+//! [`ServerSpec`], and records a client history that the usual checkers can verify.
 //!
 //! ```text
-//! plan ─┬─> nemesis ──kill, stop, start──> processes <──dial── proxies, one for each link
-//!       │      └──────cut, hold, delay───────────────────────────┘
-//!       └─> clients ───────HTTP──────────> processes
+//! plan ─┬─> nemesis ──kill, pause, start──> processes <──dial── proxies, one per link
+//!       │      └──────partition, clog, delay──────────────────────┘
+//!       └─> clients ───────HTTP───────────> processes
 //!              └──> events ──> history ──> verdict
 //! ```
 //!
-//! What is planned follows from scenario and seed: which operations, which faults, when. What
-//! happens takes the time that it takes, so a seed does not bring back a run byte by byte. This is
-//! not the tool that finds; it is the one that shows that what was found to hold in the simulator
-//! holds outside.
+//! Timing depends on the operating system, so a seed does not reproduce a run exactly. The
+//! simulator is the better tool for finding bugs; a torture test confirms that its results also
+//! hold with real files, sockets and clocks. Not every simulated fault has a real counterpart, and
+//! [`limitations`] lists the ones that a plan would lose.
 //!
-//! **Invariant:** every process and every directory that was made here has ended or is removed when [`run`]
-//! returns or unwinds, unless the caller keeps the directory.
+//! Every process that [`run`] starts has been terminated by the time it returns or unwinds.
 
-// This is the other side of the seam: clocks, threads, sockets and processes are the point.
+// This crate runs outside the simulation, on real clocks, threads, sockets and processes.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod admin;
@@ -47,7 +49,7 @@ const FINAL_WRITE: &str = "liveness/final-write";
 const EXIT: &str = "sut/exit";
 const SHUT_DOWN: &str = "sut/shut-down";
 
-/// The signatures that only real processes can fail with, each with its meaning.
+/// The violation signatures that are specific to torture tests, each with a description.
 pub const SIGNATURES: &[(&str, &str)] = &[
     (NOT_SETTLED, "after healing, the members did not agree in time"),
     (FINAL_READ, "after healing, a key could not be read"),
@@ -56,7 +58,7 @@ pub const SIGNATURES: &[(&str, &str)] = &[
     (SHUT_DOWN, "a process did not end when it was asked to"),
 ];
 
-/// A violation of one of these signatures, without a proof yet.
+/// Creates a violation with the given signature and no supporting events.
 fn violation(signature: &'static str, message: String) -> squall_history::Violation {
     let (check, kind) = signature.split_once('/').expect("a check and a kind");
     let (check, kind) = (check.into(), kind.to_owned());

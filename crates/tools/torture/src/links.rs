@@ -1,8 +1,8 @@
-//! What every directed link between two processes does at the moment: carry, hold, or be cut.
+//! The current state of every directed link between processes.
 //!
-//! The simulator's words for a network ([`squall_scenario::Fault`]) meet TCP here. A stream has no messages
-//! that could be lost, doubled or overtaken one by one; a stream can only be late, stall,
-//! be narrow, or break.
+//! The simulator's network faults ([`squall_scenario::Fault`]) apply to individual messages. A TCP
+//! stream cannot lose, duplicate or reorder individual messages, so here a link can only be
+//! delayed, throttled, stalled or broken.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -11,36 +11,36 @@ use squall_sim::partition::Pair;
 use squall_trace::FaultId;
 use tokio::sync::watch;
 
-/// How a link carries.
+/// The latency and bandwidth of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quality {
-    /// How long bytes are on their way.
+    /// The one-way delay.
     pub delay: Delay,
-    /// Bytes per second; `None`: no bound.
+    /// The bandwidth in bytes per second, or `None` for unlimited.
     pub bandwidth: Option<u64>,
 }
 
-/// A change of the quality of all links; what is `None` stays as it is.
+/// An override of the conditions on all links. Fields that are `None` keep their current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// How long bytes are on their way.
+    /// The one-way delay.
     pub delay: Option<Delay>,
-    /// Bytes per second.
+    /// The bandwidth in bytes per second.
     pub bandwidth: Option<u64>,
 }
 
-/// What a link does.
+/// The current state of one directed link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gate {
-    /// It is broken: connections over it end, and new ones are refused.
+    /// The link is partitioned: its connections are closed, and so are new ones.
     pub is_cut: bool,
-    /// It carries nothing, and loses nothing.
+    /// The link is clogged: data is held until the clog ends, but not lost.
     pub is_held: bool,
-    /// How it carries.
+    /// The link's latency and bandwidth.
     pub quality: Quality,
 }
 
-/// All links, shared by the proxies and the nemesis.
+/// The state of all links, which the nemesis changes and the proxies apply.
 #[derive(Debug)]
 pub struct Links {
     state: Mutex<State>,
@@ -56,7 +56,7 @@ struct State {
 }
 
 impl Links {
-    /// Links that all carry, with this quality.
+    /// Creates a table in which every link is open and has the `base` conditions.
     #[must_use]
     pub fn new(base: Quality) -> Self {
         let (cuts, clogs, layers) = (Vec::new(), Vec::new(), Vec::new());
@@ -64,8 +64,8 @@ impl Links {
         Links { state, changes: watch::Sender::new(()) }
     }
 
-    /// What a link does now. Layers of quality lie one on the other; the last decides, field by
-    /// field.
+    /// Returns the current state of `link`. If several overrides set the same field, the most
+    /// recent one wins.
     #[must_use]
     pub fn gate(&self, link: Pair) -> Gate {
         let state = self.state();
@@ -78,22 +78,22 @@ impl Links {
         Gate { is_cut: among(&state.cuts), is_held: among(&state.clogs), quality }
     }
 
-    /// Cuts links until the fault ends.
+    /// Partitions the given links until `fault` ends.
     pub fn cut(&self, fault: FaultId, pairs: Vec<Pair>) {
         self.change(|state| state.cuts.push((fault, pairs)));
     }
 
-    /// Holds what is sent over links until the fault ends.
+    /// Holds the data on the given links until `fault` ends.
     pub fn clog(&self, fault: FaultId, pairs: Vec<Pair>) {
         self.change(|state| state.clogs.push((fault, pairs)));
     }
 
-    /// Gives all links another quality until the fault ends.
+    /// Overrides the conditions of all links until `fault` ends.
     pub fn set_quality(&self, fault: FaultId, change: Change) {
         self.change(|state| state.layers.push((fault, change)));
     }
 
-    /// Ends what a fault did.
+    /// Undoes the effects of `fault`.
     pub fn end(&self, fault: FaultId) {
         self.change(|state| {
             state.cuts.retain(|(of, _)| *of != fault);
@@ -102,7 +102,7 @@ impl Links {
         });
     }
 
-    /// Ends what all faults did.
+    /// Undoes the effects of all faults.
     pub fn heal(&self) {
         self.change(|state| {
             state.cuts.clear();
@@ -111,14 +111,14 @@ impl Links {
         });
     }
 
-    /// Every link that is cut or held.
+    /// Returns every link that is partitioned or clogged.
     #[must_use]
     pub fn troubled(&self) -> Vec<Pair> {
         let state = self.state();
         state.cuts.iter().chain(&state.clogs).flat_map(|(_, pairs)| pairs.clone()).collect()
     }
 
-    /// Tells of every change from now on.
+    /// Subscribes to future changes.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }

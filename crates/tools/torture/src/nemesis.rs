@@ -1,8 +1,8 @@
-//! The nemesis: the faults of a plan, at their times, on real processes.
+//! The nemesis, which injects a plan's faults into real processes and their links.
 //!
-//! Which faults, when, for how long and of which shape follows from scenario and seed, as in the
-//! simulator. Their victims are found when they begin, from a stream that has the fault's
-//! number. What happens then takes the time that it takes: a run is not repeated by its seed.
+//! As in the simulator, the scenario and seed determine the kind, start time, duration and shape of
+//! each fault. Its targets are chosen when it starts, using a random stream keyed by the fault's
+//! id. Faults that would exceed the scenario's availability budget are reduced or skipped.
 
 mod network;
 mod process;
@@ -31,13 +31,13 @@ use crate::links::Links;
 use crate::process::Life;
 use crate::recorder::Recorder;
 
-/// How often processes are looked after.
+/// How often to check for processes that have exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How often the nemesis checks whether a process that left is still a member.
+/// How often to replace wiped members and restart processes that exited but are still members.
 const RECALL: Nanos = 1_000_000_000;
 
-/// What the nemesis needs.
+/// Executes the faults of a plan at their scheduled times.
 pub(crate) struct Nemesis<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) cluster: &'a Mutex<Cluster>,
@@ -45,27 +45,27 @@ pub(crate) struct Nemesis<'a> {
     pub(crate) recorder: &'a Arc<Recorder>,
     pub(crate) administrator: &'a Administrator<'a>,
     pub(crate) chance: Chance,
-    /// When it stops.
+    /// Set when the fault phase ends.
     pub(crate) over: &'a AtomicBool,
     due: BTreeMap<(Nanos, u64), Due>,
     pushed: u64,
-    /// Partitions that come and go, and whether they are on.
+    /// The active flapping partitions, each with its links and whether they are currently cut.
     flapping: Vec<(FaultId, Vec<Pair>, bool)>,
-    /// Crash loops: the node, until when, and a stream of their own.
+    /// The active crash loops, each with its node, end time and random stream.
     looping: Vec<(FaultId, NodeId, Nanos, Stream)>,
 }
 
-/// Something that is due at a time.
+/// An action that the nemesis has scheduled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Due {
     Start(FaultId),
     End(FaultId),
     Flap(FaultId),
-    /// Checks whether a process that was asked to end has ended.
+    /// Check whether a process has exited after SIGTERM.
     Stop(Stopping),
-    /// A process that was killed, or ended, starts again, if it has not been started since.
+    /// Restart a process, unless it has been restarted since the given incarnation.
     Restart(NodeId, u64),
-    /// A process in a crash loop has been up for long enough.
+    /// Crash a process that is in a crash loop again.
     CrashAgain(NodeId, FaultId),
     Recall,
 }
@@ -95,7 +95,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Injects faults until `over` becomes true. `begun` is the time of the storm's beginning.
+    /// Injects faults until the fault phase ends. Fault times are relative to `begun`.
     pub(crate) fn storm<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, begun: Nanos)
     where
         'a: 'scope,
@@ -182,7 +182,7 @@ impl<'a> Nemesis<'a> {
             fault @ Fault::Disk(Disk { target, .. }) if differences::exists(fault) => {
                 self.wipe(number, *target, lasts, &mut stream);
             }
-            // Reported before the run.
+            // Unsupported faults were reported before the run.
             other => assert!(!differences::exists(other), "{} is left out", other.kind()),
         }
     }
@@ -214,13 +214,14 @@ impl<'a> Nemesis<'a> {
         let roster = self.cluster().roster();
         let Some(roster) = roster.filter(|roster| !roster.voters.is_empty()) else { return };
         let steps = squall_testbed::membership_steps(change, roster);
-        // One operator at a time: a cluster that shrinks around a lost disk could lose its quorum.
+        // Don't change the membership while a wiped member is being replaced: shrinking the cluster
+        // then could cost it the quorum.
         if !steps.is_empty() && self.cluster().open_wipe().is_none() {
             self.ask(scope, number, steps, Some(change.kind.name()), lasts);
         }
     }
 
-    /// Asks for changes of the cluster, on a thread of their own.
+    /// Performs administrative requests on a new thread.
     fn ask<'scope>(
         &mut self,
         scope: &'scope Scope<'scope, 'a>,
@@ -237,8 +238,8 @@ impl<'a> Nemesis<'a> {
         scope.spawn(move || administrator.ask(number, &steps, lasts, cause));
     }
 
-    /// Starts processes that left although the others count them as members: they were added again
-    /// before they knew of their removal.
+    /// Restarts processes that exited as removed but are members again, because they were re-added
+    /// before they learned of their removal.
     fn recall(&mut self) {
         let mut cluster = self.cluster();
         let left = |cluster: &Cluster| {
@@ -255,7 +256,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// The nodes that fit a target at this moment.
+    /// Returns the nodes that currently match `target`.
     fn targets(&self, target: Target, stream: &mut Stream) -> NodeSet {
         let cluster = self.cluster();
         let leader = || cluster.roster().map(|roster| roster.leader).filter(|id| *id > 0);
@@ -281,8 +282,8 @@ impl<'a> Nemesis<'a> {
     }
 }
 
-/// A process that cannot be started is a matter of the machine: it stays down, and is missed when
-/// all is healed.
+/// Starts a process. A failure to spawn is the machine's fault rather than the server's, so the
+/// process is only marked as down, and is retried during healing.
 fn start(cluster: &mut Cluster, id: NodeId) {
     if let Err(error) = cluster.start(id) {
         cluster.process(id).life = Life::Down;

@@ -1,7 +1,7 @@
-//! Free ports.
+//! Allocates TCP ports.
 //!
-//! They are below those that the system gives to outgoing connections: a process that is down for a
-//! while must find its port free when it starts again.
+//! The ports lie below the ephemeral range, so that an outgoing connection cannot take the port of
+//! a process while that process is down.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, TcpListener};
 const FIRST: u16 = 10_000;
 const END: u16 = 30_000;
 
-/// Hands out ports, each once.
+/// Hands out each free port once.
 #[derive(Debug)]
 pub(crate) struct Ports {
     next: u16,
@@ -17,18 +17,18 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// Begins somewhere that depends on the process, so that two at the same time rarely meet.
+    /// Starts at a port derived from the process id, so that concurrent runs rarely collide.
     pub(crate) fn new() -> Self {
         let span = u32::from(END - FIRST);
         let start = std::process::id().wrapping_mul(2_654_435_761) % span;
         Ports { next: FIRST + start as u16, left: END - FIRST }
     }
 
-    /// A listener on a port that was free.
+    /// Binds a listener to the next free port.
     ///
     /// # Errors
     ///
-    /// If there is none.
+    /// Fails if no port is free, or if binding fails for another reason.
     pub(crate) fn listener(&mut self) -> io::Result<TcpListener> {
         loop {
             let port = self.next;
@@ -42,11 +42,11 @@ impl Ports {
         }
     }
 
-    /// A port that was free a moment ago.
+    /// Returns a port that is currently free, without keeping it bound.
     ///
     /// # Errors
     ///
-    /// If there is none.
+    /// Fails if no port is free, or if binding fails for another reason.
     pub(crate) fn free(&mut self) -> io::Result<u16> {
         Ok(self.listener()?.local_addr()?.port())
     }

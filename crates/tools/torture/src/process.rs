@@ -1,5 +1,5 @@
-//! One `raftkv` process: started, stopped (SIGSTOP), asked to end (SIGTERM), killed (SIGKILL),
-//! started again on the same directory. It never outlives the value that holds it.
+//! A server process that can be paused (SIGSTOP), stopped (SIGTERM), killed (SIGKILL) and restarted
+//! on the same directory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -14,48 +14,48 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use squall_system::{NodeId, Setup};
 
-/// Bytes at the end of a log that are shown.
+/// How many bytes to read from the end of a log for error messages.
 const TAIL_BYTES: usize = 2_000;
 
-/// Where a process is in its life.
+/// The lifecycle state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Life {
-    /// Never started.
+    /// The process has never been started.
     Unborn,
-    /// Running, or stopped by a signal.
+    /// The process is running, possibly paused.
     Up,
-    /// Killed, or ended as it was asked to; it will be started again.
+    /// The process was killed or stopped by the nemesis, and will be restarted.
     Down,
-    /// It ended itself in good order, as a node does that is no member any more.
+    /// The process exited successfully on its own, as a removed member does.
     Left,
-    /// It ended itself otherwise.
+    /// The process exited with an error.
     Failed,
-    /// It lost its disk, and was refused for that. It is never started again.
+    /// The process lost its disk and was rejected by its peers. It is never restarted.
     Refused,
 }
 
-/// A process and its place in the world.
+/// A server process with its addresses and files. The process is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) id: NodeId,
-    /// Where it answers clients.
+    /// The address of the client API.
     pub(crate) http: SocketAddr,
-    /// Whether it does so with TLS.
+    /// Whether the client API uses TLS.
     pub(crate) has_tls: bool,
-    /// Where it takes messages of others.
+    /// The address on which the process listens for peers.
     pub(crate) peer: SocketAddr,
-    /// Its data.
+    /// The data directory.
     pub(crate) directory: PathBuf,
-    /// Its standard output and error.
+    /// The file that captures standard output and standard error.
     pub(crate) log: PathBuf,
     pub(crate) life: Life,
-    /// Counts its starts, from 0.
+    /// The number of times that the process has been started.
     pub(crate) incarnation: u64,
-    /// Stopped by this fault; 0 for none.
+    /// The id of the fault that paused the process, or 0 if it is not paused.
     pub(crate) paused: u32,
-    /// Whether it was asked to end and has not ended.
+    /// True if the process has been sent SIGTERM and has not exited yet.
     pub(crate) is_asked: bool,
-    /// Options with which it starts instead of those of the scenario.
+    /// Options that override the scenario's on the next start.
     pub(crate) setup: Setup,
     child: Option<Child>,
 }
@@ -79,12 +79,12 @@ impl Process {
         }
     }
 
-    /// Where clients find it.
+    /// Returns the URL of the client API.
     pub(crate) fn url(&self) -> String {
         format!("{}://{}", if self.has_tls { "https" } else { "http" }, self.http)
     }
 
-    /// The number that the system gave it.
+    /// Returns the operating system's process id, if the process is running.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
@@ -93,18 +93,19 @@ impl Process {
         self.life == Life::Up
     }
 
-    /// Starts it with a command whose output goes to its log.
+    /// Spawns `command` with its output appended to the log file.
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Fails if the directory or log cannot be created, or the command cannot be spawned.
     pub(crate) fn start(&mut self, mut command: Command) -> io::Result<()> {
         assert!(self.child.is_none(), "n{} is running already", self.id);
-        // Some programs keep their files where they are started.
+        // Some servers store their data in the working directory, so it must exist.
         fs::create_dir_all(&self.directory)?;
         let log: File = OpenOptions::new().create(true).append(true).open(&self.log)?;
         command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
-        // What a terminal sends to us is not meant for it: we end it.
+        // Use a separate process group, so that Ctrl-C reaches only the harness, which then cleans
+        // up.
         command.process_group(0);
         self.child = Some(command.spawn()?);
         self.life = Life::Up;
@@ -112,10 +113,10 @@ impl Process {
         Ok(())
     }
 
-    /// Ends it at once, wherever it is.
+    /// Kills the process with SIGKILL and waits for it.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // An error means that it has ended already.
+            // An error means that the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
             self.life = Life::Down;
@@ -124,25 +125,26 @@ impl Process {
         }
     }
 
-    /// Stops it, until [`Process::resume`].
+    /// Pauses the process until [`Process::resume`] is called.
     pub(crate) fn pause(&mut self, fault: u32) {
         self.signal(Signal::SIGSTOP);
         self.paused = fault;
     }
 
-    /// Lets it go on.
+    /// Resumes a paused process.
     pub(crate) fn resume(&mut self) {
         self.signal(Signal::SIGCONT);
         self.paused = 0;
     }
 
-    /// Asks it to end; it will be started again. One that is paused notices it when it continues.
+    /// Sends SIGTERM without waiting. A paused process handles the signal when it resumes.
     pub(crate) fn ask_to_end(&mut self) {
         self.signal(Signal::SIGTERM);
         self.is_asked = true;
     }
 
-    /// Asks it to end, and waits, unless `stop` becomes true. Whether it did, in good order.
+    /// Sends SIGTERM and waits. Kills the process if it takes longer than `within` or `stop` is
+    /// set. Returns true if it exited successfully.
     pub(crate) fn shut_down(&mut self, within: Duration, stop: &AtomicBool) -> bool {
         self.signal(Signal::SIGTERM);
         let until = Instant::now() + within;
@@ -156,7 +158,8 @@ impl Process {
         false
     }
 
-    /// Whether it has ended by itself since this was asked last.
+    /// Returns the exit status and updates the state, if the process has exited since the last
+    /// call.
     pub(crate) fn exited(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok()??;
         self.child = None;
@@ -170,7 +173,7 @@ impl Process {
         Some(status)
     }
 
-    /// The end of its log, as one paragraph.
+    /// Returns the last few lines of the log, joined into one line.
     pub(crate) fn last_words(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         let tail = &bytes[bytes.len().saturating_sub(TAIL_BYTES)..];
@@ -181,7 +184,7 @@ impl Process {
 
     fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid().and_then(|pid| i32::try_from(pid).ok()) {
-            // It may have ended a moment ago; its number is not reused before we wait for it.
+            // The process may just have exited, but its pid cannot be reused until it is reaped.
             let _ = kill(Pid::from_raw(pid), signal);
         }
     }
@@ -211,7 +214,7 @@ mod tests {
         process
     }
 
-    /// The state letter of a process; `None` if there is none.
+    /// Returns the state letter from `/proc`, or `None` if the process does not exist.
     fn state(pid: u32) -> Option<char> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         stat.rsplit(')').next()?.trim().chars().next()
@@ -264,7 +267,7 @@ mod tests {
         let mut process = sleeper("ends");
         assert_eq!(process.exited(), None);
         assert!(process.is_up());
-        // The default of SIGTERM is no good order.
+        // Dying from an unhandled SIGTERM is not a clean exit.
         assert!(!process.shut_down(Duration::from_secs(5), &AtomicBool::new(false)));
         assert_eq!(process.life, Life::Failed);
         fs::remove_file(&process.log).expect("removed");

@@ -1,4 +1,4 @@
-//! The program that the processes run: where it is found, and with which flags it is started.
+//! Locates the server binary and builds its command line.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,26 +13,27 @@ use crate::credentials::Credentials;
 use crate::process::Process;
 use crate::templates::Templates;
 
-/// The name of the program.
+/// The name of the default server binary.
 const NAME: &str = "raftkv";
 
-/// The options that a restart can change: they are flags of the program.
+/// The node options that a restart can change, because raftkv has flags of the same name.
 pub(crate) const RESTART_KEYS: [&str; 3] = ["snapshot-every", "catch-up-entries", "segment-bytes"];
 
 /// Small enough that a short run rotates log segments.
 const DEFAULT_SEGMENT_BYTES: u64 = 64 << 10;
 
-/// The command line of a program, and what it answers over HTTP.
+/// The command line and HTTP API of a server binary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Interface {
-    /// Those of `raftkv`.
+    /// The binary is `raftkv`, or a service built on it.
     #[default]
     Raftkv,
-    /// Those that a file describes. Such a program does not report who leads or what it has applied.
+    /// The binary is described by a spec file. Such a server does not report its role or applied
+    /// index.
     Templates(Arc<Templates>),
 }
 
-/// A program to be tortured.
+/// The server binary under test, together with the flags that a scenario implies.
 #[derive(Clone, Debug)]
 pub struct Program {
     path: PathBuf,
@@ -40,12 +41,12 @@ pub struct Program {
     flags: Vec<String>,
     settings: NodeSettings,
     dialect: Dialect,
-    /// With them, clients use TLS and a token.
+    /// If set, clients use TLS and a token.
     pub(crate) credentials: Option<Credentials>,
 }
 
 impl Program {
-    /// The program at a path, set up as a scenario asks.
+    /// Configures the binary at `path` for `scenario`.
     #[must_use]
     pub fn new(path: PathBuf, interface: Interface, scenario: &Scenario) -> Self {
         let node = &scenario.node;
@@ -55,7 +56,7 @@ impl Program {
             millis(node.heartbeat_ticks),
             "--election-millis".to_owned(),
             millis(node.election_ticks),
-            // The process ends when its parent does.
+            // Make the server exit if the harness dies.
             "--stop-with-stdin".to_owned(),
         ];
         let mut dialect = match &interface {
@@ -76,29 +77,31 @@ impl Program {
         }
     }
 
-    /// The program beside another one, or else the one of the path.
+    /// Looks for `raftkv` in the directory of the executable `beside`, then in that directory's
+    /// parent, then in `PATH`.
     #[must_use]
     pub fn find(beside: Option<&Path>) -> Option<PathBuf> {
         let name = format!("{NAME}{}", std::env::consts::EXE_SUFFIX);
         let beside = beside.and_then(Path::parent).map(Path::to_owned);
-        // Tests and examples lie one directory below the programs of a build.
+        // Cargo puts tests and examples one directory below the binaries.
         let above = beside.as_deref().and_then(Path::parent).map(Path::to_owned);
         let path = std::env::var_os("PATH").unwrap_or_default();
         let places = beside.into_iter().chain(above).chain(std::env::split_paths(&path));
         places.map(|place| place.join(&name)).find(|path| path.is_file())
     }
 
-    /// Whether a process reports its role, its members and what it has applied.
+    /// Returns whether the server reports its role, membership and applied index.
     pub(crate) fn reports_itself(&self) -> bool {
         self.interface == Interface::Raftkv
     }
 
-    /// How clients ask it.
+    /// Creates an HTTP client for this server's API.
     pub(crate) fn api(&self) -> Api {
         Api::new(&self.dialect, self.credentials.as_ref())
     }
 
-    /// The command that starts a process. `peers` are the addresses at which it dials the others.
+    /// Builds the command that starts `process`. `peers` holds an `ID=URL` proxy address for each
+    /// other node.
     pub(crate) fn command(
         &self,
         process: &Process,
@@ -144,8 +147,10 @@ impl Program {
 }
 
 impl Program {
-    /// The command that a file describes. A process listens at its own address in the cluster and dials the
-    /// others there, so these are the addresses of the links.
+    /// Builds the command for a server described by a spec file.
+    ///
+    /// Such a server has no flag for overriding peer addresses. Its `{cluster}` list therefore
+    /// holds its own real address, and the proxy addresses of all other nodes.
     fn described(
         &self,
         templates: &Templates,

@@ -1,15 +1,16 @@
-//! The wires: one listener for each directed link, one gate for each direction.
+//! TCP proxies that apply network faults, one for each directed link.
 //!
 //! ```text
-//! n1 ──dials──> proxy from n1 to n2 ──dials──> n2     bytes of n1 pass the gate (1, 2)
-//!                                                     bytes of n2 pass the gate (2, 1)
+//! n1 ──dials──> proxy for (1, 2) ──dials──> n2     n1's bytes are subject to link (1, 2)
+//!                                                  n2's bytes are subject to link (2, 1)
 //! ```
 //!
-//! * Bytes are never looked at, changed, dropped or reordered: a stream is late, stalls, or
-//!   breaks.
-//! * A connection belongs to the node that dialed. When its link is cut, it ends, and new ones are closed
-//!   at once. What flows against the direction of dialing waits while its link is cut, as
-//!   retransmissions would.
+//! A proxy never inspects, modifies or reorders bytes; it only delays them, stalls them or closes
+//! the connection.
+//!
+//! A connection belongs to the link of the node that dialed it. When that link is partitioned, the
+//! connection is closed and new ones are closed immediately. When only the reverse link is
+//! partitioned, data in that direction waits, as it would for TCP retransmission.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener as Bound};
@@ -27,38 +28,38 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::links::Links;
 
-/// Bytes that are read at once.
+/// The size of each read, in bytes.
 const CHUNK: usize = 16 << 10;
 
-/// Chunks that may be on their way in one direction of a connection.
+/// The maximum number of chunks in flight in one direction of a connection.
 const CHUNKS_MAX: usize = 256;
 
-/// How long a process may take to accept.
+/// Timeout for connecting to the target process.
 const CONNECT: Duration = Duration::from_secs(2);
 
-/// A directed link.
+/// The endpoints of the proxy for one directed link.
 #[derive(Debug)]
 pub struct Route {
-    /// The node that dials, and the one that it dials.
+    /// The dialing node and the target node.
     pub link: Pair,
-    /// Where the one dials.
+    /// The listener that the dialing node connects to.
     pub listener: Bound,
-    /// Where the other listens.
+    /// The address on which the target node listens.
     pub target: SocketAddr,
 }
 
-/// How much passed.
+/// Traffic counters for all proxies together.
 #[derive(Debug, Default)]
 pub struct Traffic {
-    /// Connections that were led through.
+    /// Connections forwarded.
     pub connections: AtomicU64,
-    /// Connections that were closed because a link was cut.
+    /// Connections closed because their link was partitioned.
     pub broken: AtomicU64,
-    /// Bytes that were led through.
+    /// Bytes forwarded.
     pub bytes: AtomicU64,
 }
 
-/// The proxies, on a thread of their own. They end when this is dropped.
+/// A set of proxies that run on a dedicated thread until this handle is dropped.
 #[derive(Debug)]
 pub struct Proxies {
     stop: watch::Sender<bool>,
@@ -73,11 +74,12 @@ struct Shared {
 }
 
 impl Proxies {
-    /// Leads everything that is dialed through.
+    /// Starts one proxy for each route. `chance` supplies the random delays.
     ///
     /// # Errors
     ///
-    /// If the system gives no event loop or refuses a listener.
+    /// Fails if the async runtime or its thread cannot be created, or a listener cannot be
+    /// registered.
     pub fn start(routes: Vec<Route>, links: Arc<Links>, chance: Chance) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let traffic = Arc::new(Traffic::default());
@@ -91,13 +93,13 @@ impl Proxies {
             runtime.spawn(serve(listener, route.link, route.target, Arc::clone(&shared)));
         }
         let thread = std::thread::Builder::new().name("proxies".to_owned()).spawn(move || {
-            // An error means that the sender has ended, which is an end too.
+            // An error means that the sender was dropped, which also requests a stop.
             let _ = runtime.block_on(stopped.wait_for(|stopped| *stopped));
         })?;
         Ok(Proxies { stop, thread: Some(thread), traffic })
     }
 
-    /// How much has passed so far.
+    /// Returns the traffic counters.
     #[must_use]
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
@@ -116,7 +118,8 @@ impl Drop for Proxies {
 async fn serve(listener: TcpListener, link: Pair, target: SocketAddr, shared: Arc<Shared>) {
     let mut number = 0;
     loop {
-        // A connection that cannot be accepted has ended already, or the machine lacks something.
+        // The connection was already reset, or the machine is short of resources. Try again
+        // shortly.
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
@@ -126,14 +129,14 @@ async fn serve(listener: TcpListener, link: Pair, target: SocketAddr, shared: Ar
     }
 }
 
-/// Leads one connection through, until either side ends it or its link is cut.
+/// Forwards one connection until either side closes it or its link is partitioned.
 async fn lead(dialed: TcpStream, link: Pair, target: SocketAddr, number: u64, shared: Arc<Shared>) {
     if shared.links.gate(link).is_cut {
         shared.traffic.broken.fetch_add(1, Ordering::Relaxed);
         return;
     }
     let Ok(Ok(onward)) = timeout(CONNECT, TcpStream::connect(target)).await else { return };
-    // Without this, small frames wait for each other; a refusal costs only time.
+    // Disable Nagle's algorithm. A failure here only adds latency.
     let _ = (dialed.set_nodelay(true), onward.set_nodelay(true));
     shared.traffic.connections.fetch_add(1, Ordering::Relaxed);
     let (dialed_in, dialed_out) = dialed.into_split();
@@ -157,7 +160,8 @@ async fn until_cut(link: Pair, links: &Links) {
     }
 }
 
-/// Carries bytes in one direction; each chunk arrives when its time has come and the gate is open.
+/// Forwards bytes in one direction. Each chunk is delivered once its delay has passed and the link
+/// is open.
 async fn carry(
     from: impl AsyncRead + Unpin,
     to: impl AsyncWrite + Unpin,
@@ -189,7 +193,7 @@ async fn take(
         }
         let quality = shared.links.gate(link).quality;
         let now = Instant::now();
-        // A narrow link takes one chunk after the other.
+        // With limited bandwidth, a chunk must wait until the previous one has been transmitted.
         free_at = free_at.max(now) + transmission(count as u64, quality.bandwidth);
         last = last.max(free_at + Duration::from_nanos(quality.delay.draw(rng.next_u64())));
         if sender.send((last, chunk[..count].to_vec())).await.is_err() {
@@ -223,7 +227,7 @@ async fn give(
     }
 }
 
-/// How long a link is taken by so many bytes.
+/// Returns the time needed to transmit `bytes` at `bandwidth` bytes per second.
 fn transmission(bytes: u64, bandwidth: Option<u64>) -> Duration {
     bandwidth.map_or(Duration::ZERO, |per_second| {
         Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / per_second.max(1))

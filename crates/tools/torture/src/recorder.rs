@@ -1,7 +1,7 @@
-//! What happened, in one order, with the times of one clock.
+//! Records the events of all threads in a single order, with timestamps from one clock.
 //!
-//! An invocation is recorded before its request is sent, a return after its answer came. Order and
-//! time are taken under one lock, so both agree for all threads.
+//! An invocation is recorded before its request is sent, and a return after its response has
+//! arrived. Sequence numbers and timestamps are assigned under the same lock, so they always agree.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -9,7 +9,7 @@ use std::time::Instant;
 use squall_system::Nanos;
 use squall_trace::{Event, Kind};
 
-/// The events of a run so far.
+/// A thread-safe event log.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     start: Instant,
@@ -17,22 +17,23 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// A recorder whose clock begins now.
+    /// Creates a recorder whose clock starts now.
     pub(crate) fn new() -> Self {
         Recorder { start: Instant::now(), events: Mutex::default() }
     }
 
-    /// Monotonic nanoseconds since the beginning.
+    /// Returns the nanoseconds elapsed since the recorder was created.
     pub(crate) fn now(&self) -> Nanos {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// The instant of a time.
+    /// Converts a time on the recorder's clock to an [`Instant`].
     pub(crate) fn instant(&self, at: Nanos) -> Instant {
         self.start + std::time::Duration::from_nanos(at)
     }
 
-    /// Records; returns the event's number, to be the cause of others.
+    /// Records an event and returns its sequence number, which later events can cite as their
+    /// cause.
     pub(crate) fn record(&self, cause: u64, kind: Kind) -> u64 {
         let mut events = self.events();
         let seq = events.len() as u64;
@@ -40,12 +41,12 @@ impl Recorder {
         seq
     }
 
-    /// The number of the newest event; 0 if there is none.
+    /// Returns the sequence number of the latest event, or 0 if there is none.
     pub(crate) fn newest(&self) -> u64 {
         (self.events().len() as u64).saturating_sub(1)
     }
 
-    /// All of it.
+    /// Removes and returns all events.
     pub(crate) fn take(&self) -> Vec<Event> {
         std::mem::take(&mut self.events())
     }

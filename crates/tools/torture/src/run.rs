@@ -1,4 +1,8 @@
-//! A run from its first process to its last: start, storm, heal, settle, start all over, read, write.
+//! The phases of a torture run.
+//!
+//! A run bootstraps the cluster, runs the workload under faults, heals all faults and waits for the
+//! members to converge. It then kills and restarts every process, and finishes with a read of every
+//! key and a write by every client.
 
 mod ballast;
 mod closing;
@@ -26,56 +30,60 @@ use crate::program::{Interface, Program};
 use crate::proxy::Proxies;
 use crate::recorder::Recorder;
 
-/// A machine may be slow: nothing that must come is given up before this.
+/// The time limit for each step that must eventually succeed. It is generous, because the machine
+/// may be slow.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often a condition is checked that is waited for.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a process may take to end in good order.
+/// How long a process may take to exit after the final SIGTERM.
 const SHUT_DOWN: Duration = Duration::from_secs(10);
 
-/// How the processes are run, beside what the scenario says.
+/// Options for a torture run that are not part of the scenario.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Their command line and HTTP interface.
+    /// The command line and HTTP API of the server binary.
     pub interface: Interface,
-    /// Whether clients use TLS and a token. It needs `raftkv` and [`crate::HAS_TLS`].
+    /// Whether clients use TLS and a token. This requires `raftkv` and [`crate::HAS_TLS`].
     pub client_tls: bool,
-    /// MiB that are written before the storm and read after it, outside of the history.
+    /// The amount of filler data, in MiB, to write before the fault phase and verify after it.
+    /// Filler data enlarges snapshots and is not part of the history.
     pub ballast_mib: u64,
 }
 
-/// The result of a run.
+/// The result of a torture run. The caller must still check the history.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What happened, as far as it can be seen from outside of the processes.
+    /// The events that were observable from outside the processes.
     pub events: Vec<Event>,
-    /// What the clients saw.
+    /// The client history.
     pub history: History,
-    /// What was found besides: processes that ended, a cluster that did not settle.
+    /// Violations found during the run, such as unexpected exits or a failure to converge.
     pub findings: Vec<Violation>,
-    /// Connections between processes that were led through, and those broken by a cut.
+    /// The number of peer connections that were forwarded, and the number closed by partitions.
     pub connections: (u64, u64),
-    /// Bytes between processes.
+    /// The number of bytes forwarded between processes.
     pub bytes: u64,
 }
 
-/// Why there is no report.
+/// The reason that a run produced no report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// Something that is not under test failed: its description.
+    /// The test could not be set up, for the given reason.
     Environment(String),
-    /// A signal asked for an end.
+    /// The run was interrupted.
     Interrupted,
 }
 
-/// Runs a plan on processes of a program, whose data lies in `place`. Ends early when `stop`
-/// becomes true. `log` gets a line for each thing that happens.
+/// Runs `plan` against real processes of the given binary.
+///
+/// The data directories and logs are created under `dir`. Setting `stop` interrupts the run, and
+/// `log` receives progress messages.
 ///
 /// # Errors
 ///
-/// If a process cannot be started, if the first cluster elects no leader, or if `stop` became true.
+/// Fails if the processes or proxies cannot be started, if the initial cluster elects no leader, or
+/// if the run is interrupted.
 pub fn run(
     plan: &Plan,
     program: &Path,
@@ -126,7 +134,7 @@ pub fn run(
     Ok(report(&recorder, &proxies, findings))
 }
 
-/// What a run is made of.
+/// The state shared by the phases of a run.
 struct Run<'a> {
     plan: &'a Plan,
     cluster: Mutex<Cluster>,
@@ -139,7 +147,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Starts the founders and waits until one of them leads.
+    /// Starts the initial members and waits for a leader.
     fn found(&self) -> Result<(), Error> {
         let begun = Instant::now();
         for id in 1..=self.plan.scenario.cluster.nodes {
@@ -163,7 +171,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Clients work, the nemesis strikes.
+    /// Runs the clients and the nemesis for the duration of the fault phase.
     fn storm(&self, clients: &mut [Client<'_>]) -> Result<(), Error> {
         self.phase(Phase::Storm);
         let begun = self.recorder.now();
@@ -198,7 +206,7 @@ impl Run<'_> {
         })
     }
 
-    /// Ends all faults and waits until all members hold the same.
+    /// Ends all faults and waits for the members to converge.
     fn heal(&self) -> Result<Vec<Violation>, Error> {
         self.phase(Phase::Heal);
         self.links.heal();
@@ -210,8 +218,8 @@ impl Run<'_> {
         self.settle("after the storm")
     }
 
-    /// Kills every process and starts all members again: what is read from now on was durable, as
-    /// far as a kill can tell.
+    /// Kills and restarts every process, so that the final reads see only data that survived a
+    /// crash.
     fn start_all_over(&self) -> Result<Vec<Violation>, Error> {
         self.phase(Phase::StartAllOver);
         let mut cluster = self.cluster();
@@ -222,14 +230,14 @@ impl Run<'_> {
         self.settle("after a kill of all")
     }
 
-    /// Asks every process to end, and waits. What is left of them when `stop` becomes true is
-    /// killed, and that is no finding.
+    /// Stops every process and returns all violations about process exits. If the run is
+    /// interrupted, the remaining processes are killed without a violation.
     fn shut_down(&self) -> Vec<Violation> {
         let mut cluster = self.cluster();
         cluster.reap();
         let mut findings = std::mem::take(&mut cluster.findings);
         if !cluster.reports_itself() {
-            // Only of raftkv is it known how it ends in good order.
+            // Only raftkv is known to exit cleanly on SIGTERM.
             cluster.processes.iter_mut().for_each(Process::kill);
         }
         for process in &mut cluster.processes {
@@ -247,7 +255,7 @@ impl Run<'_> {
         self.recorder.record(Event::NO_CAUSE, Kind::Phase { name });
     }
 
-    /// What was found just now, by the newest event.
+    /// Creates a violation that cites the latest event.
     fn finding(&self, signature: &'static str, message: String, ops: Vec<OpId>) -> Violation {
         let found = crate::violation(signature, message);
         Violation { ops, core: vec![self.recorder.newest()], ..found }

@@ -1,7 +1,6 @@
-//! A store with an HTTP interface, described by a small file: how a process is started, how it is asked, and what
-//! its answers mean.
+//! Spec files, which describe how to start and query a third-party HTTP key-value server.
 //!
-//! A status that the file does not name is open: the request may have happened, and may still.
+//! A status code that the file does not list means that the request's outcome is unknown.
 
 use std::str::FromStr;
 
@@ -9,30 +8,31 @@ use serde::Deserialize;
 use squall_system::{ConfChange, Op, OpKind};
 use ureq::http::StatusCode;
 
-/// The file of etcd's raftexample.
+/// The built-in spec for etcd's raftexample.
 const RAFTEXAMPLE: &str = include_str!("templates/raftexample.toml");
 
-/// How a store is started and asked.
+/// The command line and HTTP requests of a key-value server, parsed from TOML.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Templates {
-    /// Arguments of a process: `{id}`, `{port}` for clients, `{cluster}` with the URLs of all nodes from the
-    /// first on, `{data}` for its directory, in which it also starts.
+    /// The server's arguments, with placeholders: `{id}`, `{port}` (the client port), `{cluster}`
+    /// (the peer URLs in id order, separated by commas) and `{data}` (the data directory, which is
+    /// also the working directory).
     command: Vec<String>,
-    /// More arguments of one that joins a cluster.
+    /// Additional arguments for a node that joins an existing cluster.
     #[serde(default)]
     join: Vec<String>,
-    /// Writes a key.
+    /// The request that writes `{value}` to `{key}`.
     put: Template,
-    /// Reads a key. The body of the answer is the value.
+    /// The request that reads `{key}`. The response body is the value.
     get: Template,
-    /// Adds the member `{id}`, which others reach at `{address}`.
+    /// The request that adds member `{id}` with the peer URL `{address}`.
     add: Option<Template>,
-    /// Removes the member `{id}`.
+    /// The request that removes member `{id}`.
     remove: Option<Template>,
 }
 
-/// A request, and what the status of its answer means.
+/// An HTTP request with placeholders, and the meaning of each response status.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Template {
@@ -40,17 +40,17 @@ pub(crate) struct Template {
     path: String,
     #[serde(default)]
     body: String,
-    /// It happened.
+    /// Statuses that mean success.
     done: Vec<u16>,
-    /// There is no such key.
+    /// Statuses that mean that the key does not exist.
     #[serde(default)]
     absent: Vec<u16>,
-    /// It did not happen and never will.
+    /// Statuses that mean that the request had no effect and never will.
     #[serde(default)]
     refused: Vec<u16>,
 }
 
-/// What a status means.
+/// The meaning of a response status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Meaning {
     Done,
@@ -60,23 +60,23 @@ pub(crate) enum Meaning {
 }
 
 impl Templates {
-    /// Those of etcd's `contrib/raftexample`.
+    /// Returns the built-in spec for etcd's `contrib/raftexample`.
     ///
     /// # Panics
     ///
-    /// Never: its file is part of the program.
+    /// Panics only if the embedded spec is invalid, which a test rules out.
     #[must_use]
     pub fn raftexample() -> Self {
         RAFTEXAMPLE.parse().expect("it is tested")
     }
 
-    /// The arguments of a process.
+    /// Returns the server's arguments with the placeholders replaced by `values`.
     pub(crate) fn arguments(&self, values: &[(&str, &str)], joins: bool) -> Vec<String> {
         let more = if joins { &self.join[..] } else { &[] };
         self.command.iter().chain(more).map(|argument| filled(argument, values)).collect()
     }
 
-    /// The request of an operation, if the store has it.
+    /// Returns the request template for `op`, if the server supports it.
     pub(crate) fn operation(&self, op: &Op) -> Option<&Template> {
         match op.kind() {
             OpKind::Get => Some(&self.get),
@@ -85,7 +85,7 @@ impl Templates {
         }
     }
 
-    /// The request of a change of one member.
+    /// Returns the request template for `change`, if the server supports it.
     pub(crate) fn change(&self, change: &ConfChange) -> Option<&Template> {
         match change {
             ConfChange::AddVoter(_) => self.add.as_ref(),
@@ -104,7 +104,8 @@ impl Template {
         format!("{server}{}", filled(&self.path, values))
     }
 
-    /// The body, in which a value may be any bytes.
+    /// Returns the request body with the placeholder `name` replaced by `value`, which may be
+    /// binary.
     pub(crate) fn body(&self, name: &str, value: &[u8]) -> Vec<u8> {
         let parts: Vec<&[u8]> = self.body.split(name).map(str::as_bytes).collect();
         parts.join(value)

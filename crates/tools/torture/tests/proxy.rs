@@ -1,6 +1,7 @@
-//! The wires, byte by byte: what is late, held, narrow and cut, and that nothing is ever changed.
+//! Tests that the proxies delay, throttle, stall and break connections without altering their
+//! bytes.
 
-// Sockets and clocks are what is tested.
+// These tests use real sockets and clocks.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::io::{ErrorKind, Read, Write};
@@ -15,7 +16,7 @@ use squall_torture::proxy::{Proxies, Route};
 
 const PLAIN: Quality = Quality { delay: Delay::Fixed(0), bandwidth: None };
 
-/// n1 dials n2 through a proxy.
+/// A proxied link from n1 to n2.
 struct Wire {
     links: Arc<Links>,
     proxies: Proxies,
@@ -35,7 +36,7 @@ impl Wire {
         Wire { links, proxies: proxies.expect("started"), dialed, listener }
     }
 
-    /// Both ends of a new connection: n1's and n2's.
+    /// Opens a connection and returns n1's end and n2's end.
     fn connect(&self) -> (TcpStream, TcpStream) {
         let near = TcpStream::connect(self.dialed).expect("dialed");
         let (far, _) = self.listener.accept().expect("led through");
@@ -52,7 +53,7 @@ fn receive(from: &mut TcpStream, count: usize) -> Vec<u8> {
     bytes
 }
 
-/// Whether nothing comes for a moment.
+/// Returns whether no data arrives within 80 ms.
 fn is_silent(from: &mut TcpStream) -> bool {
     from.set_read_timeout(Some(Duration::from_millis(80))).expect("set");
     let read = from.read(&mut [0; 16]);
@@ -60,7 +61,7 @@ fn is_silent(from: &mut TcpStream) -> bool {
     matches!(read, Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut))
 }
 
-/// Whether the other side has ended the connection.
+/// Returns whether the other side has closed the connection.
 fn is_over(end: &mut TcpStream) -> bool {
     match end.read(&mut [0; 16]) {
         Ok(count) => count == 0,
@@ -84,7 +85,7 @@ fn every_byte_arrives_in_order_both_ways() {
     assert!(receive(&mut near, back.len()) == back, "n1 received something else");
     writing.join().expect("no panic").expect("written");
     answering.join().expect("no panic").expect("written");
-    // A chunk is counted when it was written, which is after somebody may have read it.
+    // A chunk is counted after it is written, so the reader may see it first.
     let counted = || wire.proxies.traffic().bytes.load(Ordering::Relaxed);
     let patience = Instant::now() + Duration::from_secs(5);
     while counted() < 600_000 && Instant::now() < patience {
@@ -131,7 +132,7 @@ fn a_clogged_link_holds_everything_and_loses_nothing() {
     wire.links.clog(1, vec![(1, 2)]);
     near.write_all(b"one").expect("sent");
     assert!(is_silent(&mut far));
-    // The other direction is another link.
+    // The reverse direction is a separate link.
     far.write_all(b"back").expect("sent");
     assert_eq!(receive(&mut near, 4), b"back");
     near.write_all(b" two").expect("sent");

@@ -1,4 +1,4 @@
-//! Fields of faults of clocks: how much one goes wrong, and which way.
+//! Parameters of the clock faults `drift` and `jump`.
 
 use serde_json::Value as Json;
 use squall_sim::Stream;
@@ -12,13 +12,12 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{described, one_or_more, one_or_range, reference};
 
-/// The largest drift that is asked for: a clock never stops.
+/// The maximum drift. It is below 100%, so a slow clock never stops.
 const RATE_MAX: Ppm = 900_000;
 
-/// The longest jump that is asked for: an hour.
 const JUMP_MAX: Nanos = 3_600 * squall_system::options::SECOND;
 
-/// How much faster or slower a clock runs.
+/// The `rate` field of a `drift` fault.
 pub(crate) struct Rate;
 
 impl NodeRange for Rate {
@@ -45,7 +44,7 @@ impl NodeRange for Rate {
     }
 }
 
-/// How far a clock jumps.
+/// The `by` field of a `jump` fault.
 pub(crate) struct Distance;
 
 impl NodeRange for Distance {
@@ -73,18 +72,19 @@ impl NodeRange for Distance {
 }
 
 squall_system::named! {
-    /// Which way a clock goes wrong.
+    /// The direction of a clock error.
     pub enum Direction {
-        /// It runs fast, or jumps forward.
+        /// The clock runs fast or jumps forward.
         Ahead = "ahead",
-        /// It runs slowly, or jumps back.
+        /// The clock runs slow or jumps backward.
         Behind = "behind",
     }
 }
 
 const DIRECTION: Choice<Direction> = Choice::new("direction");
 
-/// Which ways are possible; each clock draws one.
+/// The `direction` field. The list is not sampled at planning time, because each affected clock
+/// picks its own direction.
 impl Part for Vec<Direction> {
     type Range = Vec<Direction>;
     type One = Vec<Direction>;

@@ -1,24 +1,23 @@
-//! How faults are declared: one entry gives a kind of fault its struct, its place in
-//! [`crate::Fault`], [`crate::FaultRange`] and [`crate::FAULTS`], and all that is read, written,
-//! described and drawn of it.
+//! The `faults!` macro, which generates [`crate::Fault`], [`crate::FaultRange`], [`crate::FAULTS`]
+//! and one struct per kind from a single list of declarations.
 
 use squall_system::Nanos;
 
-/// What the duration of a fault, `for`, means.
+/// The meaning of a fault's `for` key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
-    /// How long the fault is on.
+    /// `for` is the time during which the fault is active.
     Lasting,
-    /// How long the node is down.
+    /// `for` is the time until the node restarts.
     Downtime,
-    /// Nothing: it happens at once.
+    /// The fault is instantaneous, and `for` is ignored.
     Instant,
-    /// How long an operator has for a change.
+    /// `for` is the time allowed for an administrative change to complete.
     Deadline,
 }
 
 impl Timing {
-    /// What `for` means, for people.
+    /// Returns the description of `for` that appears in the schema.
     pub(super) fn about(self) -> &'static str {
         match self {
             Timing::Lasting => "How long it lasts.",
@@ -28,7 +27,7 @@ impl Timing {
         }
     }
 
-    /// The duration if the file has none; `None` if it must have one.
+    /// Returns the default value of `for`, or `None` if the key is required.
     pub(super) fn default_duration(self, is_drawn: bool) -> Option<Nanos> {
         match self {
             Timing::Lasting | Timing::Downtime => None,
@@ -38,10 +37,12 @@ impl Timing {
     }
 }
 
-/// Declares every kind of fault. An entry has a sentence, a name, the key in files, what its duration
-/// means, the tests that show it, and its fields: `field: what it is drawn from => what it is`, and
-/// `= how it is read` if its type does not say that. What is drawn from
-/// [`std::convert::Infallible`] is never drawn.
+/// Declares all kinds of fault.
+///
+/// Each entry consists of a one-line doc comment, the type name, the scenario key, the [`Timing`]
+/// and the fields. A field is written as `name: RangeType => ValueType`, followed by `= Parser` if
+/// the value type doesn't implement the field trait itself. A range type of
+/// [`std::convert::Infallible`] marks a fault that can only be scripted.
 macro_rules! faults {
     ($d:tt $(
         #[doc = $about:literal]
@@ -55,19 +56,20 @@ macro_rules! faults {
             pub struct $name { $($(#[doc = $doc])+ pub $field: $one,)+ }
         )+
 
-        /// A fault, its targets perhaps still open.
+        /// One occurrence of a fault. Targets such as "the leader" are resolved when it starts.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Fault {
             $(#[doc = $about] $name($name),)+
         }
 
-        /// What random faults are drawn from.
+        /// The distribution from which the occurrences of a `[[swarm]]` entry are sampled.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum FaultRange {
             $(#[doc = $about] $name { $($(#[doc = $doc])+ $field: $range,)+ },)+
         }
 
-        /// Does the same with a fault of every kind: `for_fault!(fault, one => one.begin())`.
+        /// Evaluates an expression on the struct inside a [`Fault`], whatever its kind:
+        /// `for_fault!(fault, inner => inner.begin())`.
         #[macro_export]
         macro_rules! for_fault {
             ($d fault:expr, $d one:ident => $d act:expr) => {
@@ -75,7 +77,7 @@ macro_rules! faults {
             };
         }
 
-        /// Every kind.
+        /// Metadata for every kind of fault, in declaration order.
         pub const FAULTS: &[FaultKind] = &[$(FaultKind {
             name: $key,
             about: $about.trim_ascii(),
@@ -98,13 +100,13 @@ macro_rules! faults {
         }),+];
 
         impl Fault {
-            /// Its key in scenarios.
+            /// Returns the scenario key of this fault's kind, such as `crash`.
             #[must_use]
             pub fn kind(&self) -> &'static str {
                 match self { $(Fault::$name(_) => $key,)+ }
             }
 
-            /// Which of the variants of its kind it is: see [`FaultKind::variants`].
+            /// Returns the entries of [`FaultKind::variants`] that apply to this fault.
             #[must_use]
             pub fn variants(&self) -> Vec<&'static str> {
                 match self {
@@ -114,7 +116,7 @@ macro_rules! faults {
                 }
             }
 
-            /// Its table in scenarios, without its times.
+            /// Serializes the fault's own fields, without its timing.
             fn write(&self) -> Json {
                 let mut table = json!({});
                 match self {
@@ -125,7 +127,7 @@ macro_rules! faults {
                 table
             }
 
-            /// Aims at this node what is aimed at a kind of node, such as the leader.
+            /// Replaces a symbolic target, such as the leader, with `node`.
             pub fn aim(&mut self, node: NodeId) {
                 match self {
                     $(Fault::$name($name { $($field),+ }) => {
@@ -136,13 +138,13 @@ macro_rules! faults {
         }
 
         impl FaultRange {
-            /// Its key in scenarios.
+            /// Returns the scenario key of this fault's kind, such as `crash`.
             #[must_use]
             pub fn kind(&self) -> &'static str {
                 match self { $(FaultRange::$name { .. } => $key,)+ }
             }
 
-            /// Its table in scenarios, without its times.
+            /// Serializes the range's own fields, without its timing.
             fn write(&self) -> Json {
                 let mut table = json!({});
                 match self {
@@ -153,7 +155,7 @@ macro_rules! faults {
                 table
             }
 
-            /// The strengths of which each seed draws its own, and from which range.
+            /// Returns the name and inclusive range of each knob.
             fn strengths(&self) -> Vec<(&'static str, (u64, u64))> {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {
@@ -162,7 +164,8 @@ macro_rules! faults {
                 }
             }
 
-            /// Draws the strengths of a seed.
+            /// Samples the knobs for one seed, narrows the ranges accordingly, and appends the
+            /// sampled values to the given list.
             pub fn settle(&mut self, knobs: &mut Stream, strengths: &mut Strengths) {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {
@@ -171,7 +174,7 @@ macro_rules! faults {
                 }
             }
 
-            /// Draws one occurrence.
+            /// Samples one occurrence of the fault.
             #[must_use]
             pub fn draw(&self, stream: &mut Stream) -> Fault {
                 match self {

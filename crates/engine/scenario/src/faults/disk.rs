@@ -1,4 +1,4 @@
-//! What can happen to a disk, and how it is written.
+//! Kinds and parameters of disk faults.
 
 use serde_json::{Value as Json, json};
 use squall_sim::{PathPrefix, Stream};
@@ -12,57 +12,58 @@ use crate::parse::reader::{Reader, Table};
 use crate::schema::build::{described, flag, int, one_or_more, reference};
 
 squall_system::named! {
-    /// The kinds of fault of a disk. `squall_sim::disk::fault` describes what each does to bytes.
+    /// A kind of disk fault.
     pub enum DiskFaultKind {
-        /// It stalls: its operations end when the fault ends.
+        /// Disk operations block until the fault ends.
         Stall = "stall",
-        /// EIO, on reading, writing and syncing.
+        /// Reads, writes and syncs fail with `EIO`.
         IoError = "io-error",
-        /// A sync answers EIO and takes what was dirty for clean (*fsyncgate*).
+        /// Syncs fail with `EIO` and mark dirty data clean without writing it, as Linux does
+        /// ("fsyncgate").
         SyncDrops = "sync-drops",
-        /// A sync answers EIO, and what was dirty stays dirty.
+        /// Syncs fail with `EIO`, and dirty data stays dirty.
         SyncKeeps = "sync-keeps",
-        /// ENOSPC: files may grow by `room` bytes and no more.
+        /// Writes fail with `ENOSPC` once the files have grown by `room` bytes.
         Full = "full",
-        /// A sync answers that all is durable, and nothing is.
+        /// Syncs report success without making anything durable.
         LyingSync = "lying-sync",
-        /// Bits flip at rest, in `count` places.
+        /// Bits of stored data flip at `count` locations.
         BitRot = "bit-rot",
-        /// `count` sectors cannot be read any more, until they are written again.
+        /// `count` sectors become unreadable until they are overwritten.
         Unreadable = "unreadable",
-        /// A write goes to another place.
+        /// Writes land at the wrong offset.
         Misdirect = "misdirect",
-        /// A new disk: the node is down for the time of the fault and comes back with nothing.
+        /// The node goes down for the duration of the fault and restarts with an empty disk.
         Wipe = "wipe",
-        /// Its operations take `times` as long, or its syncs `sync`.
+        /// Operations take `times` times as long, or syncs take at least `sync`.
         Slow = "slow",
-        /// The node is down for the time of the fault and comes back with the files of an earlier time, or
-        /// with those of another node.
+        /// The node goes down for the duration of the fault and restarts from an old backup or from
+        /// another node's files.
         Restore = "restore",
     }
 }
 
-/// What a node may lose by a fault of its disk.
+/// The worst data loss that a disk fault can cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
-    /// Nothing that was durable: it may be unavailable for a while.
+    /// No durable data is lost, although the node may be temporarily unavailable.
     Nothing,
-    /// Durable data, and it notices.
+    /// Durable data may be lost, and the node can detect the loss.
     Noticed,
-    /// Durable data, and it may not notice.
+    /// Durable data may be lost without the node being able to detect it.
     Silent,
 }
 
 impl DiskFaultKind {
-    /// Whether it is on from its beginning to its end, and strikes what comes meanwhile; the others
-    /// happen at once.
+    /// Returns `true` if the fault stays active for its duration and affects the disk operations
+    /// issued meanwhile. The other kinds damage the disk once, immediately.
     #[must_use]
     pub fn is_lasting(self) -> bool {
         use DiskFaultKind::{BitRot, Restore, Unreadable, Wipe};
         !matches!(self, BitRot | Unreadable | Wipe | Restore)
     }
 
-    /// What it does, in one line.
+    /// Returns a short description of the fault, as a phrase whose subject is the disk.
     #[must_use]
     pub fn about(self) -> &'static str {
         match self {
@@ -83,7 +84,7 @@ impl DiskFaultKind {
         }
     }
 
-    /// The worst that its node may lose.
+    /// Returns the worst data loss that this kind of fault can cause.
     #[must_use]
     pub fn loss(self) -> Loss {
         match self {
@@ -97,42 +98,44 @@ impl DiskFaultKind {
         }
     }
 
-    /// The chance that the fault strikes an operation, if the scenario gives none.
+    /// Returns the default probability that the fault affects a disk operation.
     #[must_use]
     pub fn usual_chance(self) -> Ppm {
         if self == DiskFaultKind::Misdirect { 50_000 } else { 1_000_000 }
     }
 }
 
-/// A fault of a disk, with its options.
+/// A disk fault and its parameters. Each kind uses only some of the fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFaultOptions {
-    /// Its kind.
+    /// The kind of fault.
     pub kind: DiskFaultKind,
-    /// While it lasts, the chance that it strikes an operation: for `io-error`, `sync-drops`,
-    /// `sync-keeps`, `lying-sync` and `misdirect`.
+    /// The probability that a disk operation is affected while the fault is active. Used by
+    /// `io-error`, `sync-drops`, `sync-keeps`, `lying-sync` and `misdirect`.
     pub chance: Ppm,
-    /// Bytes by which files may still grow: for `full`.
+    /// The number of bytes by which files can still grow. Used by `full`.
     pub room: u64,
-    /// Places: for `bit-rot` and `unreadable`. At least 1.
+    /// The number of damaged locations, at least 1. Used by `bit-rot` and `unreadable`.
     pub count: u32,
-    /// For `wipe`: whether the node is started as if it had never lived, so that it does not know
-    /// that it forgot. No Raft survives that of a quorum: see `[budget] silent-loss`.
+    /// Whether the node restarts as if it were new, unaware that it lost data. Used by `wipe`. Raft
+    /// does not tolerate this; see `budget.silent-loss`.
     pub unnoticed: bool,
-    /// How many times as long operations take: for `slow`.
+    /// The factor by which disk operations slow down. Used by `slow`.
     pub times: u32,
-    /// How long a sync takes, at least: for `slow`.
+    /// The minimum duration of a sync, in nanoseconds. Used by `slow`.
     pub sync: Nanos,
-    /// How long before the fault the copy was made: for `restore`. 0: it is made then.
+    /// The age of the backup in nanoseconds, or 0 to copy the disk when the fault starts. Used by
+    /// `restore`.
     pub age: Nanos,
-    /// Whose files they are, if not the node's own: for `restore`.
+    /// The node whose files are restored, if they are not the target's own. Used by `restore`.
     pub from: Option<NodeId>,
-    /// The files that it is about, if not all: not for `stall`, `full`, `wipe` and `restore`.
+    /// The path prefix of the affected files, or `None` for all files. Not used by `stall`, `full`,
+    /// `wipe` and `restore`.
     pub files: Option<PathPrefix>,
 }
 
 impl DiskFaultOptions {
-    /// A strike with the usual options of its kind.
+    /// Creates a fault of the given kind with default parameters.
     #[must_use]
     pub fn of(kind: DiskFaultKind) -> Self {
         DiskFaultOptions {
@@ -149,7 +152,7 @@ impl DiskFaultOptions {
         }
     }
 
-    /// The worst that its node may lose.
+    /// Returns the worst data loss that this fault can cause.
     #[must_use]
     pub fn loss(&self) -> Loss {
         if self.unnoticed { Loss::Silent } else { self.kind.loss() }
@@ -158,11 +161,11 @@ impl DiskFaultOptions {
 
 const KIND: Choice<DiskFaultKind> = Choice::new("fault of a disk");
 
-/// The options of the kinds.
+/// The keys that apply to only some kinds of disk fault.
 const OPTIONS: [&str; 9] =
     ["chance", "room", "count", "unnoticed", "times", "sync", "age", "from", "files"];
 
-/// `what`, and its options.
+/// The `what` key of a disk fault, and the parameters of the selected kinds.
 impl Part for DiskFaultOptions {
     type Range = Vec<DiskFaultOptions>;
     type One = DiskFaultOptions;
@@ -222,10 +225,11 @@ impl Part for DiskFaultOptions {
     }
 }
 
-/// Writes the options that belong to these strikes.
+/// Serializes the parameters that apply to at least one of `faults`.
 fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
     let of = |key| faults.iter().find(|fault| belongs(key, fault.kind));
-    // Misdirected writes have a usual chance of their own.
+    // The default probability differs between kinds, so writing a default explicitly would change
+    // the meaning of a mixed list.
     let usual = faults.iter().all(|fault| fault.chance == fault.kind.usual_chance());
     if let (Some(fault), false) = (of("chance"), usual) {
         table["chance"] = write_ppm(fault.chance).into();
@@ -255,7 +259,7 @@ fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
     }
 }
 
-/// The options that the file has.
+/// The parameters that were given explicitly in the file.
 struct Options {
     chance: Option<u32>,
     room: Option<u64>,
@@ -269,7 +273,7 @@ struct Options {
 }
 
 impl Options {
-    /// A strike of this kind, with the options that belong to it.
+    /// Builds a fault of the given kind from the parameters that apply to it.
     fn fault(&self, kind: DiskFaultKind) -> DiskFaultOptions {
         let usual = DiskFaultOptions::of(kind);
         let pick = |key| belongs(key, kind);
@@ -321,7 +325,7 @@ fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> Op
     read
 }
 
-/// Whether a key means something for a kind of fault.
+/// Returns `true` if the parameter `key` applies to this kind of fault.
 fn belongs(key: &str, kind: DiskFaultKind) -> bool {
     use DiskFaultKind::{
         BitRot, Full, IoError, LyingSync, Misdirect, Restore, Slow, Stall, SyncDrops, SyncKeeps,

@@ -1,4 +1,4 @@
-//! Links that are named by the nodes at their ends, wherever a fault or a network takes some.
+//! Link selections that name their endpoints explicitly, with `groups`, `pairs` or `from` and `to`.
 
 use serde_json::{Value as Json, json};
 use squall_system::{NodeId, NodeSet};
@@ -8,10 +8,11 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, one_or_more, reference};
 
-/// The keys, of which a table has one; `from` and `to` go together.
+/// The keys that select links by their endpoints. They are mutually exclusive, except that `from`
+/// and `to` can be combined.
 pub(crate) const KEYS: [&str; 4] = ["groups", "pairs", "from", "to"];
 
-/// What an editor accepts for the keys.
+/// Returns the schemas of the endpoint keys.
 pub(crate) fn schemas() -> [(&'static str, Json); 4] {
     let ends = |about| described(one_or_more(reference("target")), about);
     let from = "Nodes that are not heard by those of `to`. Default: all.";
@@ -23,7 +24,8 @@ pub(crate) fn schemas() -> [(&'static str, Json); 4] {
     ]
 }
 
-/// Which of the keys a table has, or of these others. It must have one.
+/// Returns the one endpoint key, or key from `others`, that the table contains. Reports an error if
+/// there is none or more than one.
 pub(super) fn key(
     reader: &mut Reader,
     table: Table<'_>,
@@ -34,7 +36,7 @@ pub(super) fn key(
     reader.exactly_one(table, &[&["groups", "pairs", end], others].concat())
 }
 
-/// Reads what a key of [`KEYS`] names.
+/// Parses the shape under `key`, which must be an endpoint key.
 pub(super) fn read(reader: &mut Reader, table: Table<'_>, key: &str) -> Option<Shape> {
     match key {
         "groups" => reader.optional(table, "groups", groups),
@@ -50,7 +52,7 @@ pub(super) fn read(reader: &mut Reader, table: Table<'_>, key: &str) -> Option<S
     }
 }
 
-/// Writes a shape that is named so; false if it is not.
+/// Serializes a shape that names its endpoints. Returns `false` for any other shape.
 pub(super) fn write(shape: &Shape, table: &mut Json) -> bool {
     let name = |id: &NodeId| format!("n{id}");
     match shape {
@@ -70,7 +72,7 @@ pub(super) fn write(shape: &Shape, table: &mut Json) -> bool {
     true
 }
 
-/// Lists of nodes; a node is in one of them at most.
+/// Parses a list of disjoint groups of nodes.
 fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
     let Value::List(lists) = &node.value else {
         reader.wrong_type(node, "a list of groups: [[\"n1\", \"n2\"], [\"n3\"]]");
@@ -98,7 +100,7 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
     Some(Shape::Groups(groups))
 }
 
-/// Lists of two nodes.
+/// Parses a list of node pairs.
 fn pairs(reader: &mut Reader, node: &Node) -> Option<Shape> {
     let Value::List(lists) = &node.value else {
         reader.wrong_type(node, "a list of pairs: [[\"n1\", \"n2\"]]");

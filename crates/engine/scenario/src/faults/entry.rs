@@ -1,7 +1,8 @@
-//! `[[fault]]` and `[[swarm]]`: faults at a given time, and random ones.
+//! Entries of `[[fault]]` (scripted faults) and `[[swarm]]` (random faults).
 //!
-//! Each entry has one kind of fault as the key of a table, `crash = { ... }`, so that a mistake
-//! within it has its exact place.
+//! The kind of fault is written as a table key, as in `crash = { ... }`, rather than as a tag
+//! field. The parser therefore knows which keys are valid before it enters the table, and can point
+//! at the exact location of an error.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -16,42 +17,49 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{described, flag, one_kind, one_or_more, reference, table, text};
 
-/// One kind of random fault.
+/// A `[[swarm]]` entry: a generator of random faults of one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swarm {
-    /// Chance that a seed has this kind at all.
+    /// The probability that a seed enables this entry.
     pub on: Ppm,
-    /// Mean distance from the end of one to the start of the next; each seed draws its own from
-    /// this range.
+    /// The range of the mean gap between the end of one occurrence and the start of the next, in
+    /// nanoseconds. Each seed samples its own mean from this range.
     pub every: (Nanos, Nanos),
-    /// How long one lasts: shortest and longest.
+    /// The minimum and maximum duration of an occurrence, in nanoseconds.
     pub lasts: (Nanos, Nanos),
-    /// Conditions, of which each occurrence draws one to wait for; if there are none, it begins at its time.
+    /// Trigger conditions. Each occurrence picks one at random and waits for it. If the list is
+    /// empty, occurrences start at their sampled time.
     pub when: Vec<When>,
-    /// What: where it names several shapes, each occurrence draws one.
+    /// The kind of fault and the ranges of its parameters.
     pub fault: FaultRange,
 }
 
-/// A fault at a given time.
+/// A fault with its schedule: either a `[[fault]]` entry or one sampled occurrence of a `[[swarm]]`
+/// entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptedFault {
-    /// Its name; `f` and its number if the scenario gives none.
+    /// The fault's unique name. Defaults to `f1`, `f2` and so on, by position.
     pub id: String,
-    /// When it begins, or begins to wait.
+    /// The virtual time at which the fault starts or, if `when` is set, starts waiting for its
+    /// trigger.
     pub at: Nanos,
-    /// What it waits for.
+    /// The condition that triggers the fault, if any.
     pub when: Option<When>,
-    /// How long it lasts; for a crash: until the restart. 0 for what has no duration.
+    /// The duration in nanoseconds. For a crash, this is the time until the restart. Instantaneous
+    /// faults use 0.
     pub lasts: Nanos,
-    /// Whether a run may be judged although this fault did nothing. True of what a seed drew.
+    /// Whether the run can pass even if this fault has no effect. Always `true` for sampled faults.
     pub optional: bool,
-    /// What.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
 impl ScriptedFault {
-    /// The number that its chance is drawn by: that in its name, `f7`; else its place in the plan. So a
-    /// fault draws the same when one before it is removed.
+    /// Returns the number that keys this fault's random stream: 7 for the id `f7`, or the given
+    /// position in the plan if the id has another form.
+    ///
+    /// Keying the stream by id keeps a fault's random choices stable when the shrinker removes
+    /// earlier faults.
     #[must_use]
     pub fn stream_number(&self, place: u32) -> u64 {
         let number = self.id.strip_prefix('f').and_then(|number| number.parse().ok());
@@ -60,16 +68,18 @@ impl ScriptedFault {
 }
 
 impl Swarm {
-    /// The strengths of which each seed draws its own, and from which range, both ends included.
-    /// Chances and rates are in parts per million, durations in nanoseconds, bandwidth in bytes
-    /// per second.
+    /// Returns the name and inclusive range of each knob, that is, each parameter that is sampled
+    /// once per seed.
+    ///
+    /// Probabilities and rates are in parts per million, durations in nanoseconds, and bandwidth in
+    /// bytes per second.
     #[must_use]
     pub fn strengths(&self) -> Vec<(&'static str, (u64, u64))> {
         [vec![("every", self.every)], self.fault.strengths()].concat()
     }
 }
 
-/// Reads one entry of `[[swarm]]`.
+/// Parses one `[[swarm]]` entry.
 pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<Swarm> {
     let kinds = FaultKind::names(true);
     let entry = reader.table_of(node, "[[swarm]]", &kinds, ("S012", "fault"));
@@ -88,7 +98,8 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<Swarm> {
     Some(Swarm { on, every: every?, lasts: lasts?, when, fault: fault? })
 }
 
-/// Reads one entry of `[[fault]]`; `number` counts from 1 and names it if it has no id.
+/// Parses one `[[fault]]` entry. `number` is its 1-based position, from which the default id is
+/// formed.
 pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Option<ScriptedFault> {
     let kinds = FaultKind::names(false);
     let known = [&["id", "optional"], &kinds[..]].concat();
@@ -98,7 +109,7 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     let kind = FaultKind::named(reader.exactly_one(entry, &kinds)?);
     let table = own_table(reader, entry, kind, "this fault", &["at", "when", "for"]);
     let when = reader.optional(table, "when", When::read);
-    // What waits for something may wait from the beginning.
+    // A triggered fault starts waiting at time 0 by default.
     let at = match table.get("when") {
         Some(_) => reader.optional(table, "at", Reader::duration).or(Some(0)),
         None => reader.required(table, "at", Reader::duration),
@@ -112,7 +123,7 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     Some(ScriptedFault { id, at: at?, when, lasts: lasts?, optional, fault: fault? })
 }
 
-/// The table of an entry: it has the keys of every entry and those of its kind.
+/// Opens the inner table of an entry, which accepts the timing keys and the keys of its kind.
 fn own_table<'a>(
     reader: &mut Reader,
     entry: Table<'a>,
@@ -120,7 +131,8 @@ fn own_table<'a>(
     what: &'static str,
     times: &[&'static str],
 ) -> Table<'a> {
-    // The keys come with their schemas, which take longer to make than a scenario to read.
+    // Cached, because listing the keys also builds their schemas, which is slower than parsing a
+    // whole scenario.
     static KEYS: LazyLock<BTreeMap<&str, [Vec<&str>; 2]>> = LazyLock::new(|| {
         let names = |keys: Vec<(_, Json)>| keys.into_iter().map(|(key, _)| key).collect();
         FAULTS.iter().map(|kind| (kind.name, [false, true].map(kind.keys).map(names))).collect()
@@ -130,7 +142,7 @@ fn own_table<'a>(
     reader.table(node, what, &[times, own].concat())
 }
 
-/// A fault of a scenario or plan as a document that [`crate::parse_fault`] reads back.
+/// Serializes a fault as a JSON document that [`crate::parse_fault`] reads back.
 #[must_use]
 pub fn fault_document(fault: &ScriptedFault) -> Json {
     let mut fields = fault.fault.write();
@@ -146,7 +158,7 @@ pub fn fault_document(fault: &ScriptedFault) -> Json {
     entry
 }
 
-/// An entry of `[[swarm]]` as a document.
+/// Serializes a `[[swarm]]` entry.
 pub(crate) fn swarm_document(swarm: &Swarm) -> Json {
     let durations =
         |range: (Nanos, Nanos)| json!([write_duration(range.0), write_duration(range.1)]);
@@ -160,7 +172,7 @@ pub(crate) fn swarm_document(swarm: &Swarm) -> Json {
     json!({ swarm.fault.kind(): fields })
 }
 
-/// The schema of an entry of `[[swarm]]`.
+/// Returns the JSON schema of a `[[swarm]]` entry.
 pub(crate) fn swarm_schema() -> Json {
     let every = "Mean time from the end of one to the beginning of the next.";
     let times = [
@@ -171,7 +183,7 @@ pub(crate) fn swarm_schema() -> Json {
     one_kind(&[], &[], &kinds(true, "durations", &times))
 }
 
-/// The schema of an entry of `[[fault]]`.
+/// Returns the JSON schema of a `[[fault]]` entry.
 pub(crate) fn fault_schema() -> Json {
     let at = "When it begins. With `when`: when it begins to wait; default: 0s.";
     let at = ("at", described(reference("duration"), at));
@@ -184,7 +196,7 @@ pub(crate) fn fault_schema() -> Json {
     one_kind(&own, &[], &kinds(false, "duration", &[at, ("when", When::schema())]))
 }
 
-/// Each kind with its table.
+/// Returns the name and table schema of each kind of fault.
 fn kinds(
     is_drawn: bool,
     duration: &str,

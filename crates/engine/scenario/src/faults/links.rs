@@ -1,4 +1,4 @@
-//! Fields of faults of links: their quality, and how often a partition comes and goes.
+//! Parameters of the `links` and `flap` faults, and the permanent link overrides in `[[net.link]]`.
 
 use serde_json::{Value as Json, json};
 use squall_sim::network::BANDWIDTH_MAX;
@@ -13,26 +13,27 @@ use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::schema::build::{described, one_or_range, reference};
 
-/// Ranges from which a seed draws a quality of links; what is `None` stays as it is.
+/// The ranges from which a seed samples the conditions of a `links` fault. Conditions that are
+/// `None` stay unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LinkRange {
-    /// Time on the way.
+    /// The distribution of message delays.
     pub delay: Option<Delay>,
-    /// Chance of loss.
+    /// The range of the probability that a message is lost.
     pub loss: Option<(Ppm, Ppm)>,
-    /// Chance of duplication.
+    /// The range of the probability that a message is duplicated.
     pub duplicate: Option<(Ppm, Ppm)>,
-    /// Chance of reordering.
+    /// The range of the probability that a message is reordered.
     pub reorder: Option<(Ppm, Ppm)>,
-    /// Chance of flipped bits.
+    /// The range of the probability that a message is corrupted.
     pub corrupt: Option<(Ppm, Ppm)>,
-    /// Bytes per second of each directed link.
+    /// The range of the bandwidth of each directed link, in bytes per second.
     pub bandwidth: Option<(u64, u64)>,
-    /// Whether messages keep their order.
+    /// Whether messages are delivered in the order in which they were sent.
     pub in_order: Option<bool>,
 }
 
-/// The keys of a quality, which are options of `[net]`.
+/// The `[net]` options that can be overridden per link.
 const KEYS: [&str; 7] =
     ["delay", "loss", "duplicate", "reorder", "corrupt", "bandwidth", "in-order"];
 
@@ -70,7 +71,8 @@ impl LinkRange {
         ]
     }
 
-    /// The least quality of the range, which is the only one when a seed has drawn its strengths.
+    /// Returns the conditions at the lower end of every range. Once the knobs have been sampled,
+    /// each range holds only that value.
     fn least(&self) -> Quality {
         let least = |range: Option<(Ppm, Ppm)>| range.map(|range| range.0);
         Quality {
@@ -86,7 +88,7 @@ impl LinkRange {
 }
 
 impl From<Quality> for LinkRange {
-    /// The range that holds only this quality.
+    /// Creates ranges that each contain a single value.
     fn from(quality: Quality) -> Self {
         let only = |value: Option<Ppm>| value.map(|value| (value, value));
         LinkRange {
@@ -101,7 +103,7 @@ impl From<Quality> for LinkRange {
     }
 }
 
-/// Some of the options of `[net]`.
+/// The link conditions of a fault, written with the same keys as in `[net]`.
 impl Part for Quality {
     type Range = LinkRange;
     type One = Quality;
@@ -167,7 +169,8 @@ impl Part for Quality {
         chances.chain(links.bandwidth.map(|range| ("bandwidth", range))).collect()
     }
 
-    /// Each quality takes a random number, whether the file has it or not.
+    /// Consumes a random number for every condition, even an absent one, so that adding or removing
+    /// a condition doesn't change the others.
     fn settle(links: &mut LinkRange, knobs: &mut Stream, strengths: &mut Strengths) {
         let LinkRange { loss, duplicate, reorder, corrupt, bandwidth, .. } = links;
         let chances =
@@ -193,7 +196,7 @@ impl Part for Quality {
     }
 }
 
-/// How long a partition that flaps is on, and then off.
+/// The `period` field of a `flap` fault.
 pub(crate) struct Period;
 
 impl Part for Period {

@@ -1,4 +1,4 @@
-//! Fields of a fault of clients: which ones, at which pace they go on, and whom they ask.
+//! Parameters of the `load` fault, which temporarily changes the behavior of clients.
 
 use serde_json::{Value as Json, json};
 use squall_sim::Stream;
@@ -11,28 +11,29 @@ use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, one_of, one_or_more, reference, text};
 use crate::workload::{Pace, PaceForm, client};
 
-/// When clients begin operations while a fault lasts.
+/// The pace of clients while a `load` fault is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewPace {
-    /// As before.
+    /// Clients keep the workload's pace.
     Same,
-    /// Never: a lull. What is open goes on.
+    /// Clients start no new operations. Operations in flight continue.
     Lull,
-    /// At this pace.
+    /// Clients use this pace instead of the workload's.
     Other(Pace),
 }
 
-/// What a lull is called.
+/// The value of `pace` that pauses clients.
 const LULL: &str = "none";
 
-/// What clients do otherwise.
+/// A temporary change to the behavior of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Orders {
-    /// Which clients; all if empty.
+    /// The affected clients. An empty list selects all of them.
     pub clients: Vec<ClientId>,
-    /// When they begin operations.
+    /// The pace at which the clients start operations.
     pub pace: NewPace,
-    /// Whom they ask first, if not the node that answered last.
+    /// The node that receives the first attempt of each operation. By default, clients use the node
+    /// that responded last.
     pub to: Option<NodeId>,
 }
 

@@ -1,5 +1,8 @@
-//! Changes of the membership that the nemesis makes by itself: which kinds, and within which bounds.
-//! Which nodes change is found when the change begins, from what the leader knows then.
+//! Parameters of the faults that change the membership or the leader.
+//!
+//! `reconfigure` and `transfer` name the affected nodes. `membership` only gives a kind of change
+//! and bounds on the number of voters; the nemesis picks the nodes when the fault starts, based on
+//! the leader's configuration at that time.
 
 use serde_json::{Value as Json, json};
 use squall_sim::Stream;
@@ -13,42 +16,43 @@ use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, flag, one_or_more, reference};
 
 squall_system::named! {
-    /// A kind of change. "An outsider" is a node that is no member: it never was one, or it was
-    /// removed.
+    /// A kind of random membership change.
+    ///
+    /// A non-member is a node that has never joined the cluster or has been removed from it.
     pub enum MemberKind {
-        /// An outsider becomes a voter at once.
+        /// Adds a non-member directly as a voter.
         Add = "add",
-        /// An outsider becomes a learner.
+        /// Adds a non-member as a learner.
         AddLearner = "add-learner",
-        /// A learner becomes a voter.
+        /// Promotes a learner to voter. If there is no learner, adds one first.
         Promote = "promote",
-        /// A voter becomes a learner; it may be the leader.
+        /// Demotes a voter, possibly the leader, to learner.
         Demote = "demote",
-        /// A voter that does not lead, or a learner, is removed.
+        /// Removes a learner, or a voter other than the leader.
         Remove = "remove",
-        /// The leader removes itself.
+        /// Removes the leader.
         RemoveLeader = "remove-leader",
-        /// An outsider takes the place of a voter, in one joint change.
+        /// Replaces a voter with a non-member in one joint change.
         Replace = "replace",
-        /// A voter is removed and, when that is done, added again.
+        /// Removes a voter and then adds it again.
         Rejoin = "rejoin",
-        /// Several outsiders become voters in one joint change.
+        /// Adds one or more non-members as voters in a single change.
         Grow = "grow",
-        /// Several voters are removed in one joint change.
+        /// Removes one or more voters in a single change.
         Shrink = "shrink",
-        /// A new set of voters, drawn from all nodes, in one joint change.
+        /// Switches to a random set of voters in a single change.
         Reshape = "reshape",
-        /// Leadership is handed to another voter.
+        /// Transfers leadership to another voter.
         Transfer = "transfer",
     }
 }
 
-/// How many voters the nemesis leaves: it makes no change that would lead out of this.
+/// Bounds on the number of voters. The nemesis makes no random change that would cross them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterBounds {
-    /// The fewest, from 1.
+    /// The minimum number of voters, at least 1.
     pub least: u64,
-    /// The most, not below `least`.
+    /// The maximum number of voters. Must not be less than the minimum.
     pub most: u64,
 }
 
@@ -58,27 +62,27 @@ impl Default for VoterBounds {
     }
 }
 
-/// What random changes of the membership are drawn from.
+/// The distribution from which random membership changes are sampled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRange {
-    /// The kinds, each as likely as the others. Not empty.
+    /// The kinds of change, sampled uniformly. Must not be empty.
     pub kinds: Vec<MemberKind>,
-    /// Chance that a change of one node goes by joint consensus, too.
+    /// The probability that a single-node change also uses joint consensus.
     pub joint: Ppm,
-    /// How many voters there may be.
+    /// The bounds on the number of voters.
     pub voters: VoterBounds,
 }
 
-/// One change, to be resolved when it begins.
+/// A random membership change, whose nodes are chosen when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberChange {
-    /// Its kind.
+    /// The kind of change.
     pub kind: MemberKind,
-    /// The number that chooses among the nodes that fit.
+    /// The seed for choosing among the eligible nodes.
     pub draw: u64,
-    /// Whether it goes by joint consensus even if one step would do.
+    /// Whether to use joint consensus even for a single-node change.
     pub joint: bool,
-    /// How many voters there may be.
+    /// The bounds on the number of voters.
     pub voters: VoterBounds,
 }
 
@@ -151,7 +155,7 @@ impl Part for MemberChange {
 
     fn write(change: &MemberChange, table: &mut Json) {
         table["kind"] = change.kind.name().into();
-        // Beyond the integers of TOML: as digits.
+        // TOML integers are signed, so larger values are written as strings.
         table["draw"] = match i64::try_from(change.draw) {
             Ok(draw) => json!(draw),
             Err(_) => json!(change.draw.to_string()),
@@ -170,8 +174,8 @@ impl Part for MemberChange {
     }
 }
 
-/// The number from which a change is drawn: any 64 bits, as digits in a string where TOML's
-/// integers end.
+/// Parses the seed of a membership change: an integer, or a decimal string for values above
+/// `i64::MAX`.
 fn draw(reader: &mut Reader, node: &Node) -> Option<u64> {
     match &node.value {
         Value::Text(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
@@ -179,7 +183,7 @@ fn draw(reader: &mut Reader, node: &Node) -> Option<u64> {
     }
 }
 
-/// `[3, 7]`: the fewest and the most.
+/// Parses voter bounds such as `[3, 7]`.
 fn voters(reader: &mut Reader, node: &Node) -> Option<VoterBounds> {
     let items = match &node.value {
         Value::List(items) => &items[..],

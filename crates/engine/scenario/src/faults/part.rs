@@ -1,4 +1,4 @@
-//! The fields of faults: which node, how it ends, for how long at a time.
+//! The traits that define how the fields of a fault are parsed, serialized and sampled.
 
 use serde_json::{Value as Json, json};
 use squall_sim::Stream;
@@ -8,56 +8,57 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::described;
 
-/// What a seed draws once, with its name: see [`crate::Swarm::strengths`].
+/// The knobs that a seed sampled for one `[[swarm]]` entry, as `(name, value)` pairs.
 pub type Strengths = Vec<(&'static str, u64)>;
 
-/// A field of a fault, in both forms in which people write it: what each occurrence is drawn from
-/// (`[[swarm]]`), and what one occurrence is (`[[fault]]`).
+/// A field of a fault, in its two forms: a distribution under `[[swarm]]`, and a concrete value
+/// under `[[fault]]`.
 pub(crate) trait Part {
-    /// What `[[swarm]]` has.
+    /// The field's type under `[[swarm]]`.
     type Range;
-    /// What `[[fault]]` has.
+    /// The field's type under `[[fault]]`.
     type One;
 
-    /// Whether a seed can draw it.
+    /// Whether the field can be sampled. If not, its fault can only be scripted.
     const IS_DRAWN: bool = true;
-    /// The keys that must be there: in `[[swarm]]`, and in `[[fault]]`.
+    /// The required keys: first for `[[swarm]]`, then for `[[fault]]`.
     const NEEDS: [&'static [&'static str]; 2] = [&[], &[]];
 
-    /// What sets faults apart in this field, if a sweep should have seen each.
+    /// Returns the variants of this field that a sweep should cover.
     fn variants() -> Vec<&'static str> {
         Vec::new()
     }
-    /// Which of those one is.
+    /// Returns the variants that apply to the given value.
     fn variants_of(_one: &Self::One) -> Vec<&'static str> {
         Vec::new()
     }
 
-    /// Its keys, each with what an editor accepts.
+    /// Returns the field's keys with their schemas, for either `[[swarm]]` or `[[fault]]`.
     fn keys(is_drawn: bool) -> Vec<(&'static str, Json)>;
-    /// Reads the range; `None` with a problem noted.
+    /// Parses the `[[swarm]]` form. Returns `None` after reporting an error.
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Self::Range>;
-    /// Reads one; `None` with a problem noted.
+    /// Parses the `[[fault]]` form. Returns `None` after reporting an error.
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<Self::One>;
-    /// Writes what [`Part::read_range`] reads.
+    /// Serializes the `[[swarm]]` form into `table`.
     fn write_range(range: &Self::Range, table: &mut Json);
-    /// Writes what [`Part::read`] reads.
+    /// Serializes the `[[fault]]` form into `table`.
     fn write(one: &Self::One, table: &mut Json);
 
-    /// The strengths of which each seed draws its own, and from which range, both ends included.
+    /// Returns the name and inclusive range of each knob.
     fn strengths(_range: &Self::Range) -> Vec<(&'static str, (u64, u64))> {
         Vec::new()
     }
-    /// Draws the strength of a seed.
+    /// Samples the knobs for one seed and narrows the range accordingly.
     fn settle(_range: &mut Self::Range, _knobs: &mut Stream, _strengths: &mut Strengths) {}
-    /// Draws one occurrence.
+    /// Samples the value for one occurrence.
     fn draw(range: &Self::Range, stream: &mut Stream) -> Self::One;
 
-    /// Aims at this node what is aimed at a kind of node, such as the leader.
+    /// Replaces a symbolic target, such as the leader, with the given node.
     fn aim(_one: &mut Self::One, _node: NodeId) {}
 }
 
-/// The type that implements [`Part`] for a field: the field's own, unless another one is named.
+/// Expands to the type that parses a field: the explicitly named one, or else the field's value
+/// type.
 macro_rules! part {
     ($one:ty) => {
         $one
@@ -68,7 +69,8 @@ macro_rules! part {
 }
 pub(super) use part;
 
-/// The methods of a part that no seed draws: its range is uninhabited.
+/// Implements the `[[swarm]]` side of a field that can only be scripted, using an uninhabited range
+/// type.
 macro_rules! never_drawn {
     () => {
         type Range = std::convert::Infallible;
@@ -87,8 +89,8 @@ macro_rules! never_drawn {
 }
 pub(super) use never_drawn;
 
-/// A range that an occurrence keeps whole, because each node that it strikes draws from it. A seed
-/// draws its end.
+/// A field that is still a range in each occurrence, because every affected node samples its own
+/// value. The per-seed knob lowers the upper bound.
 pub(crate) trait NodeRange {
     type Value: Copy + Into<u64> + TryFrom<u64>;
     const KEY: &'static str;

@@ -1,6 +1,3 @@
-//! Where a change of links applies: the fields of a fault, and the links that have a quality of their own
-//! for the whole run.
-
 use serde_json::{Value as Json, json};
 use squall_sim::{NetworkOptions, Quality, Stream};
 use squall_system::MessageKind;
@@ -12,7 +9,7 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{described, one_or_more, reference, table};
 
-/// Which links, if not all.
+/// The optional link selection of a `links` fault. Without one, the fault affects all links.
 pub(crate) struct SomeLinks;
 
 impl Part for SomeLinks {
@@ -63,7 +60,7 @@ impl Part for SomeLinks {
 
 const KIND: Choice<MessageKind> = Choice::new("kind of message");
 
-/// Which kinds of message; all if the list is empty.
+/// The message types that a fault affects. An empty list selects all of them.
 impl Part for Vec<MessageKind> {
     type Range = Vec<MessageKind>;
     type One = Vec<MessageKind>;
@@ -98,24 +95,25 @@ impl Part for Vec<MessageKind> {
     }
 }
 
-/// Links that have a quality of their own for the whole run, as those between regions do.
+/// A `[[net.link]]` entry: conditions that apply to some links for the whole run, such as the
+/// latency between regions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkOptions {
-    /// Which links, by named nodes.
+    /// The affected links, selected by explicit node names.
     pub shape: Shape,
-    /// Which kinds of message; all if empty.
+    /// The affected message types. An empty list selects all of them.
     pub kinds: Vec<MessageKind>,
-    /// What is other than for the rest of the network.
+    /// The conditions that override `[net]` on these links.
     pub quality: Quality,
 }
 
-/// Its keys, each with what an editor accepts.
+/// Returns the keys of a `[[net.link]]` entry with their schemas.
 fn keys() -> Vec<(&'static str, Json)> {
     [ends::schemas().to_vec(), Vec::<MessageKind>::keys(false), Quality::keys(false)].concat()
 }
 
 impl LinkOptions {
-    /// Reads an entry of `[[net.link]]`.
+    /// Parses one `[[net.link]]` entry.
     pub(crate) fn read(reader: &mut Reader, node: &Node) -> Option<LinkOptions> {
         let known: Vec<&str> = keys().into_iter().map(|(key, _)| key).collect();
         let table = reader.table(node, "[[net.link]]", &known);
@@ -136,7 +134,7 @@ impl LinkOptions {
         Some(LinkOptions { shape, kinds: kinds?, quality: quality? })
     }
 
-    /// The entry as people write it.
+    /// Serializes the entry in scenario syntax.
     pub(crate) fn document(&self) -> Json {
         let mut entry = json!({});
         self.shape.write(&mut entry);
@@ -145,7 +143,7 @@ impl LinkOptions {
         entry
     }
 
-    /// What an editor accepts in `[net]`, these entries included.
+    /// Returns the JSON schema of `[net]`, including `[[net.link]]`.
     pub(crate) fn network_schema() -> Json {
         let about = "Links with a quality of their own, as those between regions.";
         let mut schema = <NetworkOptions as crate::parse::form::Section>::schema();

@@ -1,4 +1,4 @@
-//! Fields of faults of processes: how a node ends, on which effect, and for how long it is up.
+//! Parameters of the faults that terminate a process: `crash`, `crash-loop` and `restart`.
 
 use serde_json::Value as Json;
 use squall_sim::Stream;
@@ -12,25 +12,24 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, one_or_more, reference};
 
-/// A crash at an effect falls on one of this many effects after the fault's start.
+/// The number of upcoming effects among which a random crash point is chosen.
 pub const CRASH_EFFECTS: u64 = 40;
 
-/// The same, if only effects of one class count.
+/// Replaces [`CRASH_EFFECTS`] when only one class of effect is counted.
 const CRASH_EFFECTS_OF: u64 = 10;
 
-/// The greatest number of an outcome that a file can hold.
+/// The largest power failure outcome that a scenario can specify.
 const OUTCOME_MAX: u64 = 1 << 52;
 
 squall_system::named! {
-    /// How a node ends.
+    /// The way in which a fault terminates a node.
     pub enum CrashHow {
-        /// Loss of power.
+        /// A power failure. Data that has not been synced may be lost or torn.
         Power = "power",
-        /// Kill of the process.
+        /// The process is killed, as by SIGKILL. Written data survives in the page cache.
         Kill = "kill",
-        /// An orderly end: the process is asked to stop ([`squall_system::Input::Stop`], SIGTERM), sends and
-        /// writes what it still wants to, and ends. One that has not ended after a bound is killed.
-        /// Does not wait for an effect: see [`CrashPoint`].
+        /// A graceful shutdown, as by SIGTERM. The node receives [`squall_system::Input::Stop`] and
+        /// can still send and write. It is killed if it doesn't exit in time.
         Stop = "stop",
     }
 }
@@ -76,62 +75,64 @@ impl Part for CrashHow {
     }
 }
 
-/// On which effect a crash falls. A [`CrashHow::Stop`] falls on none: it is an input, which waits
-/// until what is under way has ended.
+/// The point in a node's execution at which it crashes.
+///
+/// A graceful stop always uses [`CrashPoint::Now`], because it is delivered as an ordinary input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashPoint {
-    /// Wherever the node is when the fault begins.
+    /// As soon as the fault starts.
     Now,
-    /// On the n-th effect (from 1) that it performs from then on.
+    /// At one of the effects that the node performs after the fault starts.
     Effect {
-        /// Which.
+        /// The 1-based number of the effect.
         n: u32,
-        /// Of which class; others are not counted.
+        /// The class of effects to count.
         of: EffectClass,
-        /// Before, inside or after it.
+        /// Whether the crash happens before, during or after the effect.
         place: EffectStage,
-        /// Which outcome the loss of power has, of all that are possible (`squall_sim::Disk::power_loss_with`);
-        /// `None`: chance decides.
+        /// The index of the power failure outcome, which determines what survives of the unsynced
+        /// data. `None` picks an outcome at random.
         outcome: Option<u64>,
     },
 }
 
-/// What a crash at an effect is drawn from.
+/// The distribution from which crash points are sampled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EffectRange {
-    /// Chance that the crash waits for an effect and falls before, inside or after it; of no effect
-    /// on a stop.
+    /// The probability that a crash waits for an effect instead of happening immediately. Ignored
+    /// for graceful stops.
     pub chance: squall_system::options::Ppm,
-    /// Which effects those are; each occurrence draws one class. Empty: any effect.
+    /// The classes of effect to wait for. Each occurrence picks one; an empty list allows any
+    /// effect.
     pub of: Vec<EffectClass>,
 }
 
 squall_system::named! {
-    /// Which effects a crash may wait for.
+    /// A class of effects that a crash can wait for.
     #[derive(Default)]
     pub enum EffectClass {
-        /// Any.
+        /// Any effect.
         #[default]
         Any = "any",
-        /// Those that write into a file: where a crash tears.
+        /// File writes, which a crash can tear.
         Write = "write",
-        /// Those that make something durable: where it is open how much of it is.
+        /// File and directory syncs, which a crash can leave partly complete.
         Sync = "sync",
-        /// Those that change names: renames and removals.
+        /// File renames and removals.
         Name = "name",
-        /// Messages and answers.
+        /// Messages to peers and replies to clients.
         Send = "send",
     }
 }
 
 squall_system::named! {
-    /// Where in an effect a crash falls.
+    /// The timing of a crash relative to an effect.
     pub enum EffectStage {
-        /// It is not begun.
+        /// The effect has not started.
         Before = "before",
-        /// It is begun and not ended: a write is torn, a sync has reached some of it.
+        /// The effect is in progress: a write is torn, or a sync is partly complete.
         Inside = "inside",
-        /// It is ended, the next one not begun.
+        /// The effect is complete, and the next one has not started.
         After = "after",
     }
 }
@@ -240,7 +241,7 @@ impl Part for CrashPoint {
     }
 }
 
-/// How long a node in a crash loop is up each time, and down.
+/// The `up` field of a `crash-loop` fault.
 pub(crate) struct UpTime;
 
 impl NodeRange for UpTime {

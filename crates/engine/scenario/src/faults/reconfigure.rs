@@ -1,5 +1,3 @@
-//! Changes of the membership that a file names.
-
 use serde_json::{Value as Json, json};
 use squall_sim::Stream;
 use squall_system::{ConfChange, NodeId, Transition};
@@ -11,10 +9,9 @@ use crate::schema::build::{described, flag, one_or_more, reference};
 
 pub(super) const JOINT: &str = "Whether it goes by joint consensus even if one step would do.";
 
-/// The key of a list, and the change that it asks for.
+/// A key that lists nodes, paired with the constructor of the change to apply to each.
 type List = (&'static str, fn(NodeId) -> ConfChange);
 
-/// The keys under which nodes are listed, and the change of each.
 const LISTS: [List; 3] = [
     ("add", ConfChange::AddVoter),
     ("learner", ConfChange::AddLearner),
@@ -52,7 +49,8 @@ impl Part for Vec<ConfChange> {
         Some(changes)
     }
 
-    /// Each kind as a list, if that keeps the order of the changes.
+    /// Uses the `add`, `learner` and `remove` lists if they preserve the order, and `changes`
+    /// otherwise.
     fn write(changes: &Vec<ConfChange>, table: &mut Json) {
         if changes.is_empty() || !changes.is_sorted_by_key(list_of) {
             let lines = changes.iter().map(|c| format!("{} n{}", LISTS[list_of(c)].0, c.node()));
@@ -69,7 +67,7 @@ impl Part for Vec<ConfChange> {
     }
 }
 
-/// The number of the list in [`LISTS`].
+/// Returns the index into [`LISTS`] for this type of change.
 fn list_of(change: &ConfChange) -> usize {
     match change {
         ConfChange::AddVoter(_) => 0,
@@ -78,7 +76,7 @@ fn list_of(change: &ConfChange) -> usize {
     }
 }
 
-/// One of `changes`, which keeps the order: `add n4`.
+/// Parses one item of `changes`, such as `add n4`.
 fn change(reader: &mut Reader, node: &Node) -> Option<ConfChange> {
     let text = reader.text(node)?;
     let (verb, name) = text.split_once(' ').unwrap_or((&text, ""));
@@ -109,7 +107,7 @@ impl Part for Transition {
     }
 }
 
-/// The node that is to lead.
+/// The `to` field of a `transfer` fault.
 pub(crate) struct NextLeader;
 
 impl Part for NextLeader {

@@ -1,4 +1,4 @@
-//! The options with which a node comes back after a restart.
+//! The `setup` field of a `restart` fault: the settings that a node restarts with.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,8 @@ use crate::parse::source::Span;
 use crate::scenario::Scenario;
 use crate::schema::build::{described, int, one_or_more, reference, table as table_of};
 
-/// Values of which a restart draws one each, by the name of their option.
+/// Candidate values for each setting that a `restart` fault changes. Every occurrence picks one
+/// value per setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SetupChoices(pub Vec<(Cow<'static, str>, Vec<Value>)>);
 
@@ -34,7 +35,6 @@ const SAMPLING_ORDER: [&str; 10] = [
     "format",
 ];
 
-/// What an editor says of forced members.
 const MEMBERS: &str = "Forces these voters for one start, whatever the log says: for a cluster that has lost its \
                        quorum for good. What only the others held is lost.";
 
@@ -47,7 +47,8 @@ fn fields() -> impl Iterator<Item = &'static Field<PortableSettings>> {
 }
 
 impl SetupChoices {
-    /// A setup; `choose` picks a place among so many.
+    /// Picks one value per setting. `choose` receives the number of candidates and returns an
+    /// index.
     pub fn choose(&self, mut choose: impl FnMut(usize) -> usize) -> Setup {
         Setup(
             self.0
@@ -57,7 +58,7 @@ impl SetupChoices {
         )
     }
 
-    /// Notes a problem if a node could come back with options that do not go together.
+    /// Reports an error if some combination of the candidate values is invalid.
     pub(crate) fn check(&self, reader: &mut Reader, scenario: &Scenario, span: Span) {
         let of = |key: &'static str| self.0.iter().filter(move |(known, _)| known == key);
         let ticks = |key, usual: u32| {
@@ -85,7 +86,7 @@ impl SetupChoices {
 }
 
 impl From<&Setup> for SetupChoices {
-    /// The choices that leave none.
+    /// Creates choices with a single candidate per setting.
     fn from(setup: &Setup) -> Self {
         SetupChoices(setup.0.iter().map(|(key, value)| (key.clone(), vec![*value])).collect())
     }

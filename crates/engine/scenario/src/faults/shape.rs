@@ -1,4 +1,4 @@
-//! Which links does a fault cut, hold or let flap?
+//! Selection of the links and nodes that a fault affects.
 
 use serde_json::{Value as Json, json};
 use squall_sim::Stream;
@@ -11,42 +11,45 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{one_or_more, reference};
 
-/// Which links.
+/// A set of directed links between nodes. The variants are described for a partition, which cuts
+/// the selected links.
+///
+/// Targets and random nodes are resolved when the fault starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// Nodes of different groups do not hear each other; a node in no group hears nobody.
+    /// Nodes can communicate only within their group. A node that is in no group is isolated.
     Groups(Vec<NodeSet>),
-    /// Two groups, drawn, the smaller one a minority.
+    /// The nodes are split randomly into two groups, the smaller of which is not a majority.
     Halves,
-    /// One node, resolved when the fault begins, hears nobody and is heard by nobody.
+    /// The target can neither send nor receive.
     Isolate(Target),
-    /// Each node hears a majority, but no two the same one.
+    /// Every node can reach a majority, but no two nodes reach the same majority.
     MajorityRing,
-    /// Two groups that only one node, drawn, can both hear.
+    /// The nodes are split into two groups, and one random node can still reach both.
     Bridge,
-    /// One node, resolved when the fault begins, is not heard, but hears.
+    /// The target can receive but not send.
     Mute(Target),
-    /// One node, resolved when the fault begins, does not hear, but is heard.
+    /// The target can send but not receive.
     Deaf(Target),
-    /// Two nodes, drawn, do not hear each other; all others hear both.
+    /// Two random nodes cannot reach each other.
     Pair,
-    /// One node, drawn, does not hear one other; all else is heard.
+    /// One random link is cut in one direction.
     OneWay,
-    /// Two nodes each that do not hear each other; all else is heard.
+    /// The two nodes of each pair cannot reach each other.
     Pairs(Vec<(NodeId, NodeId)>),
-    /// The nodes of the second list, resolved when the fault begins, do not hear those of the first.
+    /// Nodes in the first list cannot send to nodes in the second.
     FromTo(Vec<Target>, Vec<Target>),
 }
 
-/// The shapes without a target.
+/// The shapes that take no parameters.
 const PLAIN: [Shape; 5] =
     [Shape::Halves, Shape::MajorityRing, Shape::Bridge, Shape::Pair, Shape::OneWay];
 
-/// The shapes with a target, which is written after their name: `isolate-leader`, `mute-n2`.
+/// The shapes that take a target, written as a suffix: `isolate-leader`, `mute-n2`.
 const AIMED: [fn(Target) -> Shape; 3] = [Shape::Isolate, Shape::Mute, Shape::Deaf];
 
 impl Shape {
-    /// Its name in scenarios, without the target.
+    /// Returns the shape's name in scenario files, without its target.
     fn name(&self) -> &'static str {
         match self {
             Shape::Groups(_) => "groups",
@@ -63,7 +66,7 @@ impl Shape {
         }
     }
 
-    /// The shapes from which a seed draws if the scenario names none.
+    /// Returns the shapes that a random partition chooses from by default.
     fn defaults() -> Vec<Shape> {
         vec![
             Shape::Halves,
@@ -77,7 +80,7 @@ impl Shape {
         ]
     }
 
-    /// A word, or a table that names the ends.
+    /// Parses a shape given either by name or as a table of endpoints.
     pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<Shape> {
         if matches!(node.value, Value::Table(_)) {
             let table = reader.table(node, "this shape", &ends::KEYS);
@@ -116,7 +119,7 @@ impl Shape {
         }
     }
 
-    /// Reads the one that a fault has.
+    /// Parses a fault's link selection, given by `shape` or by the endpoint keys.
     pub(super) fn read(reader: &mut Reader, table: Table<'_>) -> Option<Shape> {
         match ends::key(reader, table, &["shape"])? {
             "shape" => reader.optional(table, "shape", Shape::read_one),
@@ -124,14 +127,14 @@ impl Shape {
         }
     }
 
-    /// Writes what [`Shape::read`] reads.
+    /// Serializes the shape into a fault's table, as the inverse of [`Shape::read`].
     pub(super) fn write(&self, table: &mut Json) {
         if !ends::write(self, table) {
             table["shape"] = self.write_one();
         }
     }
 
-    /// Aims at this node what is aimed at a kind of node.
+    /// Replaces the shape's target, if it has one, with `node`.
     pub(super) fn aim(&mut self, node: NodeId) {
         if let Shape::Isolate(target) | Shape::Mute(target) | Shape::Deaf(target) = self {
             *target = Target::Node(node);
@@ -139,7 +142,7 @@ impl Shape {
     }
 }
 
-/// The shape of a fault. If it has defaults, a drawn fault need not name any.
+/// The `shape` field of a fault. With `HAS_DEFAULTS`, a `[[swarm]]` entry may omit it.
 pub(crate) struct Shapes<const HAS_DEFAULTS: bool>;
 
 impl<const HAS_DEFAULTS: bool> Part for Shapes<HAS_DEFAULTS> {
@@ -147,7 +150,8 @@ impl<const HAS_DEFAULTS: bool> Part for Shapes<HAS_DEFAULTS> {
     type One = Shape;
     const NEEDS: [&'static [&'static str]; 2] = [if HAS_DEFAULTS { &[] } else { &["shape"] }, &[]];
 
-    /// Of a partition. Other faults have the same shapes, and a sweep need not see them again.
+    /// Only partitions track their shapes as variants. Covering each shape again for clogs and
+    /// flaps would add little.
     fn variants() -> Vec<&'static str> {
         let aimed = AIMED.map(|aimed| aimed(Target::Any));
         let named = [Shape::Groups(vec![]), Shape::Pairs(vec![]), Shape::FromTo(vec![], vec![])];

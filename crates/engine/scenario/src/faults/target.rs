@@ -1,5 +1,3 @@
-//! Which node does a fault strike?
-
 use std::fmt;
 
 use serde_json::Value as Json;
@@ -12,18 +10,18 @@ use crate::parse::source::{Node, Span};
 use crate::parse::values::parse_node;
 use crate::schema::build::{one_or_more, reference};
 
-/// Which node. Drawn and found at the moment in which the fault begins.
+/// The node or nodes that a fault affects, resolved when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// This one.
+    /// A specific node.
     Node(NodeId),
-    /// The leader of the highest term; if there is none, any.
+    /// The leader with the highest term, or a random running node if there is no leader.
     Leader,
-    /// A member that does not lead, drawn.
+    /// A random running node other than the leader.
     Follower,
-    /// Any node that is up, drawn.
+    /// A random running node.
     Any,
-    /// Every node, at once.
+    /// All running nodes.
     All,
 }
 
@@ -40,7 +38,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// A target that is written at this place.
+    /// Parses a target from `text`, reporting errors at `span`.
     pub(super) fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<Target> {
         if let Some(id) = parse_node(text) {
             return reader.known_node(id, span).map(Target::Node);
@@ -60,7 +58,7 @@ impl Target {
     }
 }
 
-/// `target`, or the `node` that it is.
+/// The `target` key. A scripted fault can use `node` instead.
 impl Part for Target {
     type Range = Vec<Target>;
     type One = Target;

@@ -1,4 +1,4 @@
-//! What a fault waits for, if it does not begin at a time.
+//! The `when` key, which triggers a fault on an event instead of at a fixed time.
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
@@ -10,43 +10,45 @@ use crate::parse::sections::situation;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, reference, table, text};
 
-/// A fault begins when this has happened often enough.
+/// A condition that starts a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct When {
-    /// What has to happen.
+    /// The event or coverage point to wait for.
     pub what: Trigger,
-    /// How often, from 1: with 3, the third time counts.
+    /// The number of matches to wait for, at least 1.
     pub nth: u32,
-    /// How long after that it begins.
+    /// The delay between the triggering match and the start of the fault, in nanoseconds.
     pub after: Nanos,
-    /// How often the fault happens: each time that `what` has happened `nth` times more.
+    /// The number of times the fault is injected. Each repetition waits for `nth` further matches.
     pub times: u32,
-    /// What happens sooner than this after the event that let the fault happen does not count for its next
-    /// time. 0: all counts.
+    /// The cooldown in nanoseconds. Matches within this time after a trigger don't count toward the
+    /// next repetition.
     pub every: Nanos,
 }
 
-/// What has to happen.
+/// The occurrence that a [`When`] condition counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trigger {
-    /// An event that this filter wants.
+    /// An event matches this filter.
     Event(Query),
-    /// The run comes into this situation.
+    /// The run hits this coverage point.
     Situation(Situation),
 }
 
-/// How often a fault may happen at most.
 const TIMES_MAX: u32 = 1_000;
 
 impl When {
-    /// The one condition of the fault's n-th time, from 1. With a distance, each time counts anew.
+    /// Returns the one-shot condition for the given 1-based repetition of the fault.
+    ///
+    /// Without a cooldown, repetition `k` waits for `k * nth` matches. With one, the count restarts
+    /// after each trigger.
     #[must_use]
     pub fn of_time(&self, time: u32) -> When {
         let times = if self.every > 0 { 1 } else { time };
         When { nth: self.nth.saturating_mul(times), times: 1, ..self.clone() }
     }
 
-    /// Reads a filter, or a table with a condition.
+    /// Parses a condition, given either as an event filter or as a table.
     pub(super) fn read(reader: &mut Reader, node: &Node) -> Option<When> {
         if !matches!(node.value, Value::Table(_)) {
             let what = query(reader, node).map(Trigger::Event)?;
@@ -66,7 +68,7 @@ impl When {
         Some(When { what: what?, nth, after, times, every })
     }
 
-    /// The condition as people write it.
+    /// Serializes the condition in scenario syntax.
     pub(super) fn document(&self) -> Json {
         let mut table = match &self.what {
             Trigger::Event(query) => json!({ "event": query.text() }),
@@ -81,7 +83,7 @@ impl When {
         table
     }
 
-    /// What an editor accepts.
+    /// Returns the JSON schema of `when`.
     pub(super) fn schema() -> Json {
         let event = "A filter of events, as `squall inspect` takes it: \"k:raft.role node:n2 \
                      candidate\".";
@@ -105,7 +107,7 @@ impl When {
     }
 }
 
-/// A filter of events. The empty one would take any event.
+/// Parses an event filter. An empty filter is rejected, because it would match every event.
 fn query(reader: &mut Reader, node: &Node) -> Option<Query> {
     let text = reader.nonempty(node)?;
     match Query::parse(&text) {

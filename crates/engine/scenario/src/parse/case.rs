@@ -1,4 +1,4 @@
-//! Reads case files: the keys of a case, and around them the scenario that it is or changes.
+//! The parser for case files, which combine a few case-specific keys with a scenario.
 
 use super::draw::draws;
 use super::reader::Reader;
@@ -12,15 +12,17 @@ use crate::case::{CASE_VERSION, Case, CaseExpect, Recorded, scenario_expect};
 use crate::expect::signature;
 use crate::problem::Problems;
 
-/// The keys of a case that are not those of a scenario, but for `expect`, which is written in another
-/// way.
+/// The keys that are specific to cases. `expect` also exists in scenarios, but with a different
+/// syntax.
 pub(crate) const CASE_KEYS: &[&str] =
     &["squall-case", "title", "expect", "scenario", "seed", "recorded"];
 
-/// Finds the file of a scenario that a case names: its name and its bytes, or why there is none.
+/// A callback that loads a case's base scenario by name. It returns the file name and contents, or
+/// an error message.
 pub type FindScenario<'a> = &'a mut dyn FnMut(&str) -> Result<(String, Vec<u8>), String>;
 
-/// Whether a file is, or is meant to be, a case: by its name or by its first key.
+/// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
+/// its first 4 KiB contain a `squall-case` key.
 #[must_use]
 pub fn is_case(file_name: &str, bytes: &[u8]) -> bool {
     if file_name.ends_with(".case.toml") || file_name.ends_with(".case.json") {
@@ -33,12 +35,11 @@ pub fn is_case(file_name: &str, bytes: &[u8]) -> bool {
     })
 }
 
-/// Reads a case from the bytes of a file. `overrides` are the `--set` flags; they change the
-/// scenario of the case.
+/// Parses a case from the contents of a file. See [`parse_case`] for the parameters.
 ///
 /// # Errors
 ///
-/// All that is wrong with it; see [`crate::problem::CODES`].
+/// Returns diagnostics if the bytes are not valid UTF-8 or not a valid case.
 pub fn parse_case_bytes(
     file_name: &str,
     bytes: &[u8],
@@ -48,11 +49,14 @@ pub fn parse_case_bytes(
     parse_case(file_name, text_of(file_name, bytes)?, overrides, find)
 }
 
-/// Reads a case; see [`parse_case_bytes`].
+/// Parses a case from TOML or JSON text.
+///
+/// `overrides` are applied to the case's scenario, as by `--set`. `find` is called to load the base
+/// scenario, if the case names one.
 ///
 /// # Errors
 ///
-/// All that is wrong with it; see [`crate::problem::CODES`].
+/// Returns diagnostics if the case is invalid, or if its base scenario is missing or invalid.
 pub fn parse_case(
     file_name: &str,
     text: &str,
@@ -68,7 +72,7 @@ pub fn parse_case(
     finish(reader, case, file_name, text, overrides)
 }
 
-/// The name of a file without its directory and `.case.toml`.
+/// Returns a file name without its directory and its `.case.*` extension.
 fn stem(file_name: &str) -> &str {
     let stem = super::stem(file_name);
     stem.strip_suffix(".case").unwrap_or(stem)
@@ -90,7 +94,7 @@ fn case(
     let recorded = reader.optional(top, "recorded", recorded);
     let based_on = reader.optional(top, "scenario", Reader::nonempty);
 
-    // A number that no flag has: the file of the scenario that is named.
+    // Spans in the base scenario use a source number that no `--set` flag has.
     let elsewhere = overrides.len() + 1;
     let place = top.key_span("scenario").unwrap_or(top.span());
     let mut tree = match &based_on {
@@ -100,7 +104,7 @@ fn case(
     let Value::Table(fields) = &root.value else { return None };
     let pinned = fields.iter().any(|field| field.name == "fault");
     if let Value::Table(under) = &mut tree.value {
-        // A case decides itself what is drawn and what is expected.
+        // A case never inherits the expected verdict, and pinned faults disable all sampling.
         under.retain(|field| {
             field.name != "expect" && !(pinned && ["draw", "swarm"].contains(&&*field.name))
         });
@@ -122,7 +126,8 @@ fn case(
     if let (Some(scenario), true) = (&mut scenario, reader.problems.is_empty() && !pinned) {
         scenario.draws = draws(reader, &tree, name, overrides);
     }
-    // What is wrong only together with the case is reported where the case names the scenario.
+    // The base scenario is valid by itself, so errors located in it are caused by the overrides.
+    // Report them at the `scenario` key.
     for problem in reader.problems.iter_mut().filter(|problem| problem.source == elsewhere) {
         problem.source = place.source;
         problem.span = place.start..place.end;
@@ -137,7 +142,7 @@ fn case(
     Some(Case { title: title?, expect, based_on, scenario, seed: seed?, recorded })
 }
 
-/// The tree of the scenario that is named.
+/// Loads and validates the base scenario, and returns its tree.
 fn base(
     reader: &mut Reader,
     name: &str,
@@ -163,8 +168,8 @@ fn base(
     }
 }
 
-/// Puts a field of the case over what the scenario has: sections key by key, everything else, such
-/// as a distribution or a mix, as a whole.
+/// Applies one field of the case to the base scenario. Sections are merged key by key; other
+/// values, including nested tables such as `workload.mix`, are replaced.
 fn put(under: &mut Vec<Field>, field: &Field) {
     let old = under.iter_mut().find(|old| old.name == field.name);
     match old.map(|old| (&mut old.node.value, &field.node.value)) {
@@ -190,7 +195,7 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
     Some(())
 }
 
-/// A seed: an integer, or digits in a string where TOML's integers end.
+/// Parses a seed: an integer, or a decimal string for values above `i64::MAX`.
 fn seed(reader: &mut Reader, node: &Node) -> Option<u64> {
     match &node.value {
         Value::Text(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),

@@ -1,5 +1,3 @@
-//! How delays are written: a duration, or a distribution of durations.
-
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::Delay;
@@ -15,7 +13,7 @@ enum Dist {
     LongTail,
 }
 
-/// A distribution of durations; a duration alone is a fixed one.
+/// Parses a delay distribution. A plain duration is shorthand for a fixed delay.
 pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
     if matches!(node.value, Value::Text(_)) {
         return reader.duration(node).map(Delay::Fixed);
@@ -28,7 +26,7 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
         Dist::Uniform => &["dist", "min", "max"],
         Dist::LongTail => &["dist", "min", "median", "max"],
     };
-    // Once more, now that it is known which keys belong to it.
+    // The valid keys depend on `dist`, so they can only be checked now.
     for key in ["value", "min", "median", "max"] {
         if let (Some(span), false) = (table.key_span(key), keys.contains(&key)) {
             let message = format!("`{key}` does not belong to this distribution");
@@ -53,7 +51,7 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
     })
 }
 
-/// The delay as people write it.
+/// Serializes a delay distribution in scenario syntax.
 pub(crate) fn write_delay(delay: Delay) -> Json {
     match delay {
         Delay::Fixed(value) => json!({ "dist": "fixed", "value": write_duration(value) }),

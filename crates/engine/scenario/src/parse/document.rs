@@ -1,8 +1,3 @@
-//! Writes scenarios: every option with its value, in the syntax of the files people write, so
-//! that a trace holds its scenario as something that can be read, copied and run.
-//!
-//! Invariant: what is written here is read back as the same [`Scenario`].
-
 use serde_json::{Value, json};
 
 use super::draw;
@@ -14,7 +9,8 @@ use crate::scenario::Scenario;
 use crate::workload::op_document;
 
 impl Scenario {
-    /// The whole scenario as a document that [`super::parse_scenario`] reads back.
+    /// Serializes the whole scenario, including default values, as a JSON document that
+    /// [`crate::parse_scenario`] reads back unchanged.
     #[must_use]
     pub fn to_document(&self) -> Value {
         let situations: Vec<&str> = self.require.iter().map(|known| known.name()).collect();

@@ -1,9 +1,10 @@
-//! `[[draw]]`: what each seed draws of the scenario itself. An entry has keys of the scenario with
-//! a list of values each, as many for one as for the others; each seed takes the first of all, or
-//! the second of all, and so on.
+//! Parsing and resolution of `[[draw]]` entries, which let each seed sample scenario options.
 //!
-//! Every choice alone must make a sound scenario, which is tried when the file is read. Where two
-//! choices that a seed has drawn do not go together, the later one is not made.
+//! An entry maps one or more keys to value lists of equal length. A seed picks one index per entry
+//! and uses the value at that index for all of the entry's keys.
+//!
+//! The parser checks that each choice yields a valid scenario on its own. If the choices that a
+//! seed makes in two entries conflict, the later choice is skipped.
 
 use serde_json::{Map, Number, Value as Json};
 
@@ -13,14 +14,15 @@ use super::source::{Field, Node, Span, Value};
 use super::{parse_scenario, set};
 use crate::scenario::{Draw, Scenario};
 
-/// The sections of which something can be drawn.
+/// The sections whose keys can be sampled.
 pub(crate) const DRAWN: &[&str] =
     &["cluster", "node", "workload", "net", "disk", "budget", "limits"];
 
-/// An entry as it is read: the key and the values of each line.
+/// The keys of a `[[draw]]` entry, each with its list of values.
 type Lines<'a> = Vec<(&'a Field, &'a [Node])>;
 
-/// The entries of a scenario that is sound without them. A value that a flag has set is not drawn.
+/// Parses the `[[draw]]` entries of an otherwise valid scenario. Entries that overlap a `--set`
+/// override are dropped.
 pub(super) fn draws(
     reader: &mut Reader,
     root: &Node,
@@ -42,7 +44,7 @@ pub(super) fn draws(
     })
 }
 
-/// The lines of an entry, if they fit together.
+/// Validates the keys and list lengths of an entry, and returns its lists sorted by key.
 fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     let Value::Table(fields) = &entry.value else {
         reader.wrong_type(entry, "a table");
@@ -73,7 +75,7 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
             }
         }
     }
-    // The order of keys in a table means nothing.
+    // Sort, because the order of keys in a table is not significant.
     lines.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     let Some(((first, values), rest)) = lines.split_first() else {
         reader.problem("S031", "[[draw]] without a key".to_owned(), entry.span, "");
@@ -105,8 +107,8 @@ fn choice(reader: &mut Reader, lines: &Lines<'_>, nth: usize) -> Option<Vec<Json
     values.collect()
 }
 
-/// Whether each choice makes a sound scenario; the first problem of one is reported at
-/// the choice.
+/// Checks that each choice yields a valid scenario, and reports the first error of each invalid
+/// choice at that choice.
 fn try_each(reader: &mut Reader, root: &Node, stem: &str, lines: &Lines<'_>) {
     for nth in 0..lines[0].1.len() {
         let mut tree = root.clone();
@@ -140,7 +142,7 @@ fn json(value: &Value) -> Option<Json> {
 }
 
 impl Scenario {
-    /// The scenario with each choice of each entry, one at a time.
+    /// Returns one scenario per `[[draw]]` choice, with only that choice applied.
     pub fn variants(&self) -> impl Iterator<Item = Scenario> {
         self.draws.iter().flat_map(|draw| {
             (0..draw.choices.len()).map(|choice| {
@@ -150,8 +152,11 @@ impl Scenario {
         })
     }
 
-    /// The scenario of one seed, and the choices in words. `pick` is asked for one of so many
-    /// choices, entry by entry.
+    /// Resolves the `[[draw]]` entries. Returns the resulting scenario and the applied choices as
+    /// `key=value` strings.
+    ///
+    /// `pick` receives the index of an entry and its number of choices, and returns the index of a
+    /// choice. A choice that conflicts with earlier ones is skipped.
     pub fn settled(&self, mut pick: impl FnMut(usize, usize) -> usize) -> (Scenario, Vec<String>) {
         if self.draws.is_empty() {
             return (self.clone(), Vec::new());
@@ -186,7 +191,7 @@ impl Scenario {
     }
 }
 
-/// The entries as a document.
+/// Serializes the `[[draw]]` entries.
 pub(super) fn document(draws: &[Draw]) -> Json {
     let entry = |draw: &Draw| {
         let column = |nth: usize| draw.choices.iter().map(|choice| choice[nth].clone()).collect();

@@ -1,8 +1,7 @@
-//! How values are read, written, and described to an editor, in one place for each kind of value.
+//! Traits that keep the parser, serializer and schema of each option together.
 //!
-//! A [`Form`] does all three for one value, an [`Entry`] for one key of a table, a [`Section`] for
-//! a whole table. The options of `sim` and `node` are sections, too: their declarations have all that
-//! is needed.
+//! A [`Codec`] handles one value, an [`Entry`] one key of a table, and a [`Section`] a whole table.
+//! Every struct declared with `squall_system::options!` is a section automatically.
 
 use std::marker::PhantomData;
 use std::ops::RangeInclusive;
@@ -17,14 +16,14 @@ use super::reader::{Reader, Table};
 use super::source::Node;
 use crate::schema::build::{described, object, one_of, reference, table};
 
-/// A kind of value. What [`Form::write`] makes is read back by [`Form::read`], and
-/// [`Form::schema`] accepts it.
+/// The parser, serializer and schema of one type of value. Serialized values must parse back
+/// unchanged and satisfy the schema.
 pub(crate) trait Form<T> {
-    /// Reads a value; `None` with a problem noted.
+    /// Parses a value. Returns `None` after reporting an error.
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<T>;
-    /// The value as people write it; `None` if it is left out.
+    /// Serializes a value in scenario syntax. Returns `None` if the key should be omitted.
     fn write(&self, value: &T) -> Option<Json>;
-    /// Which values an editor accepts.
+    /// Returns the JSON schema of the value.
     fn schema(&self) -> Json;
 }
 
@@ -67,7 +66,8 @@ impl<T: Setting> Form<T> for Kind {
     }
 }
 
-/// One of the values of an enum, by its name; the noun is for messages.
+/// The codec for an enum whose variants are written by name. The string names the enum in
+/// diagnostics.
 pub(crate) struct Choice<T: 'static>(&'static str, PhantomData<fn() -> T>);
 
 impl<T: Named> Choice<T> {
@@ -91,7 +91,8 @@ impl<T: Named> Form<T> for Choice<T> {
     }
 }
 
-/// A number of nodes. How many there may be together is checked for all of them.
+/// The codec for a node count. The range only goes into the schema, because the parser checks the
+/// total cluster size separately.
 pub(crate) struct Nodes(pub(crate) RangeInclusive<u64>);
 
 impl Form<u64> for Nodes {
@@ -108,12 +109,12 @@ impl Form<u64> for Nodes {
     }
 }
 
-/// One key of a table that becomes an `S`.
+/// One key of a table that is parsed into an `S`.
 pub(crate) trait Entry<S> {
     fn key(&self) -> &'static str;
-    /// Reads the value into its place.
+    /// Parses the value and stores it in the corresponding field of `into`.
     fn read(&self, reader: &mut Reader, node: &Node, into: &mut S);
-    /// The value as people write it; `None` if it is left out.
+    /// Serializes the field. Returns `None` if the key should be omitted.
     fn write(&self, of: &S) -> Option<Json>;
     fn schema(&self) -> Json;
 }
@@ -144,7 +145,7 @@ impl<S: Default, T: PartialEq, F: Form<T>> Entry<S> for Field<S, T, F> {
     }
 }
 
-/// A table of which each key has a default.
+/// A scenario table in which every key has a default.
 pub(crate) trait Section: Default + 'static {
     const ABOUT: &'static str;
 
@@ -154,7 +155,7 @@ pub(crate) trait Section: Default + 'static {
         Self::entries().iter().map(|entry| entry.key()).collect()
     }
 
-    /// The defaults, except for the keys of the table.
+    /// Parses the table, using defaults for missing keys.
     fn read(reader: &mut Reader, table: Table<'_>) -> Self {
         let mut section = Self::default();
         for entry in Self::entries() {
@@ -165,7 +166,7 @@ pub(crate) trait Section: Default + 'static {
         section
     }
 
-    /// The table as people write it.
+    /// Serializes the table in scenario syntax.
     fn document(&self) -> Json {
         let fields = Self::entries().into_iter();
         object(fields.filter_map(|entry| Some((entry.key(), entry.write(self)?))).collect())
@@ -185,7 +186,8 @@ impl<S: Options> Section for S {
     }
 }
 
-/// Declares a struct that is a [`Section`], as [`squall_system::options!`] does, but with any [`Form`].
+/// Declares a struct that implements [`Section`]. Unlike [`squall_system::options!`], it accepts
+/// any [`Codec`] for its fields.
 macro_rules! section {
     (
         $(#[doc = $about:literal])+

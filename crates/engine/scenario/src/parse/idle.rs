@@ -1,7 +1,7 @@
-//! Scripted faults that can do nothing, whatever the seed: the file itself shows it.
+//! Detection of scripted faults that cannot have an effect with any seed.
 //!
-//! What depends on the run is not found here; the run reports it. An entry with `optional = true`
-//! is not looked at.
+//! Faults marked `optional = true` are exempt. Faults that have no effect only in a particular run
+//! are reported by that run.
 
 use squall_system::NodeSet;
 
@@ -14,16 +14,16 @@ use crate::faults::{
 };
 use crate::scenario::{Budget, LinkFault};
 
-/// What the faults are checked against.
+/// The scenario settings that determine whether a fault can have an effect.
 pub(crate) struct World<'a> {
-    /// Voters, learners and spares.
+    /// The total number of voters, learners and spares.
     pub(crate) nodes: u64,
     pub(crate) storm: u64,
     pub(crate) budget: &'a Budget,
 }
 
-/// Notes a problem for each entry of `[[fault]]` that cannot happen. To be called when all entries
-/// were read without a problem.
+/// Reports every `[[fault]]` entry that cannot have an effect. All entries must have been parsed
+/// without errors.
 pub(crate) fn check(
     reader: &mut Reader,
     top: Table<'_>,
@@ -42,10 +42,10 @@ pub(crate) fn check(
     }
 }
 
-/// The key whose value is the problem, what it is, and the label below it.
+/// An error as `(offending key, message, label)`.
 type Mistake = (&'static str, String, &'static str);
 
-/// Why a fault can do nothing, whatever other faults there are.
+/// Checks whether a fault is ineffective regardless of the other faults.
 fn alone(fault: &ScriptedFault, world: &World<'_>) -> Option<Mistake> {
     if fault.at >= world.storm {
         let (at, storm) = (write_duration(fault.at), write_duration(world.storm));
@@ -91,14 +91,14 @@ fn alone(fault: &ScriptedFault, world: &World<'_>) -> Option<Mistake> {
     cuts_nothing.then(|| (key, "this fault cuts no link".to_owned(), label))
 }
 
-/// A fault of a named node that another scripted fault keeps down at that time.
+/// Checks whether a fault targets a node that another scripted fault keeps down at that time.
 fn while_down(
     fault: &ScriptedFault,
     faults: &[ScriptedFault],
     world: &World<'_>,
 ) -> Option<Mistake> {
     let node = needs_running(&fault.fault)?;
-    // A budget may forbid the other fault, and then the node is up.
+    // The budget might suppress the other fault, and a triggered fault has no known start time.
     if world.budget.unavailable.is_some() || fault.when.is_some() {
         return None;
     }
@@ -112,7 +112,7 @@ fn while_down(
     Some(("at", message, "strikes no node"))
 }
 
-/// The node that must run for the fault to strike, if one is named.
+/// Returns the node that must be running for the fault to have an effect, if the fault names one.
 fn needs_running(fault: &Fault) -> Option<u64> {
     let target = match fault {
         Fault::Crash(Crash { target, .. })
@@ -131,7 +131,7 @@ fn needs_running(fault: &Fault) -> Option<u64> {
     }
 }
 
-/// Whether a fault surely has this node down from its beginning to its end.
+/// Returns `true` if the fault is guaranteed to keep `node` down for its whole duration.
 fn is_down_from(fault: &Fault, node: u64) -> bool {
     let (target, how) = match fault {
         Fault::Crash(Crash { target, how, point: CrashPoint::Now }) => (target, how),
@@ -141,7 +141,7 @@ fn is_down_from(fault: &Fault, node: u64) -> bool {
     *target == Target::Node(node) && *how != CrashHow::Stop
 }
 
-/// Whether a fault takes its victims out of service.
+/// Returns `true` if the fault's targets count against `budget.unavailable`.
 fn takes_away(fault: &Fault) -> bool {
     matches!(
         fault,
@@ -153,7 +153,8 @@ fn takes_away(fault: &Fault) -> bool {
     )
 }
 
-/// The value under a key of the fault's table, or else the table.
+/// Returns the span of the value under `key` in the fault's table, or of the table if the key is
+/// absent.
 fn span_of(item: &Node, kind: &str, key: &str) -> Span {
     let under = |node: &Node, key: &str| match &node.value {
         Value::Table(fields) => fields

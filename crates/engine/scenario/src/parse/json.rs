@@ -1,17 +1,20 @@
-//! JSON with places. `serde_json` checks the syntax and decodes the strings; it reports no places,
-//! so this walks once more over text that is known to be good. `null` counts as absent.
+//! A JSON parser that records source spans.
+//!
+//! `serde_json` validates the syntax and decodes strings, but doesn't expose spans. The scanner
+//! therefore makes a second pass over text that is known to be valid. A `null` value is treated as
+//! an absent key.
 
 use std::ops::Range;
 
 use super::source::{Field, Node, Origin, Value};
 
-/// A mistake of syntax: what, and at which byte.
+/// A JSON syntax error and its byte offset.
 pub(crate) struct JsonError {
     pub(crate) message: String,
     pub(crate) at: usize,
 }
 
-/// Reads one JSON value.
+/// Parses a JSON document into a tree with spans.
 pub(crate) fn parse(text: &str, origin: Origin) -> Result<Node, JsonError> {
     if let Err(error) = serde_json::from_str::<serde_json::Value>(text) {
         let line_start: usize =
@@ -30,7 +33,7 @@ struct Scanner<'a> {
 }
 
 impl Scanner<'_> {
-    /// The next byte that is not white space; it is not taken.
+    /// Skips whitespace and returns the next byte without consuming it.
     fn peek(&mut self) -> u8 {
         let bytes = self.text.as_bytes();
         while bytes[self.at].is_ascii_whitespace() {
@@ -88,7 +91,7 @@ impl Scanner<'_> {
         Value::List(items)
     }
 
-    /// Takes a string, quotes and all.
+    /// Consumes a string literal and returns its range, including the quotes.
     fn string_range(&mut self) -> Range<usize> {
         let bytes = self.text.as_bytes();
         let start = self.at;
@@ -104,7 +107,7 @@ impl Scanner<'_> {
         serde_json::from_str(&self.text[range]).expect("checked by serde_json")
     }
 
-    /// A number, `true`, `false` or `null`.
+    /// Consumes a number, `true`, `false` or `null`.
     fn word(&mut self) -> Value {
         let rest = &self.text[self.at..];
         let end = rest

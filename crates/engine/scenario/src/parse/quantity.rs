@@ -1,14 +1,16 @@
-//! Durations and probabilities as text, read and written exactly: by their digits, never as
-//! floats.
+//! Parsing and formatting of durations, probabilities and delays.
+//!
+//! All conversions use integer arithmetic on the decimal digits, so values are exact and identical
+//! on every platform.
 
 use squall_system::Nanos;
 
 use squall_system::options::Ppm;
 
-/// A whole, in parts per million.
+/// A probability of 1, in parts per million.
 pub const PPM_ONE: Ppm = 1_000_000;
 
-/// The longest duration that a scenario can name: a year.
+/// The longest duration that a scenario can specify: one year.
 pub const DURATION_MAX: Nanos = 365 * 24 * 3600 * 1_000_000_000;
 
 const UNITS: [(&str, u64); 6] = [
@@ -20,7 +22,10 @@ const UNITS: [(&str, u64); 6] = [
     ("ns", 1),
 ];
 
-/// Reads a duration such as `1.5s`. `None` if it is not one, or not whole nanoseconds.
+/// Parses a duration such as `1.5s`.
+///
+/// Returns `None` if the text is malformed, is not a whole number of nanoseconds, or exceeds
+/// [`DURATION_MAX`].
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Nanos> {
     let split = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
@@ -29,7 +34,7 @@ pub fn parse_duration(text: &str) -> Option<Nanos> {
     scaled(digits, u128::from(*nanos)).filter(|nanos| *nanos <= DURATION_MAX)
 }
 
-/// Writes a duration with the largest unit in which it is whole: `1500ms`.
+/// Formats a duration in the largest unit that represents it exactly, such as `1500ms`.
 #[must_use]
 pub fn write_duration(nanos: Nanos) -> String {
     if nanos == 0 {
@@ -42,8 +47,10 @@ pub fn write_duration(nanos: Nanos) -> String {
     format!("{}{unit}", nanos / size)
 }
 
-/// Reads a probability: `0.02`, `2e-2`, `2%` or `20000ppm`. `None` if it is not one, is not within
-/// 0 and 1, or is not whole millionths.
+/// Parses a probability written as `0.02`, `2e-2`, `2%` or `20000ppm`.
+///
+/// Returns `None` if the text is malformed, the value is not between 0 and 1, or it is not a whole
+/// number of parts per million.
 #[must_use]
 pub fn parse_ppm(text: &str) -> Option<Ppm> {
     let (digits, whole) = if let Some(digits) = text.strip_suffix("ppm") {
@@ -57,13 +64,14 @@ pub fn parse_ppm(text: &str) -> Option<Ppm> {
     Ppm::try_from(parts).ok().filter(|parts| *parts <= PPM_ONE)
 }
 
-/// Writes a probability: `20000ppm`.
+/// Formats a probability in parts per million, such as `20000ppm`.
 #[must_use]
 pub fn write_ppm(parts: Ppm) -> String {
     format!("{parts}ppm")
 }
 
-/// The decimal number in `digits` times `scale`, if that is a whole number.
+/// Multiplies the decimal number in `digits` by `scale`. Returns `None` unless the product is an
+/// integer that fits in a `u64`.
 fn scaled(digits: &str, scale: u128) -> Option<u64> {
     let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),

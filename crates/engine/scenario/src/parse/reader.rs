@@ -1,6 +1,7 @@
-//! Reads tables out of the tree and collects every problem on the way. A value that cannot be read
-//! is replaced by a default, so that reading always goes on to the end. The kinds of values are
-//! in [`super::values`].
+//! Typed access to the value tree, with error recovery.
+//!
+//! The [`Reader`] collects diagnostics instead of stopping at the first one. Its methods return
+//! `None` for an invalid value, and callers substitute a default and continue.
 
 use std::collections::BTreeSet;
 
@@ -10,32 +11,33 @@ use squall_trace::nearest;
 use super::source::{Field, Node, Span, Value};
 use crate::problem::Problem;
 
-/// The problems so far, and what names are checked against.
+/// The parser state: the diagnostics so far, and the cluster size for validating node and client
+/// names.
 pub(crate) struct Reader {
     pub(crate) problems: Vec<Problem>,
-    /// Nodes are `n1` to this.
+    /// The highest valid node id.
     pub(crate) nodes: u64,
-    /// Where the file has that number, if it does.
+    /// The location of the cluster size in the source, if it is given explicitly.
     pub(crate) nodes_span: Option<Span>,
-    /// Clients are 1 to this.
+    /// The highest valid client id.
     pub(crate) clients: u64,
 }
 
-/// A table that is being read.
+/// A table of the value tree whose keys have been validated.
 #[derive(Clone, Copy)]
 pub(crate) struct Table<'a> {
     fields: &'a [Field],
-    /// What the table is, for messages: `[net]`.
+    /// The table's name in diagnostics, such as `[net]`.
     what: &'static str,
     span: Span,
-    /// It was not a table: then missing keys are not reported as well.
+    /// Set if the value is absent or not a table, which suppresses errors about missing keys.
     broken: bool,
-    /// It has an unknown key: probably the misspelt name of one that is missing.
+    /// Set if the table has an unknown key, which is probably a misspelling of the missing one.
     misspelt: bool,
 }
 
 impl<'a> Table<'a> {
-    /// A table that is not there: everything in it has its default.
+    /// Returns an empty table that stands in for an omitted section.
     pub(crate) fn absent(what: &'static str) -> Self {
         let span = Span { source: 0, start: 0, end: 0 };
         Table { fields: &[], what, span, broken: true, misspelt: false }
@@ -59,7 +61,7 @@ impl Reader {
         Reader { problems: Vec::new(), nodes: NodeSet::MAX, nodes_span: None, clients: u64::MAX }
     }
 
-    /// Notes a problem, and returns it for more detail.
+    /// Records a diagnostic and returns it, so that the caller can add details.
     pub(crate) fn problem(
         &mut self,
         code: &'static str,
@@ -79,7 +81,7 @@ impl Reader {
         self.problems.last_mut().expect("just pushed")
     }
 
-    /// Opens a table in which only `known` keys are allowed.
+    /// Opens a table, reporting duplicate keys and keys that are not in `known`.
     pub(crate) fn table<'a>(
         &mut self,
         node: &'a Node,
@@ -89,7 +91,8 @@ impl Reader {
         self.table_of(node, what, known, ("S010", "key"))
     }
 
-    /// Opens a table whose keys are kinds of something, which have a code and a name of their own.
+    /// Like [`Reader::table`], but reports unknown keys with a custom error code and noun, as in
+    /// "unknown fault".
     pub(crate) fn table_of<'a>(
         &mut self,
         node: &'a Node,
@@ -121,7 +124,7 @@ impl Reader {
         Table { fields, what, span: node.span, broken: false, misspelt }
     }
 
-    /// The value under a key, if it is there and good.
+    /// Parses the value under `key`. Returns `None` if it is absent or invalid.
     pub(crate) fn optional<T>(
         &mut self,
         table: Table<'_>,
@@ -131,7 +134,7 @@ impl Reader {
         table.get(key).and_then(|node| read(self, node))
     }
 
-    /// The value under a key, which must be there.
+    /// Parses the value under `key`, and reports an error if it is absent.
     pub(crate) fn required<T>(
         &mut self,
         table: Table<'_>,
@@ -149,7 +152,8 @@ impl Reader {
         self.problem("S011", message, table.span, format!("`{key}` is missing"));
     }
 
-    /// The one of these keys that is there; none or several is a problem.
+    /// Returns the one key in `keys` that the table contains. Reports an error if there is none or
+    /// more than one.
     pub(crate) fn exactly_one<'k>(
         &mut self,
         table: Table<'_>,
@@ -179,20 +183,20 @@ impl Reader {
         }
     }
 
-    /// Says that a value has the wrong type.
+    /// Reports that a value has the wrong type.
     pub(crate) fn wrong_type(&mut self, node: &Node, expected: &str) {
         let message = format!("expected {expected}, found {}", node.value.kind());
         self.problem("S013", message, node.span, format!("not {expected}"));
     }
 }
 
-/// `a key`, `an operation`.
+/// Prefixes a noun with "a" or "an".
 pub(crate) fn with_article(noun: &str) -> String {
     let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
     format!("{article} {noun}")
 }
 
-/// Names in a message: `a`, `b`.
+/// Formats names as a comma-separated list in backticks.
 pub(crate) fn quoted(names: &[&str]) -> String {
     names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }

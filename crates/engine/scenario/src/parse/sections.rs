@@ -1,5 +1,4 @@
-//! The top of a scenario and its small sections: `[cluster]`, `[node]`, `[require]`, `[limits]`,
-//! `[expect]`.
+//! The parser for a scenario's top-level table and its simple sections.
 
 use std::collections::BTreeMap;
 
@@ -20,16 +19,16 @@ use crate::workload::{Workload, scripted_op};
 
 const PROFILE: Choice<Profile> = Choice::new("profile");
 
-/// The keys at the top.
+/// The valid top-level keys of a scenario.
 pub(crate) const TOP_KEYS: &[&str] = &[
     "name", "about", "profile", "flaw", "sut", "cluster", "node", "workload", "op", "net", "disk",
     "budget", "draw", "swarm", "fault", "require", "limits", "expect", "excuse",
 ];
 
-/// The whole scenario. `None` only with a problem noted.
+/// Parses a whole scenario. Returns `None` only after reporting an error.
 pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<Scenario> {
     let top = reader.table(root, "the scenario", TOP_KEYS);
-    // What others refer to comes first.
+    // Parse the cluster first, because node and client names are validated against it.
     let cluster = cluster(reader, top);
     let name = match top.get("name") {
         Some(node) => reader.nonempty(node)?,
@@ -92,7 +91,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     Some(scenario)
 }
 
-/// The options with which nodes come back go together.
+/// Checks that every `restart` fault leaves its node with valid settings.
 fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
     let place = |key, entry| match top.get(key).map(|node| &node.value) {
         Some(Value::List(items)) => items.get(entry).map_or(top.span(), |item: &Node| item.span),
@@ -110,7 +109,7 @@ fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
     }
 }
 
-/// A section with its table; if it is absent, its defaults.
+/// Parses a section and returns it with its table. An absent section has its default values.
 fn section<'a, S: Section>(
     reader: &mut Reader,
     top: Table<'a>,
@@ -124,7 +123,8 @@ fn section<'a, S: Section>(
     (S::read(reader, table), table)
 }
 
-/// The entries of a list of tables, numbered from 1. Those with a problem are left out.
+/// Parses an array of tables, passing each entry's 1-based position to `read`. Invalid entries are
+/// skipped.
 pub(super) fn entries<T>(
     reader: &mut Reader,
     top: Table<'_>,
@@ -157,7 +157,7 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
         let label = "expected 1 to 63, learners and spares included";
         reader.problem("S022", message, span, label);
     }
-    // After a problem with the counts, names that depend on them are not checked.
+    // If the counts are invalid, validating names against them would only cause follow-up errors.
     if reader.problems.len() == before {
         reader.nodes = total;
         reader.nodes_span = key.map(|_| span);
@@ -180,7 +180,7 @@ fn node_options(reader: &mut Reader, top: Table<'_>) -> (PortableSettings, Optio
     (node, options)
 }
 
-/// `[net]`, with the links that are other than the rest.
+/// Parses `[net]` and its `[[net.link]]` entries.
 fn network(reader: &mut Reader, top: Table<'_>) -> (NetworkOptions, Vec<LinkOptions>) {
     let Some(node) = top.get("net") else { return Default::default() };
     let known = [&NetworkOptions::keys()[..], &["link"]].concat();
@@ -200,7 +200,8 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
     limits
 }
 
-/// `[excuse]`: a check and a reason each. Whether the check exists, the program knows.
+/// Parses `[excuse]`, which maps check names to reasons. The names are validated later, by code
+/// that knows the available checks.
 fn excuses(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>> {
     let Value::Table(fields) = &node.value else {
         reader.wrong_type(node, "a table of checks, each with a reason");
@@ -215,7 +216,7 @@ fn excuses(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>>
     Some(excuses)
 }
 
-/// The name of a situation.
+/// Parses the name of a coverage point.
 pub(crate) fn situation(reader: &mut Reader, node: &Node) -> Option<Situation> {
     let text = reader.nonempty(node)?;
     let found = Situation::named(&text);
@@ -231,7 +232,7 @@ pub(crate) fn situation(reader: &mut Reader, node: &Node) -> Option<Situation> {
     found
 }
 
-/// No two faults have the same name.
+/// Checks that fault ids are unique.
 fn check_ids(reader: &mut Reader, top: Table<'_>, faults: &[ScriptedFault]) {
     let mut ids: Vec<&str> = faults.iter().map(|fault| fault.id.as_str()).collect();
     ids.sort_unstable();

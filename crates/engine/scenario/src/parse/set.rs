@@ -1,17 +1,19 @@
-//! `--set key.path=value`: changes the tree before it is read, so that a value from a flag is
-//! judged like one from the file, and a mistake in it points at the flag.
+//! Application of `--set key.path=value` overrides.
+//!
+//! Overrides modify the value tree before it is validated, and carry their own spans. They are
+//! therefore checked like values from the file, and an error points at the flag.
 
 use toml::de::DeValue;
 
 use super::reader::Reader;
 use super::source::{Field, Node, Origin, Span, Value};
 
-/// The flag as the user wrote it, without `--set`.
+/// Formats an override as `key=value`.
 pub(crate) fn flag_text((key, value): &(String, String)) -> String {
     format!("{key}={value}")
 }
 
-/// Puts the value of flag number `source` (from 1) into the tree.
+/// Applies an override to the tree. `source` is the 1-based position of the flag.
 pub(crate) fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, String)) {
     let (key, text) = flag;
     let whole = Span { source, start: 0, end: key.len() };
@@ -29,7 +31,7 @@ pub(crate) fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &
     walk(reader, root, key, segments, whole, value);
 }
 
-/// Puts a value under a path of keys that is known to be one.
+/// Stores a value under a key path that is known to be well-formed.
 pub(crate) fn put(reader: &mut Reader, root: &mut Node, key: &str, whole: Span, value: Node) {
     let segments = key.split('.').map(|name| (name, whole)).collect();
     walk(reader, root, key, segments, whole, value);
@@ -56,7 +58,8 @@ fn walk(
     *node = value;
 }
 
-/// The value under `name`; made if it is absent.
+/// Returns the child called `name`. A missing table key is created; a missing list item is an
+/// error.
 fn step<'a>(
     node: &'a mut Node,
     name: &str,
@@ -85,7 +88,7 @@ fn step<'a>(
     }
 }
 
-/// The value as TOML; what is not TOML is a string.
+/// Parses an override's value as TOML, falling back to a plain string.
 fn value_of(text: &str, origin: Origin) -> Node {
     match DeValue::parse(text) {
         Ok(value) if !matches!(value.get_ref(), DeValue::Datetime(_)) => origin.toml_value(value),

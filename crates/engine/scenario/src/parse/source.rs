@@ -1,46 +1,44 @@
-//! What TOML and JSON have in common: a tree of values, each with its place.
+//! A tree of values with source spans, built from either TOML or JSON.
 //!
-//! Numbers keep their digits, so that `0.02` is read exactly and no float is ever computed with.
-//! The tree does not know what a scenario is; it is read by [`super::reader`].
+//! Decimal numbers are stored as text, so that `0.02` can later be converted exactly, without
+//! floating-point arithmetic.
 
 use std::ops::Range;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// A place: in the file (source 0) or in the n-th `--set` flag.
+/// A byte range in the scenario file or in a `--set` flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Span {
-    /// 0 for the file, n for the n-th flag.
+    /// 0 for the file, or `n` for the n-th `--set` flag.
     pub(crate) source: usize,
-    /// First byte.
     pub(crate) start: usize,
-    /// The byte after the last.
+    /// Exclusive.
     pub(crate) end: usize,
 }
 
-/// A value and its place.
+/// A value with its source span.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) span: Span,
     pub(crate) value: Value,
 }
 
-/// A value.
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     Text(String),
     Int(i128),
-    /// The digits of a number that is not an integer.
+    /// A non-integer number, as written in the source.
     Decimal(String),
     Bool(bool),
     List(Vec<Node>),
     Table(Vec<Field>),
-    /// Something that no scenario needs, by its name.
+    /// A value of a type that scenarios never use. Holds the type's name for diagnostics.
     Other(&'static str),
 }
 
-/// A key with its value.
+/// A key and its value in a table. The span covers the key.
 #[derive(Clone, Debug)]
 pub(crate) struct Field {
     pub(crate) name: String,
@@ -49,7 +47,7 @@ pub(crate) struct Field {
 }
 
 impl Value {
-    /// What the value is, for a message.
+    /// Returns the name of the value's type for diagnostics, with an article.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Value::Text(_) => "a string",
@@ -63,11 +61,11 @@ impl Value {
     }
 }
 
-/// The number of a source, and how far its text is shifted.
+/// The source that a piece of text comes from, used to build its spans.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin {
     pub(crate) source: usize,
-    /// Added to every position.
+    /// The offset of the text within its source.
     pub(crate) shift: usize,
 }
 
@@ -76,13 +74,13 @@ impl Origin {
         Span { source: self.source, start: range.start + self.shift, end: range.end + self.shift }
     }
 
-    /// Takes over a TOML table.
+    /// Converts a TOML table into a tree.
     pub(crate) fn toml_table(self, table: Spanned<DeTable<'_>>) -> Node {
         let span = self.span(table.span());
         Node { span, value: Value::Table(self.fields(table.into_inner())) }
     }
 
-    /// Takes over a TOML value.
+    /// Converts a TOML value into a tree.
     pub(crate) fn toml_value(self, value: Spanned<DeValue<'_>>) -> Node {
         let span = self.span(value.span());
         let value = match value.into_inner() {

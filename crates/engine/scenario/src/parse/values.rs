@@ -1,5 +1,3 @@
-//! The kinds of values that a scenario holds, and the problems of those that are wrong.
-
 use std::ops::RangeInclusive;
 
 use squall_system::options::Ppm;
@@ -21,7 +19,7 @@ impl Reader {
         }
     }
 
-    /// A text that is not empty.
+    /// Parses a string, and reports an error if it is blank.
     pub(crate) fn nonempty(&mut self, node: &Node) -> Option<String> {
         let text = self.text(node)?;
         if text.trim().is_empty() {
@@ -81,7 +79,7 @@ impl Reader {
         nanos
     }
 
-    /// A duration that is not below `min`.
+    /// Parses a duration of at least `min`.
     pub(crate) fn duration_from(&mut self, node: &Node, min: Nanos) -> Option<Nanos> {
         let nanos = self.duration(node)?;
         if nanos < min {
@@ -92,7 +90,7 @@ impl Reader {
         Some(nanos)
     }
 
-    /// One value, or a list of two, the smaller first.
+    /// Parses a range, written as `[min, max]` or as a single value.
     pub(crate) fn range<T: Copy + PartialOrd>(
         &mut self,
         node: &Node,
@@ -135,7 +133,7 @@ impl Reader {
         parts
     }
 
-    /// One of these words.
+    /// Parses one of the given keywords and returns its associated value.
     pub(crate) fn word<T: Clone>(
         &mut self,
         node: &Node,
@@ -161,7 +159,7 @@ impl Reader {
         place
     }
 
-    /// The items of a list; a value that is no list counts as a list of one.
+    /// Parses a list. A single value is treated as a list with one item.
     pub(crate) fn list<T>(
         &mut self,
         node: &Node,
@@ -175,7 +173,7 @@ impl Reader {
         values.into_iter().collect()
     }
 
-    /// The items of a list that has some.
+    /// Parses a list, and reports an error if it is empty.
     pub(crate) fn some<T>(
         &mut self,
         node: &Node,
@@ -188,7 +186,7 @@ impl Reader {
         Some(items)
     }
 
-    /// The name of a node of the cluster.
+    /// Parses a node name such as `n2`, and checks that the node exists.
     pub(crate) fn node_id(&mut self, node: &Node) -> Option<NodeId> {
         let text = self.text(node)?;
         let Some(id) = parse_node(&text) else {
@@ -205,7 +203,7 @@ impl Reader {
         self.known_node(id, node.span)
     }
 
-    /// A node that the cluster has.
+    /// Checks that the cluster has a node with this id.
     pub(crate) fn known_node(&mut self, id: NodeId, span: Span) -> Option<NodeId> {
         if (1..=self.nodes.min(NodeSet::MAX)).contains(&id) {
             return Some(id);
@@ -229,7 +227,7 @@ impl Reader {
     }
 }
 
-/// `n2`: 2. Only form is checked, not whether there is such a node.
+/// Parses a node name such as `n2` into its id, without checking that the node exists.
 pub(crate) fn parse_node(text: &str) -> Option<NodeId> {
     let digits = text.strip_prefix('n')?;
     let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());

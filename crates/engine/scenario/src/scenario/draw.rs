@@ -1,20 +1,17 @@
-//! What each seed draws of a scenario before anything else: how many nodes there are, when they
-//! take snapshots, what the clients do.
-
 use serde_json::Value;
 
-/// Keys of the scenario, and sets of values of which each seed takes one.
+/// A `[[draw]]` entry: scenario options whose values each seed samples before the run is planned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draw {
-    /// The keys, each a path as `--set` has it: `cluster.nodes`.
+    /// The key paths, in the syntax of `--set`, such as `cluster.nodes`.
     pub keys: Vec<String>,
-    /// The choices: each has a value for every key. Never empty. A choice that is there twice
-    /// is drawn twice as often.
+    /// The choices, each with one value per key. The list is never empty and is sampled uniformly,
+    /// so repeating a choice increases its weight.
     pub choices: Vec<Vec<Value>>,
 }
 
 impl Draw {
-    /// Whether it draws a key, a part of it, or a table around it.
+    /// Returns `true` if `key` is one of the entry's key paths, or a parent or child of one.
     #[must_use]
     pub fn concerns(&self, key: &str) -> bool {
         let within = |inner: &str, outer: &str| {
@@ -23,7 +20,7 @@ impl Draw {
         self.keys.iter().any(|own| within(own, key) || within(key, own))
     }
 
-    /// A choice in words, as the knobs of a plan have it: `cluster.nodes=3`.
+    /// Formats a choice as one `key=value` string per key, such as `cluster.nodes=3`.
     #[must_use]
     pub fn words(&self, choice: usize) -> Vec<String> {
         let values = self.keys.iter().zip(&self.choices[choice]);

@@ -1,8 +1,8 @@
-//! Small pieces of JSON Schema.
+//! Helpers for building JSON schemas.
 
 use serde_json::{Value, json};
 
-/// A table that has the common keys and exactly one of `kinds`.
+/// Returns the schema of a table with the `common` keys and exactly one of the keys in `kinds`.
 pub(crate) fn one_kind(
     common: &[(&'static str, Value)],
     needs: &[&str],
@@ -20,8 +20,7 @@ pub(crate) fn table(
     table_of(required, fields.into_iter().collect())
 }
 
-/// [`table`] and [`object`] take lists, so that they are compiled once and not for each kind of
-/// iterator.
+/// The non-generic body of [`table`], split out to avoid compiling it once per iterator type.
 fn table_of(required: &[&str], fields: Vec<(&'static str, Value)>) -> Value {
     json!({
         "type": "object",
@@ -31,7 +30,7 @@ fn table_of(required: &[&str], fields: Vec<(&'static str, Value)>) -> Value {
     })
 }
 
-/// An object with these fields.
+/// Builds a JSON object from key-value pairs.
 pub(crate) fn object(fields: Vec<(&'static str, Value)>) -> Value {
     Value::Object(fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
 }
@@ -40,12 +39,12 @@ pub(crate) fn list(item: Value, description: &str) -> Value {
     json!({ "type": "array", "items": item, "description": description })
 }
 
-/// A value, or a list of such values.
+/// Returns a schema that accepts one item or a list of items.
 pub(crate) fn one_or_more(item: Value) -> Value {
     json!({ "anyOf": [item.clone(), { "type": "array", "items": item }] })
 }
 
-/// A value, or a list of two: the least and the most.
+/// Returns a schema that accepts one item or a `[min, max]` pair.
 pub(crate) fn one_or_range(item: Value) -> Value {
     json!({ "anyOf": [
         item.clone(),
@@ -53,9 +52,9 @@ pub(crate) fn one_or_range(item: Value) -> Value {
     ]})
 }
 
-/// A value with a description for people.
+/// Adds a description to a schema.
 pub(crate) fn described(mut value: Value, description: &str) -> Value {
-    // Draft-07 ignores what is beside a reference.
+    // Draft-07 ignores the siblings of `$ref`.
     if value.get("$ref").is_some() {
         value = json!({ "allOf": [value] });
     }
@@ -67,7 +66,7 @@ pub(crate) fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/definitions/{name}") })
 }
 
-/// One of these words.
+/// Returns a schema that accepts one of the given strings.
 pub(crate) fn one_of(words: &[&str]) -> Value {
     json!({ "enum": words })
 }

@@ -1,5 +1,3 @@
-//! The JSON Schema of case files: that of scenarios, and the keys that only a case has.
-
 use serde_json::{Value, json};
 use squall_system::OptionSpec;
 use squall_system::options::INT_MAX;

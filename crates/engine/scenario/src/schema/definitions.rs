@@ -1,5 +1,3 @@
-//! The kinds of values that several places of the schema share.
-
 use serde_json::{Value, json};
 
 use crate::faults::ends;

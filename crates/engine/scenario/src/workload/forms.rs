@@ -1,5 +1,3 @@
-//! How the values of `[workload]` are written that no other section has.
-
 use serde_json::{Value as Json, json};
 
 use squall_system::{Model, model};
@@ -11,7 +9,7 @@ use crate::parse::reader::Reader;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{int, one_of, reference, table};
 
-/// `{ closed = { think = ... } }` or `{ open = { every = ... } }`.
+/// The codec for `pace`: `{ closed = { think = ... } }` or `{ open = { every = ... } }`.
 pub(crate) struct PaceForm;
 
 impl Form<Pace> for PaceForm {
@@ -46,7 +44,7 @@ impl Form<Pace> for PaceForm {
     }
 }
 
-/// `uniform`, `zipf` or `{ hot = ... }`.
+/// The codec for `distribution`: `uniform`, `zipf` or `{ hot = ... }`.
 pub(crate) struct DistributionForm;
 
 impl Form<KeyDistribution> for DistributionForm {
@@ -73,7 +71,7 @@ impl Form<KeyDistribution> for DistributionForm {
     }
 }
 
-/// `{ chance = ..., bytes = ... }`.
+/// The codec for `large-values`: `{ chance = ..., bytes = ... }`.
 pub(crate) struct LargeForm;
 
 impl Form<Option<LargeValues>> for LargeForm {
@@ -97,10 +95,10 @@ impl Form<Option<LargeValues>> for LargeForm {
     }
 }
 
-/// The name of a model; `kv` for the store.
+/// The codec for `model`: the name of a model, or `kv`.
 pub(crate) struct ModelForm;
 
-/// What a store is called beside the models.
+/// The value of `model` that selects the plain key-value store.
 const STORE: &str = "kv";
 
 impl Form<Option<ModelRef>> for ModelForm {
@@ -114,13 +112,13 @@ impl Form<Option<ModelRef>> for ModelForm {
         Some(model.as_ref().map_or(STORE, ModelRef::name).into())
     }
 
-    /// A program may have models of its own.
+    /// Accepts any string, because users can register their own models.
     fn schema(&self) -> Json {
         json!({ "type": "string", "examples": model::all().map(Model::name).collect::<Vec<_>>() })
     }
 }
 
-/// Shares; an operation that is not named has none.
+/// The codec for `mix`, which requires at least one positive weight.
 pub(crate) struct MixForm;
 
 impl Form<Mix> for MixForm {

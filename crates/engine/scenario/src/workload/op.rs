@@ -1,5 +1,3 @@
-//! `[[op]]`: exactly these operations, instead of drawn ones.
-
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use squall_system::{Nanos, NodeId, Op, OpKind};
@@ -9,23 +7,23 @@ use crate::parse::reader::Reader;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{one_kind, reference, table as table_of};
 
-/// The operations.
 const OP_KINDS: &[&str] = &OpKind::NAMES;
 
-/// One operation of an explicit workload.
+/// An `[[op]]` entry: one operation of a scripted workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptedOp {
-    /// Which client, from 1.
+    /// The id of the client that issues the operation, starting at 1.
     pub client: u64,
-    /// When, or as soon after it as the client's last operation ended.
+    /// The earliest start time. The operation starts later if the client's previous operation is
+    /// still in flight.
     pub at: Nanos,
-    /// The node that is asked first; `None`: the client's own choice.
+    /// The node that receives the first attempt. `None` leaves the choice to the client.
     pub to: Option<NodeId>,
-    /// What.
+    /// The operation to issue.
     pub op: Op,
 }
 
-/// The keys of an operation.
+/// Returns the keys that this type of operation accepts.
 fn own_keys(kind: OpKind) -> &'static [&'static str] {
     match (kind.takes_expect(), kind.takes_value()) {
         (true, _) => &["key", "expect", "value"],
@@ -34,7 +32,7 @@ fn own_keys(kind: OpKind) -> &'static [&'static str] {
     }
 }
 
-/// Reads one entry of `[[op]]`.
+/// Parses one `[[op]]` entry.
 pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp> {
     let known = [&["client", "at", "to"], OP_KINDS].concat();
     let entry = reader.table_of(node, "[[op]]", &known, ("S010", "key"));
@@ -54,7 +52,7 @@ pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp
     Some(ScriptedOp { client: client?, at: at?, to, op })
 }
 
-/// A client by its number, or by its name: `c2`.
+/// Parses a client, written as `2` or `"c2"`, and checks that it exists.
 pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
     let number = match &node.value {
         Value::Int(number) => u64::try_from(*number).ok(),
@@ -72,7 +70,7 @@ pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
     known
 }
 
-/// Text, or `{ hex = "00ff" }` for bytes that are not text.
+/// Parses a byte string, written as text or as `{ hex = "00ff" }`.
 fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
     if let Value::Text(text) = &node.value {
         return Some(Bytes::copy_from_slice(text.as_bytes()));
@@ -97,7 +95,7 @@ fn decode_hex(text: &str) -> Option<Bytes> {
     Some(digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
 }
 
-/// An entry of `[[op]]` as a document.
+/// Serializes an `[[op]]` entry.
 pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
     let mut fields = json!({ "key": bytes_document(scripted.op.key()) });
     if let Some(value) = scripted.op.value() {
@@ -117,7 +115,7 @@ pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
     document
 }
 
-/// Text as text, other bytes as hexadecimal digits.
+/// Serializes bytes as a string if they are valid UTF-8, and in hexadecimal otherwise.
 fn bytes_document(bytes: &[u8]) -> Json {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
@@ -128,7 +126,7 @@ fn bytes_document(bytes: &[u8]) -> Json {
     }
 }
 
-/// The schema of an entry of `[[op]]`.
+/// Returns the JSON schema of an `[[op]]` entry.
 pub(crate) fn op_schema() -> Json {
     let client = json!({ "anyOf": [
         { "type": "integer", "minimum": 1 },

@@ -1,11 +1,11 @@
-//! What is said of case files that are wrong, and what goes over what in those that are right.
+//! Tests of case parsing: diagnostics, and how a case overrides its base scenario.
 
 use squall_scenario::{Case, CaseExpect, Crash, Fault, Problems, Target, is_case, parse_case};
 
 const HEAD: &str = "squall-case = \"1.0\"\ntitle = \"A test.\"\nseed = 3\n";
 const PASS: &str = "expect = { verdict = \"pass\" }\n";
 
-/// A scenario that cases of these tests may name.
+/// The scenario that the test cases can name as `base`.
 const BASE: &str = r#"
 about = "A base."
 cluster = { nodes = 3, clients = 2 }
@@ -24,8 +24,8 @@ fn read(text: &str, flags: &[(&str, &str)]) -> Result<Case, Problems> {
     })
 }
 
-/// Asserts that the text has exactly one problem, with this code at this spot, and that all of
-/// `pieces` are said.
+/// Asserts that parsing yields exactly one diagnostic, with the given code and source text, and
+/// that its rendering contains all of `pieces`.
 #[track_caller]
 fn one(text: &str, code: &str, spot: &str, pieces: &[&str]) {
     let problems = read(text, &[]).expect_err("this case is bad");

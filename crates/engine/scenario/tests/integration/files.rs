@@ -1,4 +1,4 @@
-//! Every file in `scenarios/` is one, and says what it shows.
+//! Checks that every built-in scenario parses, has a description and survives a round trip.
 #![allow(clippy::disallowed_methods, reason = "these tests are of files")]
 
 use std::fs;

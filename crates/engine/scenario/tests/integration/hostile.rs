@@ -1,4 +1,4 @@
-//! No file makes the parser panic, hang, or report without end.
+//! Checks that malformed input cannot make the parser panic, hang or produce unbounded output.
 
 #![allow(clippy::disallowed_methods, reason = "this test reads scenarios")]
 
@@ -8,7 +8,7 @@ use std::path::Path;
 use proptest::prelude::*;
 use squall_scenario::{SCENARIO_BYTES_MAX, parse_case_bytes, parse_scenario, parse_scenario_bytes};
 
-/// Reads, and shows what is wrong if something is.
+/// Parses the input and renders any diagnostics.
 fn survive(bytes: &[u8], flags: &[(String, String)]) {
     if let Err(problems) = parse_scenario_bytes("hostile.toml", bytes, flags) {
         assert!(!problems.list.is_empty());
@@ -72,7 +72,7 @@ proptest! {
     }
 }
 
-/// A case with everything that only cases have.
+/// A case that uses every case-specific key.
 const CASE: &str = r#"
 squall-case = "1.0"
 title = "A case."

@@ -1,4 +1,4 @@
-//! What is said of scenario files that are wrong: each problem with its line, all at once.
+//! Tests of the diagnostics for invalid scenarios.
 
 use squall_scenario::{
     Crash, Pace, Problems, SCENARIO_BYTES_MAX, Target, parse_scenario, parse_scenario_bytes,
@@ -13,8 +13,8 @@ fn problems_with(text: &str, flags: &[(&str, &str)]) -> Problems {
     parse_scenario("bad.toml", text, &flags).expect_err("this scenario is bad")
 }
 
-/// Asserts that the text, with an `about`, has exactly one problem, that it has this code, that
-/// its span covers `spot`, and that the rendering holds each of these pieces.
+/// Prepends an `about` key and asserts that parsing yields exactly one diagnostic, with the given
+/// code and source text, and that its rendering contains all of `pieces`.
 #[track_caller]
 fn one(text: &str, code: &str, spot: &str, pieces: &[&str]) {
     let text = format!("about = \"A test.\"\n{text}");
@@ -156,11 +156,10 @@ fn nodes_targets_and_clients_exist() {
     one(groups, "S027", "\"n1\"", &["is in the groups twice"]);
 }
 
-/// One scripted fault that the file itself rules out.
+/// Asserts that the faults are rejected as ineffective, unless they are marked optional.
 fn ruled_out(faults: &str, more: &str, at: &str, pieces: &[&str]) {
     let text = format!("{more}\n{faults}");
     one(&text, "S032", at, pieces);
-    // Each is read if it may do nothing.
     let optional = text.replace("[[fault]]", "[[fault]]\noptional = true");
     let read = parse_scenario("test.toml", &format!("about = \"A test.\"\n{optional}"), &[]);
     assert!(read.is_ok_and(|scenario| scenario.faults.iter().all(|fault| fault.optional)));
@@ -201,7 +200,8 @@ fn a_scripted_fault_does_not_strike_a_node_that_another_keeps_down() {
     ] {
         let pieces = ["n1 is down then: f1 keeps it down from 1s to 3s"];
         ruled_out(&format!("{down}{fault}"), "", "\"1500ms\"", &pieces);
-        // Another node, a later time, or a budget that may save the node.
+        // The fault is valid at a later time, on another node, or if the budget might suppress the
+        // crash.
         for (old, new) in [("at = \"1500ms\"", "at = \"3s\""), ("node = \"n1\"", "node = \"n2\"")] {
             let text = format!("about = \"A test.\"\n{down}{}", fault.replace(old, new));
             assert!(parse_scenario("test.toml", &text, &[]).is_ok(), "{text}");
@@ -376,7 +376,7 @@ fn every_code_is_explained() {
     assert!(squall_scenario::problem::CODES.iter().all(|(_, text)| text.ends_with('.')));
 }
 
-/// The problem of one entry of `[[fault]]`, at `spot`.
+/// Asserts that a single `[[fault]]` entry yields exactly the given diagnostic.
 #[track_caller]
 fn fault(entry: &str, code: &str, spot: &str, pieces: &[&str]) {
     let world = "cluster.nodes = 3\nbudget.data-loss = 1\n";

@@ -1,5 +1,5 @@
-//! The schema for editors accepts what the parser accepts, as far as it goes, and the copy in
-//! `scenarios/` is the one that the crate makes. `SQUALL_RECORD=1` writes it anew.
+//! Checks that the JSON schemas agree with the parser, and that the checked-in copies are current.
+//! Run with `SQUALL_RECORD=1` to regenerate them.
 #![allow(clippy::disallowed_methods, reason = "these tests are of files")]
 
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use squall_scenario::{case_schema, parse_scenario, scenario_schema};
 
-/// As much of a draft-07 validator as our schema needs; patterns are not looked at.
+/// Validates a value against the subset of draft-07 that our schemas use. Ignores `pattern`.
 fn accepts(root: &Value, schema: &Value, value: &Value) -> bool {
     let all = |key: &str| {
         let list = schema.get(key).and_then(Value::as_array);
@@ -33,7 +33,7 @@ fn accepts(root: &Value, schema: &Value, value: &Value) -> bool {
     kind && listed && any && one && every && inside(root, schema, value)
 }
 
-/// Keys and items.
+/// Validates the items of an array or the properties of an object.
 fn inside(root: &Value, schema: &Value, value: &Value) -> bool {
     if let (Some(items), Some(schema)) = (value.as_array(), schema.get("items")) {
         return items.iter().all(|item| accepts(root, schema, item));
@@ -68,7 +68,8 @@ fn the_schema_accepts_the_scenarios_and_their_documents() {
     }
 }
 
-/// Whether the parser takes an integer option, whatever it says of the others.
+/// Returns `true` if the parser considers `value` to be in range for the option. Other errors are
+/// ignored.
 fn takes(section: &str, key: &str, value: u64) -> bool {
     let nodes = if section == "cluster" && key != "nodes" { "nodes = 1\n" } else { "" };
     let text = format!("about = \"x\"\n[{section}]\n{nodes}{key} = {value}");

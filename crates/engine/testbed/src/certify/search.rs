@@ -1,5 +1,3 @@
-//! Runs with a crash at each point, and which points need no run of their own.
-
 use std::ops::Range;
 
 use squall_scenario::{
@@ -13,13 +11,18 @@ use squall_trace::{Kind, Query, Verdict};
 use super::{Certificate, Extent};
 use crate::shrink::Run;
 
-/// The draws that choose pairs: no entry of a scenario has this number.
+/// The random stream for sampling pairs. No `[[draw]]` entry can have this index.
 const PAIRS: StreamName = StreamName::Draw(u64::MAX);
 
-/// Outcomes of which a pair draws one; a loss of power with fewer takes the rest of the number.
+/// The range from which a pair samples its outcomes. The disk reduces the index modulo the actual
+/// number of outcomes.
 const OUTCOMES_DRAWN: u64 = 1 << 16;
 
-/// Crashes a run at each of its effects. `go_on` is called after each run; false ends the search.
+/// Reruns `plan` with a crash at each crash point, and collects the failures. The plan should be
+/// short; see [`script`].
+///
+/// The progress callback is called after every run with the number of crash points covered so far.
+/// Return `false` from it to cancel the test.
 pub fn certify(
     plan: &Plan,
     extent: Extent,
@@ -39,7 +42,7 @@ pub fn certify(
     search.found
 }
 
-/// One way in which one node crashes.
+/// A crash point: one way for one node to crash.
 #[derive(Clone, Copy)]
 struct Point {
     node: NodeId,
@@ -57,25 +60,26 @@ struct Search<'a, 'b> {
     found: Certificate,
 }
 
-/// A moment at which a node crashed.
+/// The state of a node at the moment of a crash.
 #[derive(Clone, Copy)]
 struct Moment {
-    /// The effect that begins then.
+    /// The effect that the node was about to perform.
     effect: EffectKind,
-    /// How many outcomes a loss of power has then.
+    /// The number of possible power failure outcomes.
     outcomes: u64,
 }
 
-/// What a crash fell on.
+/// The location at which an injected crash happened.
 struct Fell {
-    /// The moment, seen as that before an effect.
+    /// The effect that triggered the crash, and the number of outcomes at that moment.
     before: Moment,
-    /// The same moment, seen as that before the next effect, if that begins then.
+    /// The same moment paired with the following effect, if that one would have started without a
+    /// delay.
     next: Option<Moment>,
 }
 
 impl Search<'_, '_> {
-    /// Covers the effects of a node, one after the other. Returns the number of the last one.
+    /// Covers this shard's effects on a node, and returns the number of the last one.
     fn node(&mut self, node: NodeId) -> u64 {
         let (mut effect, parts) = self.extent.part;
         let mut known = None;
@@ -94,8 +98,11 @@ impl Search<'_, '_> {
         effect.saturating_sub(parts)
     }
 
-    /// Covers one effect of a node. The moment before it may be `known`: then it was covered as that after the
-    /// effect before. Returns whether the next one is; `None` if the node has no such effect.
+    /// Covers all crash points of one effect. `known` is set if the moment before it was already
+    /// covered as the moment after the previous effect.
+    ///
+    /// Returns `None` if the node never reaches this effect, and otherwise the value of `known` for
+    /// the next effect.
     fn effect(&mut self, first: Point, known: Option<Moment>) -> Option<Option<Moment>> {
         let before = match known {
             Some(moment) => moment,
@@ -110,7 +117,8 @@ impl Search<'_, '_> {
         let (mut points, mut next) = (self.taken(outcomes), None);
         for place in places(kind) {
             let point = Point { place: *place, ..first };
-            // What a crash inside a sync leaves, one before it may leave, too.
+            // Every state that a crash during a sync can leave is also an outcome of a crash just
+            // before it.
             if *place == EffectStage::Inside && is_sync && outcomes <= self.extent.outcomes {
                 points += outcomes.max(1);
                 continue;
@@ -127,10 +135,12 @@ impl Search<'_, '_> {
         Some(next)
     }
 
-    /// Covers a place inside or after an effect. Returns how many outcomes a loss of power has there.
+    /// Covers the outcomes of a crash during or after an effect. Returns their number and the
+    /// location of the crash.
     ///
-    /// A write adds one change to those that are not durable, and that one decides last. So the outcomes in
-    /// which it vanishes are the first ones, and known: they are those before the write.
+    /// A write adds one pending change, whose survival is the most significant digit of the outcome
+    /// index. The lowest indices therefore lose the write and repeat the outcomes from before it,
+    /// so they can be skipped.
     fn place(&mut self, point: Point, before: Moment) -> (u64, Option<Fell>) {
         let is_write = matches!(before.effect, EffectKind::Append | EffectKind::Write);
         let known = if is_write && 2 * before.outcomes <= self.extent.outcomes {
@@ -149,18 +159,18 @@ impl Search<'_, '_> {
         (all, fell)
     }
 
-    /// How many of so many outcomes are taken.
+    /// Returns how many of `all` outcomes are tested, and counts the rest as skipped.
     fn taken(&mut self, all: u64) -> u64 {
         let taken = all.clamp(1, self.extent.outcomes.max(1));
         self.found.left_out += all.max(1) - taken;
         taken
     }
 
-    /// Covers these outcomes of a loss of power, as far as they are taken.
+    /// Runs those of the sampled outcomes whose index lies in `outcomes`.
     fn others(&mut self, point: Point, outcomes: Range<u64>, all: u64) {
         let taken = all.clamp(1, self.extent.outcomes.max(1));
         for number in 0..taken {
-            // A product of two numbers that may both be large.
+            // The product can overflow a `u64`.
             let outcome = (u128::from(number) * u128::from(all) / u128::from(taken)) as u64;
             if outcomes.contains(&outcome) {
                 self.crash(&[Point { outcome, ..point }]);
@@ -168,7 +178,8 @@ impl Search<'_, '_> {
         }
     }
 
-    /// Runs with these crashes. Returns on what the first one fell.
+    /// Runs the plan with the given crashes and records the verdict. Returns the location of the
+    /// first crash, or `None` if it never happened.
     fn crash(&mut self, points: &[Point]) -> Option<Fell> {
         if self.found.is_stopped {
             return None;
@@ -180,7 +191,8 @@ impl Search<'_, '_> {
         plan.faults.splice(0..0, faults);
         let mut fell = None;
         let report = (self.run)(&plan, &mut |event| {
-            // The first of all faults is the first of these crashes; the scenario may have its own.
+            // The injected crashes come first in the plan. Crashes with other fault numbers belong
+            // to the scenario or to the second node.
             if let Kind::Crash { during, fault: 1, .. } = event.kind {
                 fell = during;
             }
@@ -204,7 +216,7 @@ impl Search<'_, '_> {
         fell.map(|effect| Fell { before: moment(effect), next: report.next_effect.map(moment) })
     }
 
-    /// Crashes two nodes in one run, at points that are drawn.
+    /// Runs this shard's random pairs of crash points, each on two different nodes.
     fn pairs(&mut self) {
         let mut stream = Chance::new(self.plan.seed).stream(PAIRS);
         let nodes: Vec<(NodeId, u64)> = self.found.effects.clone().into_iter().collect();
@@ -254,7 +266,7 @@ impl Point {
     }
 }
 
-/// Where a node crashes in an effect of this kind, but for before it.
+/// Returns the stages, other than "before", at which a crash is tested for this type of effect.
 fn places(kind: EffectKind) -> &'static [EffectStage] {
     match kind {
         EffectKind::Send => &[EffectStage::After],

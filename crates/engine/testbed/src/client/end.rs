@@ -1,5 +1,3 @@
-//! What clients do after the storm: read every key, then complete a write each.
-
 use squall_history::{OpId, Outcome};
 use squall_system::{Op, Refusal};
 
@@ -11,17 +9,17 @@ use crate::stage::Phase;
 use crate::world::World;
 
 impl Client {
-    /// A read at the end that did not succeed.
+    /// Returns the final read that failed despite a retry, if any.
     pub(crate) fn failed_read(&self) -> Option<OpId> {
         self.read_failed
     }
 
-    /// Whether it has read its share of the keys.
+    /// Returns `true` once the client has read all keys assigned to it.
     pub(crate) fn has_read_all(&self) -> bool {
         self.is_idle() && self.last_keys.is_empty()
     }
 
-    /// That it has not completed the write that it owes.
+    /// Returns a liveness failure if the client has not completed its final write.
     pub(crate) fn missing_write(&self) -> Option<Finding> {
         if !self.owes_write {
             return None;
@@ -34,13 +32,14 @@ impl Client {
         Some(Finding::new(Liveness::NoWrite, message).of_op(last))
     }
 
-    /// Takes in how an operation ended in this phase.
+    /// Updates the state of the final reads and writes after an operation ends.
     pub(super) fn observe_end(&mut self, phase: Phase, (id, op): (OpId, Op), outcome: &Outcome) {
         match (phase, outcome) {
             // A key that the system rejects as too large cannot hold data that might be lost.
             (Phase::FinalReads | Phase::Autopsy, Outcome::Failed(why))
                 if *why == Refusal::TooLarge.name() => {}
-            // A network may lose some messages all the time, also every one that a member answers.
+            // Allow one retry. The network's baseline loss rate still applies and can drop every
+            // reply to an operation.
             (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_)) if !self.reads_again => {
                 self.reads_again = true;
                 self.last_keys.push_back(op);
@@ -54,7 +53,7 @@ impl Client {
                 self.write_failed = Some((id, why.clone()));
             }
             (Phase::FinalWrites, _) => self.owes_write = false,
-            // Nodes that start again may take their time: until then a read is tried again.
+            // Restarting nodes can take a while, so keep retrying until the phase times out.
             (Phase::Autopsy, Outcome::Failed(_) | Outcome::Unknown(_)) => {
                 self.last_keys.push_back(op);
             }
@@ -70,14 +69,14 @@ impl Client {
         self.begin_phase(world);
     }
 
-    /// Writes something, if clients of this workload write.
+    /// Starts the client's final write, unless the workload is read-only.
     pub(crate) fn begin_final_write<M>(&mut self, world: &mut World<'_, M>) {
         let write = self.generator.closing_write(&world.scenario().workload, self.number + 1);
         self.owes_write = write.is_some();
         self.begin_phase(world);
     }
 
-    /// A phase after the storm begins: the client asks no node that stays broken.
+    /// Resumes the client in a new phase, steering it away from nodes that were not healed.
     fn begin_phase<M>(&mut self, world: &mut World<'_, M>) {
         if !world.stage().healed().contains(self.prefer) {
             self.ask_next(world, 0);

@@ -1,5 +1,3 @@
-//! What a fault has a client do for a while.
-
 use squall_scenario::{NewPace, Pace};
 use squall_system::{Nanos, NodeId};
 use squall_trace::FaultId;
@@ -7,21 +5,19 @@ use squall_trace::FaultId;
 use super::Client;
 use crate::world::World;
 
-/// What a fault has a client do.
+/// A temporary change to a client's behavior, imposed by a `load` fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Order {
-    /// The fault.
     pub(crate) fault: FaultId,
-    /// Its pace while the fault lasts.
     pub(crate) pace: NewPace,
-    /// Whom it asks first, if not the node that answered last.
+    /// The node that receives the first attempt of each operation, if overridden.
     pub(crate) to: Option<NodeId>,
-    /// When the fault ends.
+    /// The time at which the fault ends.
     pub(crate) until: Nanos,
 }
 
 impl Order {
-    /// The pause before the next operation, if it would be `usual` at this pace.
+    /// Scales a pause that was sampled for the workload's `pace` to the overriding pace.
     pub(crate) fn pause(&self, usual: Nanos, pace: Pace) -> Nanos {
         let NewPace::Other(other) = self.pace else { return usual };
         let (new, old) = (u128::from(mean(other)), u128::from(mean(pace)));
@@ -29,14 +25,14 @@ impl Order {
         Nanos::try_from(pause).unwrap_or(Nanos::MAX)
     }
 
-    /// When the next operation may begin.
+    /// Returns the earliest time at which the next operation may start.
     pub(crate) fn earliest(&self) -> Nanos {
         if self.pace == NewPace::Lull { self.until } else { 0 }
     }
 }
 
 impl Client {
-    /// Follows an order from its next operation on.
+    /// Applies a load override, starting with the next operation.
     pub(crate) fn follow<M>(&mut self, world: &mut World<'_, M>, order: Order) {
         self.order = Some(order);
         if self.is_idle() {
@@ -44,13 +40,13 @@ impl Client {
         }
     }
 
-    /// Goes back to its workload, if the fault whose order it follows has ended.
+    /// Removes the load override if the predicate says that its fault has ended.
     pub(crate) fn end_order(&mut self, has_ended: impl FnOnce(FaultId) -> bool) {
         self.order.take_if(|order| has_ended(order.fault));
     }
 }
 
-/// The mean pause of a pace.
+/// Returns the mean interval between operations at this pace.
 pub(crate) fn mean(pace: Pace) -> Nanos {
     match pace {
         Pace::Closed { think } => think,

@@ -1,5 +1,3 @@
-//! What a client makes of a reply, of a refusal, and of no reply.
-
 use squall_history::Outcome;
 use squall_system::{NodeId, Refusal, Reply, RequestId, Response};
 use squall_trace::Kind;
@@ -8,12 +6,13 @@ use super::{Awaits, BACKOFF, Client, Operation};
 use crate::stage::Phase;
 use crate::world::{World, parts};
 
-/// In a cluster that has settled, an operation follows so many hints and then asks each node in turn. Nodes that were
-/// removed and do not know it may send a client round in a circle.
+/// The number of redirects that an operation follows in a settled cluster before it falls back to
+/// round-robin. Removed nodes that don't know of their removal can otherwise redirect a client in a
+/// cycle.
 const HINTS_MAX: u32 = 3;
 
 impl Client {
-    /// A reply reaches its client.
+    /// Handles a reply from a node. Replies to earlier operations are ignored.
     pub(crate) fn take_reply<M>(
         &mut self,
         world: &mut World<'_, M>,
@@ -51,7 +50,7 @@ impl Client {
         }
     }
 
-    /// An attempt had no reply in time, or one that leaves its outcome open.
+    /// Handles an attempt that timed out or whose reply reported an unknown outcome.
     pub(super) fn attempt_timed_out<M>(&mut self, world: &mut World<'_, M>) {
         let operation = self.operation();
         if operation.awaits == Awaits::Reply {
@@ -75,7 +74,8 @@ impl Client {
                 let is_trusted = operation.hints <= HINTS_MAX;
                 self.ask_next(world, if is_trusted { hint } else { 0 });
             }
-            // A read may always be asked again.
+            // Retrying in a new session is safe for reads, and for writes that cannot have been
+            // applied.
             Refusal::SessionExpired if !operation.ambiguous || is_read => {
                 self.session = None;
                 operation.session = None;
@@ -100,7 +100,8 @@ impl Client {
         self.sleep_until(world, at);
     }
 
-    /// Ends the operation without a reply.
+    /// Abandons the operation. The outcome is unknown for a write that may have been applied, and a
+    /// failure otherwise.
     pub(super) fn give_up<M>(&mut self, world: &mut World<'_, M>, why: &'static str) {
         let operation = self.operation();
         let is_pending = operation.awaits == Awaits::Reply && operation.attempt > 0;

@@ -1,5 +1,3 @@
-//! When a client wakes, what it begins, and which node it asks.
-
 use squall_history::OpId;
 use squall_scenario::Pace;
 use squall_system::{Nanos, NodeId, Op, ReadMode, Request, SessionSeq};
@@ -16,7 +14,8 @@ impl Client {
         self.rest(world);
     }
 
-    /// Wakes the client at a time. One due per client suffices: it is armed again if it is early.
+    /// Sets the client's wake-up time. An earlier wake-up in the queue is reused: when it fires, it
+    /// reschedules itself.
     pub(super) fn sleep_until<M>(&mut self, world: &mut World<'_, M>, at: Nanos) {
         self.wake_at = at;
         if self.scheduled.is_none_or(|scheduled| scheduled > at) {
@@ -25,7 +24,7 @@ impl Client {
         }
     }
 
-    /// The pause before the next operation.
+    /// Schedules the start of the client's next operation, if the current phase has one.
     pub(super) fn rest<M>(&mut self, world: &mut World<'_, M>) {
         let now = world.now();
         let workload = &world.scenario().workload;
@@ -57,7 +56,7 @@ impl Client {
         self.sleep_until(world, at);
     }
 
-    /// A client may have something to do.
+    /// Handles a wake-up by starting an operation, retrying, or timing out.
     pub(crate) fn wake<M>(&mut self, world: &mut World<'_, M>) {
         let now = world.now();
         if self.scheduled != Some(now) {
@@ -76,8 +75,8 @@ impl Client {
         }
     }
 
-    /// What a client does next: the operation, the number of its key if it was drawn, and the node
-    /// to ask if that is not the one that answered last.
+    /// Returns the next operation, its key index if it has one, and the node to contact if that
+    /// overrides the preferred node.
     fn next_operation<M>(
         &mut self,
         world: &World<'_, M>,
@@ -125,7 +124,8 @@ impl Client {
         self.attempt(world);
     }
 
-    /// Sends the operation, or first the request for a session, to a node.
+    /// Sends the operation to a node or, if it needs a session that isn't open yet, the request to
+    /// open one.
     pub(super) fn attempt<M>(&mut self, world: &mut World<'_, M>) {
         let workload = &world.scenario().workload;
         let read = workload.read;
@@ -154,13 +154,14 @@ impl Client {
         self.sleep_until(world, wake);
     }
 
-    /// Chooses the node to ask next: the hint, or the one after the last.
+    /// Chooses the node for the next attempt: the hinted leader if the hint is usable, or else the
+    /// next node in order.
     pub(super) fn ask_next<M>(&mut self, world: &World<'_, M>, hint: NodeId) {
         let nodes = world.nodes();
         let prefer = &mut self.prefer;
         let is_news = hint > 0 && hint <= nodes && hint != *prefer;
         *prefer = if is_news { hint } else { 1 + *prefer % nodes };
-        // After the storm nothing is demanded of nodes that stay broken.
+        // After the fault phase, skip the nodes that were not healed.
         for _ in 0..nodes {
             if !world.stage().counts_on(*prefer) {
                 *prefer = 1 + *prefer % nodes;

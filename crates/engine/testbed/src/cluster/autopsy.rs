@@ -1,5 +1,3 @@
-//! What the disks hold at the end, as the recovery of the system reads it.
-
 use squall_system::{Effect, NodeId, Note, System};
 use squall_trace::{Autopsy, Event, Kind};
 
@@ -7,8 +5,8 @@ use super::{Cluster, Status};
 use crate::world::World;
 
 impl<S: System> Cluster<S> {
-    /// Whether recovery alone can read the disks: nodes reported what they recovered, and show the
-    /// entries that they have.
+    /// Returns `true` if the logs can be inspected directly after recovery. This requires nodes
+    /// that report recovery and expose their log entries.
     pub(crate) fn shows_logs(&self) -> bool {
         let programs = || self.iter().filter_map(|slot| slot.program.as_ref());
         let last = |program: &S| {
@@ -21,7 +19,8 @@ impl<S: System> Cluster<S> {
         self.iter().any(|slot| slot.reports.recovery) && !is_hidden
     }
 
-    /// Cuts the power of every node that has ever started, and records what its disk holds.
+    /// Cuts the power of every node that has ever started, runs its recovery, and records the
+    /// recovered state.
     pub(crate) fn read_disks(&mut self, world: &mut World<'_, S::Message>) {
         for id in self.ids(|slot| slot.status != Status::New).iter() {
             let slot = &mut self[id];
@@ -58,7 +57,8 @@ impl<S: System> Cluster<S> {
                     found.snapshot_digest = snapshot_digest;
                     found.first_index = first_index;
                 }
-                // It applied what it has read, and gave up entries that are in the state now.
+                // The node applied recovered entries and compacted them into a snapshot during
+                // startup.
                 Effect::Note(Note::SnapshotTaken { index, digest, .. }) => {
                     found.snapshot_index = index;
                     found.snapshot_digest = digest;

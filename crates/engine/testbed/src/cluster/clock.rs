@@ -1,38 +1,35 @@
-//! What a node takes for the time: the world's, unless its clock runs at another rate or has
-//! jumped.
+//! A node's local clock, which can drift and jump relative to the simulation's virtual time.
 //!
-//! A timer is a duration: it is converted when it is set, by the rate of that moment, and no jump
-//! moves it, as with a monotonic clock. Only the `now` that a node is handed jumps.
+//! Timers behave like a monotonic clock. A timer's duration is converted to virtual time when it is
+//! set, using the drift rate at that moment, and later jumps don't move it. Jumps only affect the
+//! `now` value that is passed to the node.
 
 use squall_system::Nanos;
 
-/// A million: what rates are parts of.
 const MILLION: i64 = 1_000_000;
 
-/// The clock of one node.
-///
-/// * While the rate is true, it shows what the world does, but for its jumps.
+/// The local clock of one node. It equals virtual time until a fault changes it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
-    /// How much faster than the world it runs, in parts per million; above minus a million.
+    /// The drift in parts per million. Always greater than -1,000,000.
     rate: i64,
-    /// When the rate last changed, by the world's clock.
+    /// The virtual time of the last rate change or jump.
     since: Nanos,
-    /// What it showed then.
+    /// The local time at `since`.
     shown: Nanos,
-    /// The fault that set the rate; 0 for none.
+    /// The fault that set the drift, or 0 if there is none.
     pub(crate) fault: u32,
 }
 
 impl Clock {
-    /// What the clock shows when it is `at` in the world.
+    /// Returns the local time at virtual time `at`.
     #[inline]
     pub(crate) fn read(&self, at: Nanos) -> Nanos {
         let passed = at - self.since;
         if self.rate == 0 { self.shown + passed } else { self.shown + self.scale(passed) }
     }
 
-    /// How long the world waits until this clock has moved on by `span`; at least 1 if `span` is.
+    /// Converts a local duration to virtual time, rounding up.
     #[inline]
     pub(crate) fn wait(&self, span: Nanos) -> Nanos {
         if self.rate == 0 {
@@ -43,19 +40,20 @@ impl Clock {
         Nanos::try_from(wait).expect("a slow clock is not that slow")
     }
 
-    /// Lets it run faster by so many parts per million (slower, if negative) from `at` on.
+    /// Sets the drift to `rate` parts per million, starting at virtual time `at`. A negative rate
+    /// slows the clock.
     pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: u32) {
         assert!(rate > -MILLION, "a clock of rate {rate} does not run");
         *self = Clock { rate, since: at, shown: self.read(at), fault };
     }
 
-    /// Lets it jump ahead at `at`, or back, if negative; not below 0.
+    /// Moves the clock by `by` nanoseconds at virtual time `at`, saturating at zero.
     pub(crate) fn jump(&mut self, at: Nanos, by: i64) {
         let shown = self.read(at).saturating_add_signed(by);
         *self = Clock { since: at, shown, ..*self };
     }
 
-    /// Parts per million of the world's speed.
+    /// Returns the clock's speed relative to virtual time, in parts per million.
     fn speed(&self) -> u64 {
         (MILLION + self.rate).unsigned_abs()
     }

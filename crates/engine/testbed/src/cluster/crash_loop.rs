@@ -1,5 +1,3 @@
-//! A node that crashes again after each restart.
-
 use squall_scenario::{CRASH_EFFECTS, CrashHow, EffectClass, EffectStage, RandomSource};
 use squall_sim::{Stream, StreamName};
 use squall_system::{NodeId, System};
@@ -9,27 +7,27 @@ use super::slot::{ArmedCrash, CrashLoop, Slot};
 use crate::plan;
 use crate::world::{Due, NodeDue, World};
 
-/// Words of a fault's stream that belong to one turn of a crash loop.
+/// The number of random words reserved for each iteration of a crash loop.
 const WORDS_PER_TURN: u64 = 8;
 
-/// Turns of a crash loop that have words of their own, for each node.
+/// The number of iterations per node after which a crash loop reuses its random words.
 const TURNS_MAX: u64 = 1 << 20;
 
 impl<S: System> Slot<S> {
-    /// From its next start on, the node crashes again and again.
+    /// Makes the node crash again after each restart.
     pub(crate) fn begin_loop(&mut self, looping: CrashLoop) {
         self.looping = Some(looping);
     }
 
-    /// Ends the loop, if it is that of this fault.
+    /// Ends the crash loop and disarms its pending crash, if the loop belongs to `fault`.
     pub(crate) fn end_loop(&mut self, fault: FaultId) {
         if self.looping.take_if(|looping| looping.fault == fault).is_some() {
             self.crash.take_if(|armed| armed.fault == fault);
         }
     }
 
-    /// Before a node in a crash loop starts: it crashes on one of its first effects, or when it
-    /// has been up for a while, whichever comes first.
+    /// Arms the next crash before a node in a crash loop restarts. The node crashes at one of its
+    /// first effects or after a random uptime, whichever comes first.
     pub(super) fn prepare_loop(&mut self, world: &mut World<'_, S::Message>) {
         let now = world.now();
         let Some(mut looping) = self.looping.filter(|looping| now < looping.until) else {
@@ -41,18 +39,18 @@ impl<S: System> Slot<S> {
         let again = now + stream.between(up.0, up.1);
         let down = stream.between(up.0, up.1);
         let left = 1 + stream.below(CRASH_EFFECTS) as u32;
-        // A stop falls on no effect: it comes when the node has been up for a while.
+        // A graceful stop is only triggered by the uptime, never by an effect.
         let left = if how == CrashHow::Stop { u32::MAX } else { left };
         let place = *stream.pick(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
         self.looping = Some(looping);
         self.crash =
             Some(ArmedCrash { left, of: EffectClass::Any, place, outcome: None, how, fault, down });
-        // The start that follows counts it up.
+        // The upcoming start increments the incarnation.
         let incarnation = self.incarnation + 1;
         world.schedule(again, Due::Node { node: self.id, incarnation, due: NodeDue::CrashAgain });
     }
 
-    /// A node in a crash loop has been up for long enough.
+    /// Takes down a node in a crash loop whose uptime has expired.
     pub(super) fn crash_again(&mut self, world: &mut World<'_, S::Message>) {
         let (Some(looping), Some(armed)) = (self.looping, self.crash) else { return };
         if armed.fault == looping.fault {

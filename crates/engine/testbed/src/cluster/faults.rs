@@ -1,5 +1,3 @@
-//! What a fault can do to a node beside ending it, and what faults have left of it.
-
 use std::cell::{Ref, RefMut};
 
 use squall_sim::Disk;
@@ -11,22 +9,22 @@ use super::slot::{ArmedCrash, Slot};
 use crate::world::World;
 
 impl<S: System> Slot<S> {
-    /// The node crashes at one of its next effects.
+    /// Arms a crash that fires at one of the node's next effects.
     pub(crate) fn arm(&mut self, crash: ArmedCrash) {
         self.crash = Some(crash);
     }
 
-    /// The node has other options from its next start on.
+    /// Overrides the node's settings, starting with its next incarnation.
     pub(crate) fn set_setup(&mut self, setup: Setup) {
         self.setup = setup;
     }
 
-    /// Stops the process.
+    /// Suspends the process.
     pub(crate) fn pause(&mut self, fault: FaultId) {
         self.paused = fault;
     }
 
-    /// Lets the process go on, if this fault stopped it.
+    /// Resumes the process if it was suspended by `fault`.
     pub(crate) fn resume(&mut self, world: &mut World<'_, S::Message>, fault: FaultId) {
         if self.paused == fault {
             self.paused = 0;
@@ -34,12 +32,12 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Keeps the timers from firing.
+    /// Prevents the node's timers from firing.
     pub(crate) fn stall_timers(&mut self, fault: FaultId) {
         self.stalled = fault;
     }
 
-    /// Lets the timers fire again, if this fault stalled them.
+    /// Lets the timers fire again if they were stalled by `fault`.
     pub(crate) fn resume_timers(&mut self, fault: FaultId) {
         if self.stalled == fault {
             self.stalled = 0;
@@ -58,12 +56,12 @@ impl<S: System> Slot<S> {
         self.disk.borrow_mut()
     }
 
-    /// No file effect ends before then.
+    /// Delays the completion of all disk operations until `until`.
     pub(crate) fn stall_disk(&mut self, fault: FaultId, until: Nanos) {
         self.stall = (until, fault);
     }
 
-    /// The node gets an empty disk. If that is `unnoticed`, it takes itself for a new node.
+    /// Erases the disk. If `unnoticed` is set, the node next starts as if it were new.
     pub(crate) fn wipe(&mut self, unnoticed: bool) {
         self.disk_mut().wipe();
         if unnoticed {
@@ -72,29 +70,30 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Spends the budget of data loss on this node.
+    /// Charges this node to the data-loss budget.
     pub(crate) fn put_at_risk(&mut self) {
         self.at_risk = true;
     }
 
-    /// Whether its disk may have lost durable data.
+    /// Returns `true` if the node may have lost durable data.
     pub(crate) fn is_at_risk(&self) -> bool {
         self.at_risk
     }
 
-    /// Whether it was asked to stop and has not yet.
+    /// Returns `true` if a graceful stop is in progress.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.is_some()
     }
 
-    /// Whether it runs on a sound disk, and no fault has stopped it or is about to.
+    /// Returns `true` if the node is running on a healthy disk and is not paused, stopping or about
+    /// to crash.
     pub(crate) fn is_available(&self, now: Nanos) -> bool {
         let is_sound = !self.at_risk && self.stall.0 <= now && !self.disk().is_faulty();
         let is_awake = self.paused == 0 && !self.is_stopping();
         self.is_up() && is_sound && is_awake && self.crash.is_none() && self.looping.is_none()
     }
 
-    /// Ends all its faults. What they have done stays.
+    /// Ends all faults that are active on this node. Damage that they have already caused remains.
     pub(crate) fn calm(&mut self, now: Nanos) {
         self.crash = None;
         self.looping = None;

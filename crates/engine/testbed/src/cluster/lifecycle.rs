@@ -1,5 +1,3 @@
-//! How a node ends: it crashes, halts, panics, or is kept out.
-
 use squall_scenario::CrashHow;
 use squall_system::{DiskFault, EffectKind, Halt, HaltReason, Nanos, System};
 use squall_trace::{CrashKind, FaultId, Kind, PanicInfo};
@@ -7,14 +5,14 @@ use squall_trace::{CrashKind, FaultId, Kind, PanicInfo};
 use super::slot::{Slot, Status, Stopping};
 use crate::world::{Due, World};
 
-/// How often it is checked whether a removed node must restart.
+/// The interval between checks of whether a removed node has to be restarted.
 pub(super) const RECALL: Nanos = 500_000_000;
 
-/// After so long a supervisor starts a node again, in nanoseconds.
+/// The delay before a supervisor restarts a node that exited after a disk error.
 const SUPERVISOR: u64 = 500_000_000;
 
 impl<S: System> Slot<S> {
-    /// Ends a node as `how` says; after `down` it starts again.
+    /// Crashes or gracefully stops the node, and restarts it after it has been down for `down`.
     pub(crate) fn take_down(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -29,7 +27,8 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Ends a node from outside and lets it restart after `down`.
+    /// Crashes the node immediately and schedules its restart. A disk operation in flight is partly
+    /// applied.
     pub(crate) fn crash(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -53,14 +52,14 @@ impl<S: System> Slot<S> {
         self.restart_after(world, down);
     }
 
-    /// A node that is down restarts after so long.
+    /// Schedules a restart after `down` nanoseconds.
     pub(super) fn restart_after(&mut self, world: &mut World<'_, S::Message>, down: Nanos) {
         let incarnation = self.incarnation;
         world.schedule(world.now() + down, Due::Restart { node: self.id, incarnation });
     }
 
-    /// Ends the program. Loss of power also takes what the disk had not made durable, with the `outcome`
-    /// that was chosen, if one was.
+    /// Terminates the process and records the crash. A power failure also loses unsynced data, as
+    /// selected by `outcome` or at random.
     pub(super) fn end(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -80,7 +79,7 @@ impl<S: System> Slot<S> {
                 };
                 (CrashKind::Power, loss)
             }
-            // A stop that falls on an effect leaves no time for good order.
+            // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
             CrashHow::Kill | CrashHow::Stop => (CrashKind::Kill, squall_sim::Loss::default()),
         };
         let cause = self.cause;
@@ -99,7 +98,7 @@ impl<S: System> Slot<S> {
         self.cause = cause;
     }
 
-    /// A node ended itself.
+    /// Handles a node that exited by itself, and schedules a restart if the reason calls for one.
     pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, halt: Halt) {
         let stopping = self.stopping;
         self.clear();
@@ -121,7 +120,7 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Takes a node out of service for good.
+    /// Keeps the node down permanently, because it has silently lost data.
     pub(super) fn keep_out(&mut self, world: &mut World<'_, S::Message>) {
         self.clear();
         self.status = Status::Halted;
@@ -131,7 +130,7 @@ impl<S: System> Slot<S> {
         world.record(cause, Kind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
     }
 
-    /// A node's code panicked: it is down for good, and the run has a finding.
+    /// Records a panic in the node's code, which fails the run. The node is not restarted.
     pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: PanicInfo) {
         self.clear();
         self.status = Status::Halted;

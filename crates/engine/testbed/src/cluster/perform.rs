@@ -1,11 +1,3 @@
-//! The heart of the loop: a node takes what waits for it, and its effects are performed front to
-//! back.
-//!
-//! A node takes no input while an effect is under way, as a program with one thread does not.
-//! Syncs take their time one by one. Writes go to the operating system's cache: their time adds up,
-//! and passes before the next effect that can be seen from outside. What the node submits is performed
-//! beside it.
-
 mod crash;
 mod disk;
 mod submitted;
@@ -20,16 +12,16 @@ use super::slot::{Slot, Waiting};
 use crate::panics::guard;
 use crate::world::{NodeDue, World};
 
-/// Whether an effect has ended.
+/// Whether the node can proceed to its next effect.
 enum Done {
-    /// It has ended; the next one may begin.
+    /// The effect is complete.
     Yes,
-    /// It takes time, or the node is no more.
+    /// The effect is still in flight, or the node has exited.
     No,
 }
 
 impl<S: System> Slot<S> {
-    /// Something is due that was scheduled for this life of the node.
+    /// Handles an event that was scheduled for the node's current incarnation.
     #[inline]
     pub(crate) fn wake(&mut self, world: &mut World<'_, S::Message>, due: NodeDue<S::Message>) {
         match due {
@@ -42,7 +34,7 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// The node gets an input, now or when it is free.
+    /// Queues an input, and processes it immediately unless the node is blocked.
     #[inline(always)]
     pub(super) fn take(
         &mut self,
@@ -54,7 +46,7 @@ impl<S: System> Slot<S> {
         self.serve(world);
     }
 
-    /// The same for a message.
+    /// Delivers a peer message, bypassing the mailbox if the node is idle.
     #[inline]
     pub(super) fn take_message(
         &mut self,
@@ -74,8 +66,8 @@ impl<S: System> Slot<S> {
         self.may_work() && self.mailbox.is_empty() && self.effects.is_empty()
     }
 
-    /// Most messages and timers find the node idle, and need not go through its mailbox. An input is large,
-    /// so it is made where the program takes it.
+    /// The fast path for an idle node, which most messages and timers take. The input is passed as
+    /// a closure to avoid copying the large enum.
     #[inline(always)]
     fn take_at_once(
         &mut self,
@@ -106,14 +98,15 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Lets a node work until it waits for something.
+    /// Alternates between performing effects and delivering queued inputs until the node is blocked
+    /// or idle.
     pub(crate) fn serve(&mut self, world: &mut World<'_, S::Message>) {
         while self.may_work() && self.perform(world) && !self.mailbox.is_empty() {
             self.hand_over(world);
         }
     }
 
-    /// Gives the node all that waits for it.
+    /// Delivers all queued inputs as one batch, followed by a single `flush`.
     fn hand_over(&mut self, world: &mut World<'_, S::Message>) {
         let now = self.clock.read(world.now());
         let mut only_timers = true;
@@ -143,7 +136,7 @@ impl<S: System> Slot<S> {
         });
         self.look();
         let is_idle = self.effects.is_empty();
-        // A tick that changes nothing is no event: there are hundreds for each that does.
+        // Don't record ticks that have no effects. They outnumber the others by hundreds to one.
         if let Some((timer, cause)) = last_timer
             && !(only_timers && is_idle)
         {
@@ -157,7 +150,7 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Performs effects until one takes time. True if none is left.
+    /// Performs effects in order until one blocks. Returns `true` if the queue was drained.
     fn perform(&mut self, world: &mut World<'_, S::Message>) -> bool {
         loop {
             if !self.is_up() || self.busy {
@@ -179,7 +172,8 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Performs the next effect if it is a note, or a message that can leave at once. Most effects are.
+    /// The fast path for the most common effects: Raft events, and messages that can be sent
+    /// immediately. Returns `false` if the next effect is neither.
     #[inline(always)]
     fn perform_frequent(&mut self, world: &mut World<'_, S::Message>) -> bool {
         let is_note = |effect: &Effect<_>| matches!(effect, Effect::Note(_));
@@ -227,7 +221,7 @@ impl<S: System> Slot<S> {
         Done::Yes
     }
 
-    /// The node waits for so long, and for the time that its writes have cost.
+    /// Blocks the node for `latency` plus its accumulated pending latency.
     fn wait(&mut self, world: &mut World<'_, S::Message>, latency: Nanos) -> Done {
         self.busy = true;
         let after = latency + std::mem::take(&mut self.debt);
@@ -235,14 +229,14 @@ impl<S: System> Slot<S> {
         Done::No
     }
 
-    /// A node encodes or decodes so many bytes: what it does next comes later.
+    /// Adds the CPU time for encoding or decoding `bytes` to the node's pending latency.
     pub(super) fn compute(&mut self, world: &World<'_, S::Message>, bytes: u64) {
         if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth {
             self.debt += bytes.saturating_mul(SECOND) / bandwidth;
         }
     }
 
-    /// The time that a node waited for has passed.
+    /// Unblocks the node and completes the disk operation that it was waiting for, if any.
     fn effect_done(&mut self, world: &mut World<'_, S::Message>) {
         self.busy = false;
         if let Some(effect) = self.current.take() {

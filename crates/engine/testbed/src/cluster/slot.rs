@@ -1,4 +1,30 @@
-//! A place for one node: its disk, which outlives it, and the program, while it runs.
+//! A simulated machine that hosts one instance of the system under test.
+//!
+//! # Execution model
+//!
+//! A node behaves like a single-threaded process. It handles a batch of inputs and queues effects,
+//! which the simulator performs in order. While an effect is in flight, new inputs wait in the
+//! mailbox. They are then delivered together, followed by one `flush`, which produces group commit
+//! naturally.
+//!
+//! A sync blocks the node for its latency. A write only reaches the page cache, so it is applied
+//! immediately and its cost is added to the node's *pending latency*. The node waits that out
+//! before its next externally visible effect.
+//!
+//! *Submitted* disk operations run in the background, one at a time, with the same latencies,
+//! faults and crash points. A disk operation in the node's own queue waits until they have
+//! completed.
+//!
+//! # Termination
+//!
+//! * A **crash** destroys the process immediately, or at an effect that was armed in advance. A
+//!   power failure also loses unsynced data.
+//! * A **graceful stop** is an ordinary input, like a signal handled by the event loop. A node that
+//!   hasn't exited within [`STOP_TIMEOUT`] is killed.
+//! * A node can also **halt** by itself, or **panic**.
+//!
+//! The disk and the clock survive a restart. Scheduled events carry the node's incarnation number,
+//! so events for an earlier incarnation are ignored.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -15,127 +41,128 @@ use super::timers::Timers;
 use crate::panics::guard;
 use crate::world::{Due, NodeDue, World};
 
-/// Whether a node runs, and if not, why.
+/// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
-    /// Never started.
+    /// The node has never been started.
     New,
-    /// Running.
+    /// The node is running.
     Up,
-    /// Crashed; it will restart.
+    /// The node has crashed or stopped, and will be restarted.
     Down,
-    /// Halted because it is no longer a member. It restarts on its old disk if it is to become one
-    /// again.
+    /// The node exited because it was removed from the cluster. It restarts on its old disk if it
+    /// is needed again.
     Removed,
-    /// Halted for another reason, or refused to start. It does not restart.
+    /// The node has exited permanently or refused to start.
     Halted,
 }
 
-/// An input that waits for a node.
+/// An input in a node's mailbox.
 pub(crate) struct Waiting<M> {
     pub(crate) input: Input<M>,
-    /// The event that brought it.
+    /// The sequence number of the event that caused the input.
     pub(crate) cause: u64,
 }
 
-/// A crash that waits for an effect.
+/// A crash that will fire at one of the node's upcoming effects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArmedCrash {
-    /// Effects still to be performed before it falls.
+    /// The number of matching effects until the crash, including the one at which it fires.
     pub(crate) left: u32,
-    /// Which effects count.
+    /// The class of effects to count.
     pub(crate) of: EffectClass,
     pub(crate) place: EffectStage,
-    /// The outcome that the loss of power has, if chance does not decide.
+    /// The index of the power failure outcome, or `None` for a random one.
     pub(crate) outcome: Option<u64>,
     pub(crate) how: CrashHow,
     pub(crate) fault: u32,
-    /// How long the node stays down.
+    /// The time until the restart.
     pub(crate) down: Nanos,
 }
 
-/// Crashes that repeat.
+/// The state of a `crash-loop` fault on one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashLoop {
     pub(crate) how: CrashHow,
     pub(crate) fault: u32,
-    /// How long the node is up and down each time: shortest and longest.
+    /// The range from which each uptime and downtime is sampled.
     pub(crate) up: (Nanos, Nanos),
-    /// When it ends.
+    /// The time at which the fault ends.
     pub(crate) until: Nanos,
-    /// Restarts so far.
+    /// The number of restarts so far.
     pub(crate) turn: u64,
 }
 
-/// An orderly stop that a node was asked for and has not finished.
+/// A graceful stop in progress.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stopping {
     pub(crate) fault: u32,
-    /// How long the node stays down.
+    /// The time between the exit and the restart.
     pub(crate) down: Nanos,
 }
 
-/// What belongs to one node.
+/// A simulated machine: its disk, its clock and, while it is running, an instance of the system
+/// under test.
 pub(crate) struct Slot<S: System> {
     pub(super) id: NodeId,
     pub(super) status: Status,
-    /// Counts starts; the next start gets this number.
+    /// The number of starts so far.
     pub(super) incarnation: u64,
     pub(super) program: Option<S>,
     pub(super) effects: Effects<S::Message>,
     pub(super) disk: Rc<RefCell<Disk>>,
-    /// Whether the node has sent anything: if so, it must not start as a new one again.
+    /// Whether the node has ever sent a message or reply. If it has, it must not start from an
+    /// empty disk.
     pub(super) has_lived: bool,
-    /// Until when the disk is stalled, and by which fault.
+    /// The end time of the current disk stall, and the fault that caused it.
     pub(super) stall: (Nanos, FaultId),
-    /// Whether the budget of data loss was spent on this node.
+    /// Whether the node has been charged to the data-loss budget.
     pub(super) at_risk: bool,
-    /// Whether the budget of silent loss was spent on it.
+    /// Whether the node has been charged to the silent-loss budget.
     pub(super) forgets: bool,
     pub(super) mailbox: VecDeque<Waiting<S::Message>>,
-    /// Requests that the node took and has not answered, with the moment.
+    /// The requests that the node has accepted but not answered, with their delivery times.
     pub(super) unanswered: Vec<(RequestId, Nanos)>,
-    /// Whether an effect is under way; the node takes no input meanwhile.
+    /// Whether the node is blocked on an effect and cannot take inputs.
     pub(super) busy: bool,
-    /// The file effect that is under way.
+    /// The blocking disk operation in flight.
     pub(super) current: Option<Effect<S::Message>>,
-    /// File effects that are performed while the node goes on.
+    /// The asynchronous disk operations in flight.
     pub(super) submissions: Submissions,
-    /// Time that performed effects have cost and that has not been waited for yet.
+    /// The cost of buffered writes and CPU work that the node has not waited for yet.
     pub(super) debt: Nanos,
     pub(super) timers: Timers,
     pub(super) crash: Option<ArmedCrash>,
     pub(super) looping: Option<CrashLoop>,
-    /// Set while the node has been asked to stop and has not gone.
     pub(super) stopping: Option<Stopping>,
-    /// The fault that stopped the process; 0 if it runs.
+    /// The fault that has suspended the process, or 0.
     pub(super) paused: u32,
-    /// The fault that keeps timers from firing; 0 if they do.
+    /// The fault that has stalled the timers, or 0.
     pub(super) stalled: u32,
-    /// The machine's clock; goes on over restarts.
+    /// The machine's clock, which keeps its offset across restarts.
     pub(super) clock: Clock,
-    /// What the node's options were changed to.
+    /// The settings overridden by the last `restart` fault.
     pub(super) setup: Setup,
-    /// The event that caused the effects that wait.
+    /// The event that caused the queued effects.
     pub(super) cause: u64,
-    /// What the program draws from, once it has started.
+    /// The random stream of the latest incarnation, shared so that it can be reseeded.
     pub(super) random: Option<Rc<RefCell<Stream>>>,
-    /// As the node last reported them.
+    /// The role that the node reported last.
     pub(super) role: Role,
     pub(super) term: u64,
-    /// What the program has ever reported of itself.
     pub(super) reports: Reports,
 }
 
-/// What a program reports of itself: more is judged of one that reports more.
+/// The kinds of information that a node has reported. Checks that need missing information are
+/// skipped.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reports {
-    /// Its role, by notes of this life; otherwise its view is asked. A leader may start again and go on
-    /// as one.
+    /// Whether this incarnation has emitted a role event. Until it does, the role is read from its
+    /// view, because a node may restart as leader.
     pub(super) role_notes: bool,
-    /// Its role, by notes or in its view.
+    /// Whether the node has ever revealed its role, through an event or its view.
     pub(super) role: bool,
-    /// What it recovered.
+    /// Whether the node has ever reported its recovered state.
     pub(super) recovery: bool,
 }
 
@@ -183,17 +210,17 @@ impl<S: System> Slot<S> {
         self.status
     }
 
-    /// The program, while it runs.
+    /// Returns the instance of the system under test, if the node is running.
     pub(crate) fn program(&self) -> Option<&S> {
         self.program.as_ref()
     }
 
-    /// Requests that the node took and has not answered, with the moment.
+    /// Returns the requests that the node has accepted but not answered, with their delivery times.
     pub(crate) fn unanswered(&self) -> &[(RequestId, Nanos)] {
         &self.unanswered
     }
 
-    /// Something is due after so long, in this life of the node.
+    /// Schedules an event for the current incarnation, `after` nanoseconds from now.
     #[inline]
     pub(super) fn schedule(
         &self,
@@ -205,7 +232,7 @@ impl<S: System> Slot<S> {
         world.schedule(world.now() + after, Due::Node { node, incarnation, due });
     }
 
-    /// A fresh list of effects over the node's files.
+    /// Creates an empty effect queue that is connected to the node's disk.
     pub(super) fn new_effects(&self) -> Effects<S::Message> {
         Effects::new(Rc::new(SharedDisk(Rc::clone(&self.disk))))
     }
@@ -214,17 +241,18 @@ impl<S: System> Slot<S> {
         self.status == Status::Up
     }
 
-    /// Whether it can take inputs and perform effects now.
+    /// Returns `true` if the node is running and neither blocked nor paused.
     pub(super) fn may_work(&self) -> bool {
         self.is_up() && !self.busy && self.paused == 0
     }
 
-    /// Itself, if the node still runs as it did when something was planned for it.
+    /// Returns the node if it is running and still in the given incarnation.
     pub(crate) fn running(&mut self, incarnation: u64) -> Option<&mut Self> {
         (self.is_up() && self.incarnation == incarnation).then_some(self)
     }
 
-    /// Takes role and term from the node's view, if it has reported them by no notes since it started.
+    /// Refreshes the role and term from the node's view, unless this incarnation reports them
+    /// through events.
     pub(super) fn look(&mut self) {
         if !self.reports.role_notes
             && let Some(program) = &self.program
@@ -239,11 +267,11 @@ impl<S: System> Slot<S> {
         self.is_up() && self.role == Role::Leader
     }
 
-    /// Takes everything of a running program away; the disk stays.
+    /// Destroys the process and all its volatile state. The disk is not affected.
     pub(super) fn clear(&mut self) {
         self.effects.clear();
         self.effects.set_submitting(false);
-        // What a program does when it is dropped, a process that is killed does not.
+        // A killed process runs no destructors, so discard their effects and panics.
         let _ = guard(|| self.program = None);
         self.effects.clear();
         self.mailbox.clear();

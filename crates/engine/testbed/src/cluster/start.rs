@@ -1,5 +1,3 @@
-//! How a node starts: for the first time, after a crash, or after its removal.
-
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -13,11 +11,11 @@ use super::{Cluster, Status};
 use crate::panics::guard;
 use crate::world::{Due, World, learners, voters};
 
-/// The result of a start: the program, its refusal, or a panic.
+/// The result of booting a node: an instance, a refusal to start, or a panic.
 type Booted<S> = Result<Result<S, Halt>, PanicInfo>;
 
 impl<S: System> Cluster<S> {
-    /// Starts a node on what its disk holds.
+    /// Starts a node from the current contents of its disk.
     pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
         assert!(!self[id].is_up(), "n{id} is up already");
         let incarnation = self[id].incarnation;
@@ -43,7 +41,7 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    /// Restarts a crashed node, if nothing else has happened to it since that crash.
+    /// Restarts a crashed node, unless it has been started in the meantime or is to stay down.
     pub(crate) fn restart(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -61,8 +59,9 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    /// Restarts a node that halted because it was removed, if another node still, or again, counts
-    /// it as a member: its vote or its log may be needed until its removal is known.
+    /// Restarts a removed node if any running node counts it as a member, and otherwise checks
+    /// again later. The cluster may need its vote or its log until everyone has learned of the
+    /// removal.
     pub(crate) fn recall(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -88,7 +87,7 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    /// Lets the program of a node read its disk: what it asks for first, and the result.
+    /// Calls [`System::boot`] for a node, and returns the effects it queued along with the result.
     pub(super) fn boot(
         &mut self,
         world: &World<'_, S::Message>,
@@ -112,13 +111,13 @@ impl<S: System> Cluster<S> {
         let config = S::configured(&self.config, &slot.setup);
         let effects = slot.new_effects();
         let booted = guard(|| S::boot(&config, boot, &effects));
-        // Members are forced for one start.
+        // A forced membership applies to one start only.
         self[id].setup.0.retain(|(key, _)| *key != Setup::MEMBERS);
         (effects, booted)
     }
 
-    /// Whether a node that could start must not: it would take part without something that it
-    /// promised, and the budget does not allow that.
+    /// Returns `true` if the node has silently lost durable data and the silent-loss budget doesn't
+    /// allow it to rejoin. Charges the budget if there is room.
     fn must_stay_out(&mut self, world: &World<'_, S::Message>, id: NodeId) -> bool {
         let spent = self.iter().filter(|slot| slot.forgets).count() as u64;
         let budget = world.scenario().budget.silent_loss;
@@ -131,7 +130,7 @@ impl<S: System> Cluster<S> {
     }
 }
 
-/// A node's own stream, which the world can replace while the node runs.
+/// A shared handle to a node's random stream, which the simulator can reseed while the node runs.
 struct NodeStream(Rc<RefCell<Stream>>);
 
 impl Random for NodeStream {

@@ -1,24 +1,14 @@
-//! Orderly ends: a node is asked to stop, does what it still wants to do, and ends.
-//!
-//! The request is an input like any other (on SIGTERM a server puts [`Input::Stop`] into its
-//! mailbox): it waits until the effect that is under way has ended and until earlier inputs are taken,
-//! and in a paused process until that continues. What the node then does takes the ordinary path and
-//! the ordinary time; the operating system keeps what it has written, synced or not. A node that
-//! has not halted within [`TIMEOUT`] is killed, as a supervisor does.
-//!
-//! What reaches the mailbox after the request gets no answer if the node has ended by then.
-
 use squall_scenario::CrashHow;
 use squall_system::{Input, Nanos, System};
 
 use super::slot::{Slot, Status, Stopping};
 use crate::world::{NodeDue, World};
 
-/// How long a node may take to stop.
+/// The time that a node has for a graceful stop before it is killed.
 const TIMEOUT: Nanos = 5_000_000_000;
 
 impl<S: System> Slot<S> {
-    /// Asks a node to stop. One that was asked already is not asked again.
+    /// Requests a graceful stop, unless one is already in progress.
     pub(super) fn ask_to_stop(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -34,7 +24,7 @@ impl<S: System> Slot<S> {
         self.take(world, Input::Stop, cause);
     }
 
-    /// A node has stopped as it was asked to: it starts again when its time has come.
+    /// Completes a graceful stop and schedules the restart.
     pub(super) fn stopped(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -46,7 +36,7 @@ impl<S: System> Slot<S> {
         self.restart_after(world, stopping.down);
     }
 
-    /// A node that was asked to stop has had its time.
+    /// Kills the node if its graceful stop is still in progress.
     pub(super) fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
         if let Some(Stopping { fault, down }) = self.stopping {
             self.crash(world, CrashHow::Kill, fault, down);

@@ -1,50 +1,49 @@
-//! What a node has handed to its disk, and what of it is under way.
-
 use std::collections::VecDeque;
 
 use squall_system::{DiskFailure, FileEffect, Nanos};
 
-/// Submissions whose end the node has not learned yet.
+/// A node's queue of asynchronous disk operations.
 #[derive(Default)]
 pub(crate) struct Submissions {
     pub(crate) waiting: VecDeque<Submission>,
-    /// The effect that takes its time now.
+    /// The operation whose latency is elapsing.
     pub(crate) current: Option<FileEffect>,
-    /// Time that performed writes have cost and that has not passed yet.
+    /// The cost of buffered writes that has not been waited for yet.
     pub(crate) debt: Nanos,
-    /// What failed, until the node takes the input that tells it.
+    /// A failure that has not been delivered to the node yet.
     pub(crate) failure: Option<DiskFailure>,
-    /// Whether an effect of the node's own list waits for the end of these.
+    /// Whether the node is blocked until the queue is empty.
     pub(crate) is_awaited: bool,
 }
 
-/// Effects that end together.
+/// A batch of disk operations whose completion is reported as one input.
 pub(crate) struct Submission {
     pub(crate) token: u64,
     pub(crate) effects: VecDeque<FileEffect>,
-    /// The event that caused it.
+    /// The sequence number of the event that caused the submission.
     pub(crate) cause: u64,
 }
 
 impl Submissions {
-    /// Whether something is under way.
+    /// Returns `true` if any submission is in flight.
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// The failure that the node has not heard of: until then nothing new is begun.
+    /// Returns the failure that has not been delivered yet. No new disk operation starts until it
+    /// is.
     #[inline]
     pub(crate) fn failure(&self) -> Option<&DiskFailure> {
         self.failure.as_ref()
     }
 
-    /// The node takes the input that reports the failure, if there is one.
+    /// Clears the pending failure, because the node is about to receive it.
     pub(crate) fn take_failure(&mut self) {
         self.failure = None;
     }
 
-    /// The effect that takes its time now.
+    /// Returns the operation whose latency is elapsing.
     pub(crate) fn current(&self) -> Option<&FileEffect> {
         self.current.as_ref()
     }

@@ -1,20 +1,20 @@
-//! The timers that a node has set.
+//! Bookkeeping for a node's timers.
+//!
+//! Scheduled firings cannot be removed from the event queue. Each timer therefore gets a new
+//! generation number whenever it is set, and firings with an outdated generation are ignored.
 
 use squall_system::{Nanos, Timer};
 
-/// A timer that has been set and has not fired, or fires again and again.
+/// A pending one-shot timer or an active periodic timer.
 struct Armed {
     timer: Timer,
-    /// Distinguishes the firing that is due from those of timers that were replaced.
     generation: u64,
     period: Option<Nanos>,
-    /// Whether a firing waits in the mailbox.
+    /// Whether a firing of this timer is in the node's mailbox.
     is_waiting: bool,
 }
 
-/// The timers of one node.
-///
-/// * At most one firing of a timer waits in the mailbox.
+/// The active timers of one node. At most one firing of each timer is in the mailbox at a time.
 #[derive(Default)]
 pub(crate) struct Timers {
     armed: Vec<Armed>,
@@ -22,7 +22,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Sets a timer, or replaces it, and returns the generation of its firings.
+    /// Sets or replaces a timer, and returns its new generation.
     pub(crate) fn set(&mut self, timer: Timer, period: Option<Nanos>) -> u64 {
         self.cancel(timer);
         self.generation += 1;
@@ -35,18 +35,19 @@ impl Timers {
         self.armed.retain(|armed| armed.timer != timer);
     }
 
-    /// The node ends. Firings that are due find nothing any more.
+    /// Cancels all timers.
     pub(crate) fn clear(&mut self) {
         self.armed.clear();
     }
 
-    /// The timer with this generation and its period, unless it was replaced or cancelled.
+    /// Returns the timer with this generation and its period, unless it was cancelled or replaced.
     pub(crate) fn find(&self, generation: u64) -> Option<(Timer, Option<Nanos>)> {
         let armed = self.armed.iter().find(|armed| armed.generation == generation)?;
         Some((armed.timer, armed.period))
     }
 
-    /// The timer with this generation fires. False if a firing waits already.
+    /// Marks a timer as fired, and removes it unless it is periodic. Returns `false` if an earlier
+    /// firing is still in the mailbox.
     pub(crate) fn fire(&mut self, generation: u64) -> bool {
         let is_it = |armed: &Armed| armed.generation == generation;
         let at = self.armed.iter().position(is_it).expect("the timer was found");
@@ -57,7 +58,7 @@ impl Timers {
         is_new
     }
 
-    /// The node has taken all that waited.
+    /// Records that the mailbox was drained, so that every timer can fire again.
     pub(crate) fn taken(&mut self) {
         self.armed.iter_mut().for_each(|armed| armed.is_waiting = false);
     }

@@ -1,5 +1,3 @@
-//! The transport of a node: what it sends, what reaches it, and what it learns of its links.
-
 use squall_system::{Input, NodeId, Refusal, Reply, Request, RequestId, System};
 use squall_trace::{DropReason, FaultId, MessageId};
 
@@ -7,13 +5,14 @@ use super::{Cluster, Slot};
 use crate::panics::guard;
 use crate::world::{Arrival, NodeDue, World};
 
-/// After so long a transport reports a message as not delivered.
+/// The delay before a sender learns that a message was not delivered.
 const REPORT_LOST: u64 = 200_000_000;
-/// After so long it reports one as delivered.
+/// The delay before a sender learns of a successful delivery or a change in link state.
 const REPORT_DELIVERED: u64 = 1_000_000;
 
 impl<S: System> Cluster<S> {
-    /// A message reaches its receiver.
+    /// Delivers a message, unless its link is cut, the receiver is down or overloaded, or
+    /// corruption is detected.
     pub(crate) fn arrive(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -51,8 +50,8 @@ impl<S: System> Cluster<S> {
         receiver.take_message(world, from, arrival.body, cause);
     }
 
-    /// Messages that a cut link held arrive as soon as it is whole again, in their order. Those that are
-    /// still on their way come later, as they were sent later.
+    /// Retries the delivery of the messages that cut links are holding, in their original order.
+    /// Messages still in flight were sent later, so the order on each link is preserved.
     pub(crate) fn release(&mut self, world: &mut World<'_, S::Message>) {
         for arrival in world.wires_mut().take_held() {
             self.arrive(world, arrival);
@@ -72,8 +71,8 @@ impl<S: System> Cluster<S> {
 }
 
 impl<S: System> Slot<S> {
-    /// A request reaches the node. One that is down refuses the connection; one whose mailbox is full
-    /// never accepts it, and no answer comes.
+    /// Delivers a client request. A node that is down refuses the connection, and a node with a
+    /// full mailbox drops the request silently.
     pub(crate) fn take_request(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -88,7 +87,7 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// A message of the node leaves.
+    /// Sends a message to a peer.
     pub(super) fn send(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -98,8 +97,8 @@ impl<S: System> Slot<S> {
     ) {
         self.has_lived = true;
         if to == 0 || to > world.nodes() {
-            // The transport knows no such address. A node that believed damaged bytes may send
-            // there.
+            // Drop messages to unknown addresses, which a node can produce after accepting a
+            // corrupted message.
             return;
         }
         let summary = S::summary(&message);
@@ -109,7 +108,7 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Reports whether a message was delivered, if the node asked.
+    /// Schedules a delivery report, if the sender requested one.
     #[inline]
     fn report(
         &self,
@@ -125,7 +124,7 @@ impl<S: System> Slot<S> {
         self.schedule(world, after, NodeDue::Notice { input, cause });
     }
 
-    /// The transport notices that a connection broke or works again.
+    /// Notifies the node if the state of its connection to `peer` has changed.
     #[inline(always)]
     fn notice_link(&self, world: &mut World<'_, S::Message>, peer: NodeId, up: bool, cause: u64) {
         if world.wires_mut().notices(self.id, peer, up) {
@@ -134,13 +133,13 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Whether the mailbox takes nothing more.
+    /// Returns `true` if the mailbox is at capacity.
     fn is_full(&self, world: &World<'_, S::Message>) -> bool {
         self.mailbox.len() >= world.scenario().net.mailbox as usize
     }
 
-    /// What the receiver's transport makes of a frame with flipped bits: nothing, if it checks
-    /// what arrives, or if the bytes are no message any more.
+    /// Encodes a message, flips bits in the frame and decodes it again. Returns `None` if the
+    /// checksum or the decoder rejects it.
     fn damaged(
         &mut self,
         world: &mut World<'_, S::Message>,

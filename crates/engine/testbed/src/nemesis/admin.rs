@@ -1,4 +1,8 @@
-//! Changes of the cluster that the nemesis asks for, again and again until they are done.
+//! Membership changes and leadership transfers.
+//!
+//! The nemesis acts as an operator with client id 0. It sends each request to the leader and
+//! retries until the request succeeds, is rejected as invalid, or runs out of time. Nodes that are
+//! about to join are started first.
 
 mod steps;
 
@@ -7,34 +11,35 @@ use std::collections::VecDeque;
 use squall_system::{Admin, Nanos, NodeId, NodeSet};
 use squall_trace::FaultId;
 
-/// One change under way.
+/// An administrative request and its retry state.
 struct AdminOp {
     admin: Admin,
-    /// What comes when it is done.
+    /// The requests to send after this one succeeds.
     next: VecDeque<Admin>,
     fault: FaultId,
-    /// When it was asked for first.
+    /// The time at which the request was first issued.
     begun: Nanos,
     deadline: Nanos,
     attempt: u32,
     done: bool,
-    /// The last refusal of the step under way.
+    /// The name of the most recent rejection.
     refused: Option<&'static str>,
     cause: u64,
-    /// The node to ask; 0 for the leader.
+    /// The node for the next attempt, or 0 to use the current leader.
     hint: NodeId,
 }
 
-/// All changes that were asked for.
+/// All administrative requests that the nemesis has issued.
 #[derive(Default)]
 pub(super) struct Administration {
     operations: Vec<AdminOp>,
-    /// The voters of every configuration that was asked for: it may come into force at any time.
+    /// The voter set of every requested configuration. Even a request that timed out can still take
+    /// effect.
     asked_for: Vec<NodeSet>,
 }
 
 impl Administration {
-    /// The voters of every configuration that was asked for.
+    /// Returns the voter set of every requested configuration.
     pub(super) fn asked_for(&self) -> &[NodeSet] {
         &self.asked_for
     }

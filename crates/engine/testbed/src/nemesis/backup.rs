@@ -1,5 +1,3 @@
-//! Copies of disks that a fault puts back later: they are made before it begins.
-
 use std::collections::BTreeMap;
 
 use squall_scenario::{CrashHow, Disk, DiskFaultKind, DiskFaultOptions, Fault, Plan};
@@ -10,10 +8,10 @@ use squall_trace::FaultId;
 use super::Injector;
 use crate::plan;
 
-/// The copies for each fault, by node: `n1` first.
+/// The backups taken for each `restore` fault, indexed by node id minus one.
 pub(super) type Backups = BTreeMap<FaultId, Vec<DiskCopy>>;
 
-/// When copies of all disks are made, for each fault that needs some.
+/// Returns the time of the backup for each `restore` fault that needs one.
 pub(crate) fn times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultId)> {
     (1..).zip(&plan.faults).filter_map(|(number, planned)| match &planned.fault {
         Fault::Disk(Disk { fault, .. })
@@ -26,7 +24,8 @@ pub(crate) fn times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultId)> {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Copies all disks for a fault: whose it will need is not known yet.
+    /// Backs up all disks for a `restore` fault, because its target is not resolved until it
+    /// starts.
     pub(crate) fn back_up(&mut self, number: FaultId) {
         assert!(
             matches!(plan::fault(self.world.plan(), number).fault, Fault::Disk(_)),
@@ -36,8 +35,7 @@ impl<S: System> Injector<'_, '_, S> {
         self.nemesis.backups.insert(number, copies);
     }
 
-    /// The files of a node are replaced by a copy. One that runs is killed for that, and one that is
-    /// down finds them when it starts.
+    /// Replaces a node's files with a backup, killing the node first if it is running.
     pub(super) fn restore_disk(
         &mut self,
         number: FaultId,

@@ -1,6 +1,3 @@
-//! How much more may be taken away? What a correct Raft survives is bounded, and a nemesis with a
-//! budget stays within it.
-
 use squall_sim::Stream;
 use squall_sim::partition::Pair;
 use squall_system::{NodeId, NodeSet, System};
@@ -9,7 +6,8 @@ use super::Injector;
 use crate::cluster::{Slot, Status};
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Those of the victims that the budget lets go, drawn if it is not all of them.
+    /// Returns the subset of `victims` that `budget.unavailable` allows, chosen at random if not
+    /// all of them fit.
     pub(super) fn afford(&self, victims: NodeSet, stream: &mut Stream) -> NodeSet {
         let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
         let gone = self.unavailable(&[]);
@@ -23,22 +21,23 @@ impl<S: System> Injector<'_, '_, S> {
             taken.insert(id);
             left -= 1;
         }
-        // A node that is taken may have connected others.
+        // Taking a node down can also cut others off from a majority.
         if self.unavailable_without(taken, &[]).len() as u64 > budget.max(gone.len() as u64) {
             return victims.intersection(gone);
         }
         taken
     }
 
-    /// Whether the budget allows that these links are cut as well.
+    /// Returns `true` if `budget.unavailable` allows these links to be cut as well.
     pub(super) fn affords_cut(&self, pairs: &[Pair]) -> bool {
         let Some(budget) = self.world.scenario().budget.unavailable else { return true };
         let gone = self.unavailable(pairs).len() as u64;
         gone <= budget || gone == self.unavailable(&[]).len() as u64
     }
 
-    /// Members that are down, paused, about to crash or to stop, on a disk that fails or has failed, or
-    /// that do not hear and reach a majority. These links count as cut, besides those of faults.
+    /// Returns the members that count against `budget.unavailable` if the links in `cut` are cut
+    /// too. These are the members that are down, paused, about to stop, on a faulty disk, or unable
+    /// to reach a majority.
     pub(super) fn unavailable(&self, cut: &[Pair]) -> NodeSet {
         self.unavailable_without(NodeSet::EMPTY, cut)
     }
@@ -54,7 +53,8 @@ impl<S: System> Injector<'_, '_, S> {
     }
 }
 
-/// Members that are not up, or that do not hear and reach a majority.
+/// Returns the members that are not in `up`, or that lack two-way connections to a majority of the
+/// members.
 pub fn unavailable(members: NodeSet, up: NodeSet, is_cut: impl Fn(Pair) -> bool) -> NodeSet {
     let reaches = |id, other| id == other || !is_cut((id, other)) && !is_cut((other, id));
     let works = |id: NodeId| {
@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(away(all, all, &isolated), set(&[2]));
         assert_eq!(away(all, set(&[1, 2, 3, 4]), &isolated), set(&[2, 5]));
         assert_eq!(away(all, set(&[1, 2, 3]), &isolated), all);
-        // One direction is enough to break a conversation.
+        // A link that is cut in one direction counts as broken.
         assert_eq!(away(set(&[1, 2]), set(&[1, 2]), &[(1, 2)]), set(&[1, 2]));
     }
 }

@@ -1,4 +1,4 @@
-//! Faults of clocks: they drift, they jump, their ticks stall.
+//! Injection of clock faults: drift, jumps and stalled timers.
 
 use squall_scenario::{Direction, Drift, Jump, TickStall};
 use squall_system::System;
@@ -7,7 +7,7 @@ use squall_trace::{FaultDetail, FaultId};
 use super::missed::MissReason;
 use super::{Inject, Injection, Injector};
 
-/// Each clock of the target gets a rate of its own.
+/// Each targeted clock gets its own random rate.
 impl<S: System> Inject<S> for Drift {
     const DISTURBS: bool = true;
 
@@ -33,7 +33,7 @@ impl<S: System> Inject<S> for Drift {
         Ok(())
     }
 
-    /// The clocks whose rate this fault changed run true again; what they have gained stays.
+    /// Resets the drift of the affected clocks. They keep the offset that they have accumulated.
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
         let now = injector.world.now();
         let clocks = injector.cluster.iter_mut().map(|slot| slot.clock_mut());
@@ -43,7 +43,7 @@ impl<S: System> Inject<S> for Drift {
     }
 }
 
-/// Each clock of the target jumps by an amount of its own.
+/// Each targeted clock jumps by its own random amount.
 impl<S: System> Inject<S> for Jump {
     const DISTURBS: bool = true;
 
@@ -69,7 +69,6 @@ impl<S: System> Inject<S> for Jump {
     fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
-/// The timers of the target stop firing.
 impl<S: System> Inject<S> for TickStall {
     const DISTURBS: bool = true;
 

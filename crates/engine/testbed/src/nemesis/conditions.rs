@@ -1,4 +1,4 @@
-//! Faults that wait for something to happen, and begin when it does.
+//! Evaluation of the `when` conditions that trigger faults.
 
 use std::collections::VecDeque;
 
@@ -8,42 +8,42 @@ use squall_system::Nanos;
 use squall_trace::query::Sieve;
 use squall_trace::{Event, FaultId};
 
-/// A fault that waits.
+/// A fault that is waiting for its trigger.
 #[derive(Debug)]
 struct Waiting {
     fault: FaultId,
     when: When,
-    /// What happens earlier does not count.
+    /// Matches before this time are ignored.
     from: Nanos,
-    /// How often it has happened since.
+    /// The number of matches so far.
     seen: u32,
-    /// How often the run had come into the situation by then.
+    /// The coverage point's hit count before `from`.
     before: u32,
 }
 
-/// A fault whose condition is met.
+/// A fault whose trigger has fired.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Met {
     pub(crate) fault: FaultId,
-    /// How long after the event it begins.
+    /// The delay until the fault starts.
     pub(crate) after: Nanos,
 }
 
-/// All faults that wait.
+/// The trigger state of all conditional faults.
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     waiting: Vec<Waiting>,
-    /// The kinds of events that their filters can match.
+    /// A prefilter for the event types that any of the filters can match.
     sieve: Sieve,
-    /// [`Situations::total`] when all that wait were last looked at.
+    /// The total number of coverage hits when the conditions were last evaluated.
     hits: Option<u64>,
     met: VecDeque<Met>,
-    /// The event that let each fault begin.
+    /// The sequence number of the event that triggered each fault.
     causes: Vec<(FaultId, u64)>,
 }
 
 impl Conditions {
-    /// From a time on, a fault waits.
+    /// Registers a fault that waits for `when`, counting matches from time `from`.
     pub(crate) fn wait(&mut self, fault: FaultId, when: When, from: Nanos) {
         if let Trigger::Event(query) = &when.what {
             self.sieve.add(query);
@@ -52,7 +52,8 @@ impl Conditions {
         self.waiting.push(Waiting { fault, when, from, seen: 0, before: 0 });
     }
 
-    /// Takes in one event, after the situations have.
+    /// Evaluates the conditions against an event. The coverage tracker must already have observed
+    /// it.
     #[inline]
     pub(crate) fn observe(&mut self, event: &Event, situations: &Situations) {
         if !self.waiting.is_empty() && self.may_count(event, situations) {
@@ -60,7 +61,7 @@ impl Conditions {
         }
     }
 
-    /// Most events concern no fault.
+    /// Cheaply rules out the vast majority of events, which cannot affect any condition.
     #[inline]
     fn may_count(&self, event: &Event, situations: &Situations) -> bool {
         self.hits != Some(situations.total()) || self.sieve.passes(&event.kind)
@@ -69,7 +70,8 @@ impl Conditions {
     fn count(&mut self, event: &Event, situations: &Situations) {
         let Conditions { waiting, met, causes, hits, .. } = self;
         *hits = Some(situations.total());
-        // What was met by this event, and keeps a distance to its next time.
+        // The conditions that this event has triggered and whose later repetitions must observe a
+        // cooldown.
         let mut spaced: Vec<When> = Vec::new();
         waiting.retain_mut(|waiting| {
             let When { what, nth, after, every, .. } = &waiting.when;
@@ -96,19 +98,19 @@ impl Conditions {
         });
     }
 
-    /// The next fault whose condition is met.
+    /// Removes and returns the next triggered fault.
     #[inline]
     pub(crate) fn take_met(&mut self) -> Option<Met> {
         self.met.pop_front()
     }
 
-    /// The event that let a fault begin; [`Event::NO_CAUSE`] if it began at its time.
+    /// Returns the event that triggered a fault, or [`Event::NO_CAUSE`] if it has no trigger.
     pub(crate) fn cause(&self, fault: FaultId) -> u64 {
         let found = self.causes.iter().find(|(known, _)| *known == fault);
         found.map_or(Event::NO_CAUSE, |(_, seq)| *seq)
     }
 
-    /// The storm ends: the faults that still wait, each with how often it has seen what it waits for.
+    /// Removes the faults that were never triggered, and returns each with its number of matches.
     pub(crate) fn storm_ends(&mut self) -> impl Iterator<Item = (FaultId, u32)> {
         std::mem::take(&mut self.waiting).into_iter().map(|waiting| (waiting.fault, waiting.seen))
     }

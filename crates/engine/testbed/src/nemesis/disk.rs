@@ -1,17 +1,17 @@
-//! Faults of disks: which nodes they strike, which of them the budget allows, and what the node
-//! does then.
+//! Injection of disk faults.
 //!
-//! | what | its node |
+//! The table shows how a correct node is expected to react to each kind.
+//!
+//! | Fault | Expected behavior |
 //! |---|---|
-//! | stall, slow | waits |
-//! | io-error, sync-drops, sync-keeps, full | halts (`disk-failed`) at the first error; its supervisor starts it again and again, with success when the fault is over |
-//! | bit-rot, unreadable | runs on what it has in memory; refuses at its next start, for good |
-//! | wipe | refuses to start on an empty disk, because it has lived before; unless the fault is unnoticed |
-//! | restore | starts on files that hold less than it promised, or what another one promised: it is kept out |
-//! | lying-sync, misdirect | may start without something that it promised, and not know: then it is kept out |
+//! | `stall`, `slow` | The node waits. |
+//! | `io-error`, `sync-drops`, `sync-keeps`, `full` | The node exits at the first error and is restarted until the fault ends. |
+//! | `bit-rot`, `unreadable` | The node keeps running from memory, and refuses its next start. |
+//! | `wipe` | The node refuses to start on an empty disk, unless the fault is `unnoticed`. |
+//! | `restore`, `lying-sync`, `misdirect` | The node may lose data without noticing, so the simulator keeps it down. |
 //!
-//! **Invariant:** what takes durable data strikes no more nodes than `[budget] data-loss` allows,
-//! and no more than `silent-loss` of them take part again without knowing what they lost.
+//! At most `budget.data-loss` nodes can lose durable data, and at most `budget.silent-loss` of them
+//! can rejoin unaware of the loss.
 
 use squall_scenario::{CrashHow, Disk, DiskFaultKind, DiskFaultOptions, Loss, Target};
 use squall_sim::{Rates, Stream, Trouble};
@@ -67,7 +67,7 @@ impl<S: System> Inject<S> for Disk {
         Ok(())
     }
 
-    /// What the fault did stays.
+    /// Stops injecting errors. Damage that the fault has already caused remains.
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
         for slot in injector.cluster.iter_mut() {
             slot.disk_mut().clear_fault(number);
@@ -76,8 +76,8 @@ impl<S: System> Inject<S> for Disk {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// A named node that is down, if its disk can be damaged meanwhile: what has no duration needs
-    /// no process, for the disk is there.
+    /// Returns the explicitly targeted node if it is down and the fault is instantaneous. Such a
+    /// fault can damage the disk without a running process.
     fn idle_disk(&self, target: Target, what: DiskFaultKind) -> NodeSet {
         let Target::Node(named) = target else { return NodeSet::EMPTY };
         let is_idle = |slot: &&Slot<S>| slot.id() == named && slot.status() == Status::Down;
@@ -123,8 +123,7 @@ impl<S: System> Injector<'_, '_, S> {
         self.cluster[id].disk_mut().set_fault(number, trouble);
     }
 
-    /// The disk breaks, and the node with it; after a while the node is started with a new one. A
-    /// node that is down finds it when it starts.
+    /// Cuts the node's power if it is running, and replaces its disk with an empty one.
     fn replace_disk(&mut self, number: FaultId, id: NodeId, unnoticed: bool, down: u64) {
         if self.cluster[id].is_up() {
             self.cluster[id].crash(self.world, CrashHow::Power, number, down);
@@ -133,7 +132,7 @@ impl<S: System> Injector<'_, '_, S> {
         self.cluster[id].record_struck(self.world, number);
     }
 
-    /// Those of the victims that may lose what the fault takes.
+    /// Filters the victims by the data-loss budget, and charges it for those that remain.
     fn losers(
         &mut self,
         wanted: NodeSet,
@@ -146,14 +145,16 @@ impl<S: System> Injector<'_, '_, S> {
         }
         let mut victims: NodeSet = wanted.iter().filter(|&id| self.may_lose(id)).collect();
         if victims.is_empty() && !matches!(target, Target::Node(_)) {
-            // The budget is spent: then it is one of those that it was spent on.
+            // The budget is exhausted, so redirect the fault to a node that has already been
+            // charged.
             let up = self.cluster.iter().filter(|slot| slot.is_up() && slot.is_at_risk());
             victims = draw_one(up.map(|slot| slot.id()).collect(), stream).into_iter().collect();
         }
         victims
     }
 
-    /// Whether a node may lose durable data; if so, the budget is spent on it.
+    /// Returns `true` if the node is allowed to lose durable data, charging the budget if
+    /// necessary.
     fn may_lose(&mut self, id: NodeId) -> bool {
         let spent = self.cluster.iter().filter(|slot| slot.is_at_risk()).count() as u64;
         let scenario = &self.world.scenario();
@@ -167,14 +168,15 @@ impl<S: System> Injector<'_, '_, S> {
         slot.is_at_risk()
     }
 
-    /// Nodes whose disks hold all that they should, but for this one.
+    /// Returns the nodes other than `id` that cannot have lost durable data.
     pub(super) fn sound_without(&self, id: NodeId) -> NodeSet {
         let sound = |slot: &&Slot<S>| !slot.is_at_risk() && slot.id() != id;
         self.cluster.iter().filter(sound).map(|slot| slot.id()).collect()
     }
 
-    /// Whether every configuration that is in force, or may come into force, has a majority of sound
-    /// nodes without this one: a cluster that has shrunk to a few nodes can lose fewer than before.
+    /// Returns `true` if the current configuration and all requested ones keep a majority of intact
+    /// nodes without `id`. The budget alone doesn't ensure this, because the cluster may have
+    /// shrunk.
     fn is_dispensable(&self, id: NodeId) -> bool {
         let sound = self.sound_without(id);
         let (voters, outgoing) = self.world.watch().configuration();

@@ -1,5 +1,3 @@
-//! Clients that do otherwise for a while: they pause, go at another pace, or ask one node.
-
 use squall_scenario::{Load, NewPace, Pace};
 use squall_system::{NodeSet, System};
 use squall_trace::{FaultDetail, FaultId};

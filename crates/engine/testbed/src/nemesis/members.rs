@@ -1,8 +1,8 @@
-//! Random changes of the membership: which nodes they change, given the members of the moment.
+//! Translation of a random membership change into concrete requests for the current configuration.
 //!
-//! Each is what an operator may ask for at any time. A node that was removed may be added again:
-//! it comes back with its old disk, and so with what it promised under its id (see *Membership* in
-//! `crates/README.md`).
+//! Only changes that an operator could legitimately request are generated. A removed node may be
+//! added again, but it keeps its old disk: reusing a node id with an empty disk could make it vote
+//! twice in one term.
 
 use squall_scenario::{MemberChange, MemberKind};
 use squall_sim::{Chance, Stream, StreamName};
@@ -10,20 +10,20 @@ use squall_system::{Admin, ConfChange, NodeId, NodeSet, Transition};
 
 use super::target::draw_one;
 
-/// The members when a change begins, and the nodes that could become some.
+/// The membership of a cluster at the time a change is requested.
 #[derive(Clone, Copy, Debug)]
 pub struct Roster {
-    /// Members that vote.
+    /// The voting members.
     pub voters: NodeSet,
-    /// Members that do not.
+    /// The non-voting members.
     pub learners: NodeSet,
-    /// Nodes that are no members and could become some.
+    /// The non-members that are able to join.
     pub outsiders: NodeSet,
-    /// The leader; 0 if there is none.
+    /// The current leader, or 0 if there is none.
     pub leader: NodeId,
 }
 
-/// Draws so many of the nodes, or all if there are fewer.
+/// Picks `count` random nodes, or all of them if there are fewer.
 fn draw_some(mut from: NodeSet, count: u64, stream: &mut Stream) -> NodeSet {
     let mut drawn = NodeSet::EMPTY;
     for _ in 0..count {
@@ -34,8 +34,10 @@ fn draw_some(mut from: NodeSet, count: u64, stream: &mut Stream) -> NodeSet {
     drawn
 }
 
-/// The change as requests, to be made one after the other; none if the roster or the bounds do
-/// not allow it.
+/// Returns the requests that carry out a membership change, to be sent in order.
+///
+/// The list is empty if the change is impossible for the current members or would violate the voter
+/// bounds.
 #[must_use]
 pub fn steps(change: &MemberChange, roster: Roster) -> Vec<Admin> {
     use ConfChange::{AddLearner, AddVoter, Remove};
@@ -96,7 +98,7 @@ pub fn steps(change: &MemberChange, roster: Roster) -> Vec<Admin> {
     found.unwrap_or_default()
 }
 
-/// The voters after each of the steps.
+/// Returns the voter set after each reconfiguration in `steps`.
 pub(crate) fn each_after(steps: &[Admin], roster: Roster) -> Vec<NodeSet> {
     let mut voters = roster.voters;
     let after = steps.iter().filter_map(|step| {
@@ -112,8 +114,8 @@ pub(crate) fn each_after(steps: &[Admin], roster: Roster) -> Vec<NodeSet> {
     after.collect()
 }
 
-/// The changes that lead to a set of voters drawn from all nodes. A node that no longer votes is removed
-/// or stays as a learner.
+/// Returns the changes that lead to a random set of voters. Each departing voter is either removed
+/// or demoted to learner.
 fn reshape(change: &MemberChange, roster: Roster, stream: &mut Stream) -> Vec<ConfChange> {
     let all = roster.voters.union(roster.learners).union(roster.outsiders);
     let bounds = change.voters;
@@ -150,7 +152,7 @@ mod tests {
             .collect()
     }
 
-    /// The number of voters after each step.
+    /// Returns the number of voters after each step.
     fn voters_after(steps: &[Admin]) -> Vec<usize> {
         each_after(steps, roster()).into_iter().map(NodeSet::len).collect()
     }

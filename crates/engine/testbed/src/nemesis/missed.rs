@@ -1,8 +1,8 @@
-//! Faults of the plan that did nothing, and why.
+//! Tracking of planned faults that had no effect.
 //!
-//! With a scripted fault that does nothing, a run shows less than its scenario promises: unless its
-//! entry is optional, such a run does not pass. What a seed drew may go without a victim, and is
-//! counted.
+//! If a scripted fault has no effect, the run tested less than the scenario describes. It is then
+//! inconclusive, unless the fault is marked optional. Random faults are always optional, and their
+//! misses are only counted.
 
 use squall_scenario::{CrashPoint, Fault, Plan};
 use squall_system::{Nanos, NodeId};
@@ -10,25 +10,25 @@ use squall_trace::{Event, FaultId, Kind};
 
 use crate::plan;
 
-/// A fault that did nothing.
+/// A planned fault that had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissedFault {
-    /// Its id in the scenario.
+    /// The fault's id in the plan, such as `f3`.
     pub id: String,
-    /// Its kind, as scenarios name it.
+    /// The scenario key of the fault's kind, such as `crash`.
     pub kind: &'static str,
-    /// When it was to begin.
+    /// The planned start time.
     pub at: Nanos,
-    /// Whether the scenario lets it do nothing.
+    /// Whether the run can pass without this fault.
     pub optional: bool,
-    /// Whether the contract of the system rules it out: it is not applicable, rather than missed.
+    /// Whether the fault was skipped because the system under test doesn't support it.
     pub outside: bool,
-    /// Why it did nothing, in words.
+    /// A human-readable reason why the fault had no effect.
     pub why: String,
 }
 
 impl MissedFault {
-    /// What did not happen, as a sentence.
+    /// Returns a one-line message that names the fault and the reason.
     #[must_use]
     pub fn sentence(&self) -> String {
         let MissedFault { id, kind, at, why, .. } = self;
@@ -36,41 +36,41 @@ impl MissedFault {
     }
 }
 
-/// Why a fault did nothing.
+/// The reason why a fault had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MissReason {
-    /// The node that it names is down.
+    /// The target was down.
     Down(NodeId),
-    /// The node that it names has ended itself for good.
+    /// The target had exited permanently.
     Halted(NodeId),
-    /// The node that it names is no member.
+    /// The target had not joined the cluster or had been removed.
     NoMember(NodeId),
-    /// No node that fits its target is up.
+    /// No running node matched the target.
     NobodyUp,
-    /// Its victims stop already.
+    /// A graceful stop of the target was already in progress.
     Stopping,
-    /// `[budget] unavailable` does not allow it.
+    /// The fault would have exceeded `budget.unavailable`.
     Budget,
-    /// `[budget] data-loss` does not allow it.
+    /// The fault would have exceeded `budget.data-loss`.
     DataLoss,
-    /// No link of the shape is there.
+    /// The shape selected no links.
     NoLink,
-    /// No change of this kind makes sense for the members of the moment.
+    /// No membership change of this kind was possible.
     NoChange,
-    /// A change was asked for and never done; the last refusal, if there was one.
+    /// An administrative request did not complete. Holds the last rejection, if any.
     NotDone(Option<&'static str>),
-    /// The effect that a crash waits for did not come.
+    /// The node never reached the effect at which it was to crash.
     NoEffect,
-    /// No operation of the disk met it.
+    /// No disk operation was affected while the fault was active.
     NoOperation,
-    /// What it waits for has happened only so often.
+    /// The trigger did not match often enough.
     NotMet {
-        /// How often.
+        /// The number of matches.
         seen: u32,
     },
-    /// The storm had ended.
+    /// The fault phase had already ended.
     Over,
-    /// The contract of the system rules it out; what is so of the system.
+    /// The system's contract excludes the fault, for the given reason.
     Outside(&'static str),
 }
 
@@ -102,26 +102,25 @@ impl MissReason {
     }
 }
 
-/// Notes which faults did nothing.
+/// Collects the faults that had no effect during a run.
 #[derive(Debug, Default)]
 pub(crate) struct Misses {
-    /// Faults that have begun and wait for what they strike.
+    /// The faults that have started but have not affected anything yet.
     waiting: Vec<FaultId>,
     found: Vec<(FaultId, MissReason)>,
 }
 
 impl Misses {
-    /// A fault has begun that strikes when something comes.
+    /// Registers a fault that only takes effect once a suitable effect or disk operation occurs.
     pub(crate) fn wait(&mut self, fault: FaultId) {
         self.waiting.push(fault);
     }
 
-    /// A fault did nothing.
+    /// Records that a fault had no effect.
     pub(crate) fn note(&mut self, fault: FaultId, why: MissReason) {
         self.found.push((fault, why));
     }
 
-    /// Takes in one event.
     #[inline]
     pub(crate) fn observe(&mut self, event: &Event) {
         if let Kind::Crash { fault, .. } | Kind::DiskFault { fault, .. } = &event.kind
@@ -131,7 +130,7 @@ impl Misses {
         }
     }
 
-    /// The storm ends: what waits has done nothing.
+    /// Records all faults that are still waiting as missed. Called when the fault phase ends.
     pub(crate) fn storm_ends(&mut self, plan: &Plan) {
         for fault in std::mem::take(&mut self.waiting) {
             let why = match plan::fault(plan, fault).fault {
@@ -142,7 +141,7 @@ impl Misses {
         }
     }
 
-    /// What did nothing, in the order of the plan.
+    /// Returns the missed faults in plan order.
     pub(crate) fn report(mut self, plan: &Plan) -> Vec<MissedFault> {
         self.found.sort_by_key(|(fault, _)| *fault);
         let missed = |(number, why): (FaultId, MissReason)| {
@@ -160,7 +159,7 @@ impl Misses {
     }
 }
 
-/// Whether a fault that has begun has still to meet what it strikes.
+/// Returns `true` if starting the fault doesn't guarantee that it has an effect.
 pub(crate) fn waits(fault: &Fault) -> bool {
     match fault {
         Fault::Crash(crash) => crash.point != CrashPoint::Now,
@@ -169,8 +168,7 @@ pub(crate) fn waits(fault: &Fault) -> bool {
     }
 }
 
-/// Why a run in which scripted faults did nothing is inconclusive; `None` if all that
-/// had to happen did.
+/// Returns the reason why the run is inconclusive, if any required fault had no effect.
 pub(crate) fn inconclusive(missed: &[MissedFault]) -> Option<String> {
     let mut needed = missed.iter().filter(|fault| !fault.optional && !fault.outside);
     let first = needed.next()?.sentence();

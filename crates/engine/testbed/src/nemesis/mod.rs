@@ -1,8 +1,12 @@
-//! The nemesis: faults begin, find their victims, and end.
+//! The nemesis, which starts and ends the faults of a plan.
 //!
-//! What a fault does to the world is its [`Inject`], in the file of its family: [`network`],
-//! [`process`], [`disk`], [`clock`] and [`reconfigure`]. A fault that `scenario` declares and that has
-//! none does not compile.
+//! Every kind of fault implements [`Inject`], so declaring a fault in `squall-scenario` without
+//! implementing it here is a compile error.
+//!
+//! Targets such as "the leader" are resolved when the fault starts, from a random stream that
+//! belongs to that fault alone. The victims are then filtered by the scenario's budget, which
+//! bounds how many nodes can be unavailable at once. A fault that is left without a victim is
+//! recorded as missed.
 
 mod admin;
 pub(crate) mod backup;
@@ -35,18 +39,15 @@ use crate::cluster::Cluster;
 use crate::plan;
 use crate::world::{Due, World};
 
-/// What faults have made that lasts.
+/// The state that the nemesis keeps between events.
 #[derive(Default)]
 pub(crate) struct Nemesis {
-    /// What they do to links at present.
     cuts: Cuts,
-    /// Copies of disks that they put back.
     backups: Backups,
-    /// Changes of the cluster that they ask for.
     admin: Administration,
 }
 
-/// The nemesis at work, with what it may strike.
+/// The nemesis together with mutable access to the parts of the simulation that it acts on.
 pub(crate) struct Injector<'r, 'a, S: System> {
     nemesis: &'r mut Nemesis,
     world: &'r mut World<'a, S::Message>,
@@ -55,7 +56,7 @@ pub(crate) struct Injector<'r, 'a, S: System> {
 }
 
 impl Nemesis {
-    /// Lets the nemesis act on the other parts of a run.
+    /// Borrows the nemesis and the rest of the simulation as an [`Injector`].
     pub(crate) fn on<'r, 'a, S: System>(
         &'r mut self,
         world: &'r mut World<'a, S::Message>,
@@ -66,35 +67,34 @@ impl Nemesis {
     }
 }
 
-/// What a fault does to the world.
+/// The behavior of one kind of fault.
 pub(crate) trait Inject<S: System> {
-    /// Whether it keeps nodes from their work in a way that the watch does not see. While it lasts,
-    /// no answer is demanded of them.
+    /// Whether the fault can block progress in a way that the liveness monitor cannot see from node
+    /// and link states. No progress is required while such a fault is active.
     const DISTURBS: bool;
 
-    /// It begins, or does nothing.
+    /// Starts the fault, or returns the reason why it has no effect.
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
         run: &mut Injection,
     ) -> Result<(), MissReason>;
 
-    /// It ends, if it lasts ([`Fault::is_lasting`]).
+    /// Ends the fault. Only called if [`Fault::is_lasting`] is true.
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId);
 }
 
-/// A fault that begins.
+/// The parameters of a fault that is being started.
 pub(crate) struct Injection {
-    /// Its number in the plan, from 1.
+    /// The fault's 1-based position in the plan.
     number: FaultId,
-    /// Its duration.
     lasts: Nanos,
-    /// Whatever it draws.
+    /// The random stream for this fault's choices.
     stream: Stream,
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// A fault of the plan begins, or does nothing, which is noted.
+    /// Starts a planned fault and schedules its end, or records why it had no effect.
     pub(crate) fn start_fault(&mut self, number: FaultId) {
         if let Some(why) = self.world.scope().rules_out(number) {
             return self.world.misses_mut().note(number, MissReason::Outside(why));
@@ -125,7 +125,8 @@ impl<S: System> Injector<'_, '_, S> {
         self.world.record(cause, Kind::FaultStart { fault, name: name.into(), detail })
     }
 
-    /// A fault that lasted ends.
+    /// Ends a fault. Does nothing after the fault phase, because healing has already ended all
+    /// faults.
     pub(crate) fn end_fault(&mut self, number: FaultId) {
         if !self.world.stage().is_storm() {
             return;
@@ -135,13 +136,14 @@ impl<S: System> Injector<'_, '_, S> {
         for_fault!(fault, one => one.end(self, number));
         self.world
             .record(Event::NO_CAUSE, Kind::FaultEnd { fault: number, name: fault.kind().into() });
-        // What the nodes do then comes after the end.
+        // Resume only now, so that the nodes' events follow the end of the fault in the trace.
         if let Fault::Pause(_) = fault {
             self.cluster.iter_mut().for_each(|slot| slot.resume(self.world, number));
         }
     }
 
-    /// Whether the watch cannot see what a fault does.
+    /// Returns `true` if the fault can block progress in a way that the liveness monitor cannot
+    /// see.
     pub(crate) fn disturbs(fault: &Fault) -> bool {
         fn of<S: System, F: Inject<S>>(_: &F) -> bool {
             F::DISTURBS
@@ -149,7 +151,7 @@ impl<S: System> Injector<'_, '_, S> {
         for_fault!(fault, one => of::<S, _>(one))
     }
 
-    /// Ends all faults of nodes; the network heals itself.
+    /// Ends all faults on nodes and clients. The network is healed separately.
     pub(crate) fn calm(&mut self) {
         let now = self.world.now();
         self.nemesis.cuts = Cuts::default();

@@ -1,4 +1,4 @@
-//! Faults of the network: which links a shape means at this moment, and what happens to them.
+//! Injection of network faults: partitions, clogs, flapping partitions and changed link conditions.
 
 use squall_scenario::{Clog, Flap, Links, Partition, Shape, Target};
 use squall_sim::Stream;
@@ -11,15 +11,15 @@ use super::missed::MissReason;
 use super::{Inject, Injection, Injector, shape};
 use crate::world::Due;
 
-/// What faults do to links at present.
+/// The links that faults currently block, which count against the availability budget.
 #[derive(Default)]
 pub(super) struct Cuts {
-    /// Links that a fault cuts, clogs or lets flap.
+    /// The directed links that each fault cuts, clogs or flaps.
     troubled: Vec<(FaultId, Vec<(u64, u64)>)>,
     flapping: Vec<Flapping>,
 }
 
-/// A partition that comes and goes.
+/// The state of a flapping partition.
 struct Flapping {
     fault: FaultId,
     pairs: Vec<(u64, u64)>,
@@ -28,12 +28,12 @@ struct Flapping {
 }
 
 impl Cuts {
-    /// Whether a fault troubles a link.
+    /// Returns `true` if an active fault cuts, clogs or flaps the link.
     pub(super) fn contain(&self, pair: (u64, u64)) -> bool {
         self.troubled.iter().any(|(_, pairs)| pairs.contains(&pair))
     }
 
-    /// A fault ends.
+    /// Removes the links of a fault that has ended.
     pub(super) fn end(&mut self, fault: FaultId) {
         self.troubled.retain(|(other, _)| *other != fault);
         self.flapping.retain(|flapping| flapping.fault != fault);
@@ -58,7 +58,6 @@ impl<S: System> Inject<S> for Partition {
     }
 }
 
-/// Links get another quality, for all messages or some kinds.
 impl<S: System> Inject<S> for Links {
     const DISTURBS: bool = true;
 
@@ -85,7 +84,6 @@ impl<S: System> Inject<S> for Links {
     }
 }
 
-/// The links hold what is sent on them until the fault ends.
 impl<S: System> Inject<S> for Clog {
     const DISTURBS: bool = true;
 
@@ -126,7 +124,7 @@ impl<S: System> Inject<S> for Flap {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// The partition of this fault comes, or goes for a moment.
+    /// Toggles a flapping partition and schedules the next toggle, unless the fault has ended.
     pub(crate) fn flap(&mut self, fault: FaultId) {
         let now = self.world.now();
         let mut flapping = self.nemesis.cuts.flapping.iter_mut();
@@ -140,7 +138,8 @@ impl<S: System> Injector<'_, '_, S> {
         self.world.schedule(now + flapping.period, Due::Flap { fault });
     }
 
-    /// Finds the links of a shape and records the fault, unless the budget does not allow it.
+    /// Resolves a shape, checks it against the budget and records the start of the fault. Returns
+    /// the affected links.
     fn trouble(
         &mut self,
         run: &mut Injection,
@@ -158,7 +157,8 @@ impl<S: System> Injector<'_, '_, S> {
         Ok(pairs)
     }
 
-    /// The links that a shape means at this moment, and the shape as data.
+    /// Resolves a shape for the current cluster state. Returns the links and their description for
+    /// the trace.
     fn links_of(
         &self,
         shape: &Shape,
@@ -168,7 +168,7 @@ impl<S: System> Injector<'_, '_, S> {
         if all.len() < 2 {
             return Err(MissReason::NoLink);
         }
-        // The links of a named node can be cut while it is down.
+        // An explicitly named node can be partitioned even while it is down.
         let victim = |target, stream: &mut Stream| match target {
             Target::Node(named) => Some(named),
             _ => self.targets(target, stream).iter().next(),

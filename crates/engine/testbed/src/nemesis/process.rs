@@ -1,4 +1,5 @@
-//! Faults of a process: which nodes are struck, how, and on which of their effects.
+//! Injection of process faults (crashes, restarts, pauses and crash loops) and of client load
+//! changes.
 
 use squall_scenario::{
     Crash, CrashHow, CrashLoop, CrashPoint, EffectClass, Pause, Restart, Target,
@@ -50,7 +51,6 @@ impl<S: System> Inject<S> for Crash {
     fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
-/// Ends nodes and lets them come back with another setup.
 impl<S: System> Inject<S> for Restart {
     const DISTURBS: bool = false;
 
@@ -72,7 +72,6 @@ impl<S: System> Inject<S> for Restart {
     fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
-/// Stops processes: they take nothing and do nothing until the fault ends.
 impl<S: System> Inject<S> for Pause {
     const DISTURBS: bool = true;
 
@@ -89,11 +88,11 @@ impl<S: System> Inject<S> for Pause {
         Ok(())
     }
 
-    /// The nodes go on after the event of its end.
+    /// Does nothing, because the nodes are resumed only after the end of the fault has been
+    /// recorded.
     fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
-/// Nodes crash now, and after each restart again, until the fault ends.
 impl<S: System> Inject<S> for CrashLoop {
     const DISTURBS: bool = false;
 
@@ -120,8 +119,8 @@ impl<S: System> Inject<S> for CrashLoop {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// The victims of a target that the budget allows, or why there are none. A node that
-    /// stops already is not asked to stop again.
+    /// Resolves a target and filters it by the budget. A graceful stop skips nodes that are already
+    /// stopping.
     fn victims(
         &self,
         target: Target,
@@ -140,7 +139,7 @@ impl<S: System> Injector<'_, '_, S> {
     }
 }
 
-/// How a node ends, in words.
+/// Returns the name that traces use for this kind of crash.
 fn way(how: CrashHow) -> &'static str {
     match how {
         CrashHow::Power => "loss of power",
@@ -149,7 +148,7 @@ fn way(how: CrashHow) -> &'static str {
     }
 }
 
-/// Adds what a setup changes.
+/// Adds the overridden settings to a fault's description.
 fn with_setup(detail: FaultDetail, setup: &Setup) -> FaultDetail {
     setup.0.iter().fold(detail, |detail, (name, value)| match value {
         Value::Int(bits) if *name == Setup::MEMBERS => {

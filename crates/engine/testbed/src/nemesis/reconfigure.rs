@@ -1,5 +1,3 @@
-//! Changes of the cluster: those that the plan names, and those that are found when they begin.
-
 use squall_scenario::{Membership, Reconfigure, Transfer};
 use squall_system::{Admin, ConfChange, System};
 use squall_trace::{FaultDetail, FaultId};
@@ -38,7 +36,6 @@ impl<S: System> Inject<S> for Transfer {
     fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
-/// Finds a change that makes sense at this moment, and asks for it.
 impl<S: System> Inject<S> for Membership {
     const DISTURBS: bool = false;
 
@@ -49,7 +46,8 @@ impl<S: System> Inject<S> for Membership {
     ) -> Result<(), MissReason> {
         let roster = injector.roster();
         let steps = members::steps(&self.change, roster);
-        // An operator does not leave it to nodes that have lost their disk.
+        // A sensible operator doesn't request a configuration whose majority depends on nodes that
+        // lost data.
         let sound = injector.sound_without(0);
         let mut voters = members::each_after(&steps, roster).into_iter();
         if steps.is_empty() || !voters.all(|voters| voters.has_majority_in(sound)) {
@@ -63,7 +61,7 @@ impl<S: System> Inject<S> for Membership {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Asks for changes, one after the other.
+    /// Records the start of the fault and begins sending its requests.
     fn ask_for(&mut self, run: &Injection, steps: Vec<Admin>, kind: &'static str) {
         let detail = FaultDetail::of_changes(kind, &steps);
         let cause = self.fault_started(run.number, "admin", detail);
@@ -71,7 +69,7 @@ impl<S: System> Injector<'_, '_, S> {
     }
 }
 
-/// A change of the cluster in words.
+/// Describes an administrative request in words, such as `add voter n4, remove n1`.
 #[must_use]
 pub fn describe(admin: &Admin) -> String {
     match admin {

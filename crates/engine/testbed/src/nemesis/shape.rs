@@ -1,17 +1,17 @@
-//! Which links does a shape mean at this moment, given the nodes that there are?
-
 use squall_scenario::{Shape, Target};
 use squall_sim::partition::Pair;
 use squall_sim::{Stream, partition};
 use squall_system::{MessageKind, NodeId, NodeSet};
 use squall_trace::FaultDetail;
 
-/// The directed links that a shape cuts among these nodes, and the shape as data. `victim` finds
-/// the node of a target; where it finds none, one is drawn.
+/// Resolves a shape to directed links among the nodes in `all`. Returns the links and their
+/// description for the trace.
+///
+/// `victim` resolves the shape's targets. If it returns `None`, a random node is used.
 ///
 /// # Panics
 ///
-/// If there are fewer than two nodes and the shape names a pair.
+/// May panic if `all` has fewer than two nodes.
 pub fn resolve(
     shape: &Shape,
     all: NodeSet,
@@ -82,7 +82,7 @@ pub fn resolve(
     (pairs, FaultDetail { links, ..detail })
 }
 
-/// Kinds of message as the network knows them; all if there are none.
+/// Converts message types to the bit mask that the network uses. An empty list selects all types.
 pub(crate) fn kinds(kinds: &[MessageKind]) -> u64 {
     match kinds {
         [] => u64::MAX,

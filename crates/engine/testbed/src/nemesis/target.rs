@@ -1,5 +1,3 @@
-//! Which nodes does a fault strike? This is found when it begins.
-
 use squall_scenario::Target;
 use squall_sim::Stream;
 use squall_system::{NodeId, NodeSet, System};
@@ -9,13 +7,14 @@ use super::missed::MissReason;
 use crate::cluster::Status;
 
 impl<S: System> Injector<'_, '_, S> {
-    /// The nodes that fit a target at this moment, or why there are none.
+    /// Resolves a target to a non-empty set of running nodes, or returns the reason why there are
+    /// none.
     pub(super) fn meant(&self, target: Target, stream: &mut Stream) -> Result<NodeSet, MissReason> {
         let meant = self.targets(target, stream);
         if meant.is_empty() { Err(self.why_no_victim(target)) } else { Ok(meant) }
     }
 
-    /// Why no node fits a target at this moment.
+    /// Returns the reason why no running node matches `target`.
     pub(super) fn why_no_victim(&self, target: Target) -> MissReason {
         let Target::Node(node) = target else { return MissReason::NobodyUp };
         match self.cluster[node].status() {
@@ -25,14 +24,15 @@ impl<S: System> Injector<'_, '_, S> {
         }
     }
 
-    /// The nodes that fit a target at this moment; none if all are down.
+    /// Resolves a target to a possibly empty set of running nodes.
     pub(super) fn targets(&self, target: Target, stream: &mut Stream) -> NodeSet {
         let up = self.cluster.iter().filter(|slot| slot.is_up()).map(|slot| slot.id()).collect();
         resolve(target, up, || self.cluster.leader(), stream)
     }
 }
 
-/// The nodes that fit a target, given those that are up and the leader.
+/// Resolves a fault target, given the running nodes and the current leader. The result is empty if
+/// no running node matches.
 pub fn resolve(
     target: Target,
     up: NodeSet,
@@ -49,7 +49,7 @@ pub fn resolve(
     drawn.into_iter().collect()
 }
 
-/// Draws one of the nodes; `None` of the empty set.
+/// Picks a random node, or returns `None` if the set is empty.
 pub(super) fn draw_one(set: NodeSet, stream: &mut Stream) -> Option<NodeId> {
     if set.is_empty() {
         return None;

@@ -1,8 +1,3 @@
-//! A long run that its judge cannot confirm is played again, with a judge that keeps everything.
-//!
-//! **Invariant:** the caller cannot tell. Its observer sees each event once, and the report is that of a run
-//! which never folded.
-
 use squall_system::System;
 use squall_trace::{Event, RunHash, Verdict};
 
@@ -11,7 +6,8 @@ use crate::record::Prefix;
 use crate::scope::Scope;
 use crate::world::{Report, World};
 
-/// Plays a run again. `observer` has seen the events `shown`; `first` is the verdict of the first play.
+/// Repeats a run without pruning. Events that the observer has already seen are only hashed, to
+/// verify that both runs match.
 pub(super) fn play_again<S: System>(
     scope: &Scope<'_>,
     config: &S::Config,
@@ -26,7 +22,7 @@ pub(super) fn play_again<S: System>(
     let mut world = World::new(scope, &mut rest);
     world.keep_everything();
     let (mut report, _) = play::<S>(world, config);
-    // Another run that passes says nothing about the first one.
+    // If the second run diverged, its passing says nothing about the first.
     if hash.value() != shown.hash && !matches!(report.verdict, Verdict::Fail(_)) {
         report.verdict = match first {
             Verdict::Unknown(why) => Verdict::Unknown(format!(

@@ -1,11 +1,3 @@
-//! The end of a run: the power is cut everywhere, and then the disks must hold what was acknowledged.
-//!
-//! * The recovery of a system that reports what it recovers, and shows its entries
-//!   ([`System::entry`]), reads each disk. The judge compares.
-//! * The others all start again, and clients read every key once more. The judge sees a history in
-//!   which no write may be lost.
-//! * A system that keeps nothing over a restart is not asked.
-
 use squall_scenario::CrashHow;
 use squall_system::{Nanos, System};
 
@@ -16,11 +8,11 @@ use crate::signatures::Liveness;
 use crate::stage::Phase;
 use crate::workload::{final_reads, final_write_read};
 
-/// How long nodes are down that all lost their power.
+/// The downtime after the cluster-wide power failure of the final durability check.
 const DARK: Nanos = 100_000_000;
 
 impl<S: System> Run<'_, S> {
-    /// Ends the run with what the disks hold.
+    /// Starts the final durability check, or ends the run if the check is not applicable.
     pub(super) fn autopsy(&mut self) {
         let shows_logs = self.cluster.shows_logs();
         self.world.enter(Phase::Autopsy);
@@ -34,8 +26,8 @@ impl<S: System> Run<'_, S> {
         self.world.stage_mut().enter(Phase::Over);
     }
 
-    /// All nodes lose their power at once and start again, and clients read every key, those that they
-    /// wrote last among them.
+    /// Cuts the power of all healed nodes, and has the clients read every key after the restart,
+    /// including those of the final writes.
     fn read_back(&mut self) {
         for id in self.world.stage().healed().iter() {
             if self.cluster[id].is_up() {
@@ -54,7 +46,8 @@ impl<S: System> Run<'_, S> {
         }
     }
 
-    /// Whether clients have read all that was written before the power was cut.
+    /// Ends the run once the clients have reread all keys, and fails it if they run out of time
+    /// despite an intact quorum.
     pub(super) fn check_read_back(&mut self) {
         let is_over = self.world.now() >= self.world.stage().ends();
         if self.clients.iter().all(Client::has_read_all) || is_over && !self.has_whole_quorum() {

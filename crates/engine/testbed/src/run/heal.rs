@@ -1,10 +1,3 @@
-//! The end of the storm: everything is healed, or only a quorum.
-//!
-//! With a quorum, the other nodes stay broken: those that are down stay down, those that are up are
-//! cut off. Which nodes a quorum needs may change later: an entry from the storm may bring a
-//! configuration that needs others. Then these are healed too, as an operator would, and the time to
-//! settle starts again.
-
 use squall_scenario::Heal;
 use squall_sim::{StreamName, partition};
 use squall_system::{NodeId, NodeSet, System};
@@ -13,11 +6,11 @@ use squall_trace::{Event, FaultDetail, Kind};
 use super::Run;
 use crate::cluster::Status;
 
-/// The number under which the links of broken nodes are cut; no fault has it.
+/// The fault id that isolates the nodes that are not healed. Planned faults are numbered from 1.
 const FOR_EVER: u32 = 0;
 
 impl<S: System> Run<'_, S> {
-    /// Ends every fault, and restarts the nodes that are to be healed.
+    /// Ends the fault phase: clears all faults, and restarts the nodes that are to be healed.
     pub(super) fn heal(&mut self) {
         self.world.end_storm();
         self.injector().calm();
@@ -29,12 +22,13 @@ impl<S: System> Run<'_, S> {
                 self.heal_missing();
             }
         }
-        // Paused nodes go on.
+        // Let paused nodes process their mailboxes.
         self.cluster.iter_mut().for_each(|slot| slot.serve(&mut self.world));
         self.cluster.release(&mut self.world);
     }
 
-    /// Heals these nodes; what was healed before stays so.
+    /// Adds `nodes` to the healed set, restarts them if necessary, and isolates all nodes outside
+    /// that set.
     fn heal_nodes(&mut self, nodes: NodeSet) {
         self.world.stage_mut().add_healed(nodes);
         let all = NodeSet::first(self.cluster.len());
@@ -57,7 +51,8 @@ impl<S: System> Run<'_, S> {
         }
     }
 
-    /// Heals the nodes that the quorum needs as well. True if there were any.
+    /// Heals any further nodes that a healed node's configuration needs for a quorum, and restarts
+    /// the deadline. Returns `true` if there were any.
     pub(super) fn heal_missing(&mut self) -> bool {
         if self.world.scenario().limits.heal == Heal::All {
             return false;
@@ -79,7 +74,7 @@ impl<S: System> Run<'_, S> {
         true
     }
 
-    /// A majority of each half of the newest configuration, drawn.
+    /// Picks a random majority of the latest configuration, or of both halves of a joint one.
     fn draw_quorum(&self) -> NodeSet {
         let (voters, outgoing) = self.world.watch().configuration();
         let mut stream = self.world.chances().first().stream(StreamName::Target(0));
@@ -98,7 +93,7 @@ impl<S: System> Run<'_, S> {
         quorum
     }
 
-    /// The voters that must join `there` to make a majority.
+    /// Returns the additional voters that are needed to extend the given set to a majority.
     fn to_majority(&self, voters: NodeSet, there: NodeSet) -> NodeSet {
         let mut more = NodeSet::EMPTY;
         for id in voters.difference(there).iter().filter(|&id| self.can_run(id)) {
@@ -109,14 +104,15 @@ impl<S: System> Run<'_, S> {
         more
     }
 
-    /// Whether the newest configuration has a quorum of nodes that run or can be restarted. If changes
-    /// of the membership and lost disks left none, nothing can be demanded.
+    /// Returns `true` if the latest configuration has a quorum of nodes that are running or can
+    /// restart. Membership changes and disk loss can leave it without one, and then no progress is
+    /// required.
     pub(super) fn could_decide(&self) -> bool {
         self.is_quorum(self.cluster.ids(|slot| slot.is_up() || self.can_run(slot.id())))
     }
 
-    /// Whether a quorum has disks that lost nothing. What the others hold may be gone for good, and
-    /// with it what clients want to read.
+    /// Returns `true` if a quorum of nodes has intact disks. Without one, data may be permanently
+    /// lost, and failed reads are not the system's fault.
     pub(super) fn has_whole_quorum(&self) -> bool {
         self.is_quorum(self.cluster.ids(|slot| self.can_run(slot.id())))
     }
@@ -128,7 +124,7 @@ impl<S: System> Run<'_, S> {
 
     fn can_run(&self, id: NodeId) -> bool {
         let slot = &self.cluster[id];
-        // A node whose disk lost something may be down for good at its next start.
+        // A node with a damaged disk may refuse its next start.
         slot.status() != Status::Halted && !slot.is_at_risk()
     }
 }

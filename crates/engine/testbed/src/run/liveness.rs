@@ -1,6 +1,3 @@
-//! What is demanded of a cluster during the storm. If it is not done, the message says what each node
-//! waited for.
-
 use squall_system::{Nanos, NodeId, NodeSet, Role, System, Table, TableBound, View};
 use squall_trace::FaultId;
 
@@ -11,11 +8,11 @@ use crate::plan;
 use crate::signatures::Liveness;
 use crate::world::Due;
 
-/// How often the liveness of the cluster is checked.
+/// The interval between liveness checks during the fault phase.
 const CHECK_EVERY: Nanos = 50_000_000;
 
 impl<S: System> Run<'_, S> {
-    /// Checks which nodes could decide, and whether they did.
+    /// Runs the periodic liveness check of the fault phase, and prunes the history if that is due.
     pub(super) fn check_liveness(&mut self) {
         if !self.world.stage().is_storm() {
             return;
@@ -38,7 +35,7 @@ impl<S: System> Run<'_, S> {
         self.world.fold();
     }
 
-    /// What this quorum could have done within the bound, and did not.
+    /// Returns the first kind of progress that `quorum` failed to make within `bound`.
     fn missing(&mut self, quorum: NodeSet, bound: Nanos) -> Option<Finding> {
         let (now, watch) = (self.world.now(), self.world.watch());
         if !watch.has_answered(now, bound) {
@@ -48,7 +45,7 @@ impl<S: System> Run<'_, S> {
         watch.demand.unmet(now, bound).or_else(|| self.injector().overdue_change(quorum, bound))
     }
 
-    /// Updates how far each node is.
+    /// Reports each running node's commit and applied index to the liveness monitor.
     pub(super) fn watch_nodes(&mut self) {
         let (now, events) = (self.world.now(), self.world.events());
         self.world.watch_mut().check_answers(now, events);
@@ -59,12 +56,12 @@ impl<S: System> Run<'_, S> {
         }
     }
 
-    /// Updates which nodes hear each other.
+    /// Reports the current link states to the liveness monitor.
     pub(super) fn watch_links(&mut self) {
         self.world.watch_links(|id| self.cluster.view(id));
     }
 
-    /// A fault has begun or ended.
+    /// Tells the liveness monitor that a fault has started or ended.
     pub(super) fn watch_fault(&mut self, number: FaultId) {
         if self.world.scope().rules_out(number).is_some() {
             return;
@@ -75,7 +72,8 @@ impl<S: System> Run<'_, S> {
         self.watch_links();
     }
 
-    /// A node that keeps more of something than it declares.
+    /// Returns a failure if one of a node's internal tables exceeds its declared bound, which
+    /// indicates a leak or missing backpressure.
     fn overfull(&self) -> Option<Finding> {
         self.cluster.iter().find_map(|slot| {
             let tables = slot.program()?.tables();
@@ -96,7 +94,7 @@ impl<S: System> Run<'_, S> {
         })
     }
 
-    /// What did not happen, and since when each node waits for what.
+    /// Extends a liveness message with the available quorum and the state of every running node.
     fn stuck(&self, what: &str, quorum: NodeSet, bound: Nanos) -> String {
         let waits = self.cluster.iter().filter_map(|slot| {
             let view = slot.program()?.view();
@@ -112,7 +110,8 @@ impl<S: System> Run<'_, S> {
     }
 }
 
-/// What a node waits for, by its own view. Its commit index has not changed since then.
+/// Describes a node's role and commit progress. `since` is the time at which its commit index last
+/// changed.
 fn waiting(id: NodeId, view: &View, since: Nanos) -> String {
     let View { term, commit, last_index, leader, .. } = view;
     let since = squall_trace::text::time(since);

@@ -1,11 +1,3 @@
-//! The phases of a run: storm, then healing, then what must be true.
-//!
-//! In the storm anything goes. Then the nemesis heals everything, or a quorum. The healed nodes must
-//! elect, commit and converge within a bound (*liveness*). Every key is read through a client. Every
-//! client completes a write, if the workload has writes, of a key of its own, so that it hides
-//! nothing of what was lost. At the end the power is cut everywhere, and the disks are read, by the
-//! system's own recovery or through its clients ([`crate::run::autopsy`]).
-
 use squall_history::OpId;
 use squall_scenario::{Heal, Scenario};
 use squall_system::{Nanos, System};
@@ -19,11 +11,11 @@ use crate::stage::Phase;
 use crate::workload::final_reads;
 use crate::world::Due;
 
-/// How often it is checked whether a phase is over.
+/// The interval between checks of whether the current phase is complete.
 const CHECK_EVERY: Nanos = 20_000_000;
 
 impl<S: System> Run<'_, S> {
-    /// Whether the phase is over is looked at every now and then.
+    /// Advances to the next phase if the current one is complete, and schedules the next check.
     pub(super) fn check_phase(&mut self) {
         self.watch_nodes();
         match self.world.stage().phase() {
@@ -31,7 +23,7 @@ impl<S: System> Run<'_, S> {
             Phase::Settle => self.check_settled(),
             Phase::FinalReads => self.check_final_reads(),
             Phase::FinalWrites => self.check_final_writes(),
-            // Real processes alone are healed and started in phases of their own.
+            // `Heal` and `StartAllOver` occur only in torture tests of real processes.
             Phase::Heal | Phase::StartAllOver | Phase::Over => {}
             Phase::Autopsy => self.check_read_back(),
         }
@@ -42,7 +34,7 @@ impl<S: System> Run<'_, S> {
 
     fn check_settled(&mut self) {
         if self.heal_missing() {
-            // The time starts again.
+            // More nodes were healed, which restarted the deadline.
             return;
         }
         match self.unsettled() {
@@ -61,7 +53,7 @@ impl<S: System> Run<'_, S> {
         }
     }
 
-    /// What keeps the cluster from being settled.
+    /// Returns the first reason why the cluster has not settled, if any.
     fn unsettled(&self) -> Option<Finding> {
         let healed = self.world.stage().healed();
         let waits = self.clients.iter().find_map(Client::waits_for);
@@ -71,7 +63,8 @@ impl<S: System> Run<'_, S> {
         });
         let Some(leader) = self.cluster.leader_of(healed) else {
             if !self.cluster.shows_roles() {
-                // Nobody can see who leads: all that shows is whether clients get answers.
+                // The system doesn't report roles, so client responses are the only sign of
+                // progress.
                 return waits;
             }
             let finding = Finding::new(Liveness::NoLeader, "no node leads".to_owned());
@@ -96,7 +89,7 @@ impl<S: System> Run<'_, S> {
             let slot = &self.cluster[id];
             if slot.program().is_none() {
                 if slot.is_at_risk() {
-                    // It lost what it promised, and rightly stays down.
+                    // A node that lost durable data is right to stay down.
                     continue;
                 }
                 let finding = Finding::new(Liveness::NotConverged, format!("n{id} is down"));
@@ -117,7 +110,7 @@ impl<S: System> Run<'_, S> {
         None
     }
 
-    /// The time to settle is over, and this is missing.
+    /// Fails the run because the deadline after healing has passed.
     fn not_settled(&mut self, mut missing: Finding) {
         let after = squall_trace::text::time(self.world.now() - self.world.stage().healed_at());
         let healed = match self.world.scenario().limits.heal {
@@ -137,7 +130,8 @@ impl<S: System> Run<'_, S> {
             self.world.not_live(Finding::new(Liveness::NoRead, message).of_op(id));
         } else if self.clients.iter().all(Client::has_read_all) {
             self.world.enter(Phase::FinalWrites);
-            // A network may lose some messages all the time, and some clients wait long for each.
+            // The network's baseline loss rate still applies, so allow for several operation
+            // timeouts.
             let tries = 4 * self.world.scenario().workload.op_timeout;
             self.world.allow(self.patience() + tries);
             self.clients.iter_mut().for_each(|client| client.begin_final_write(&mut self.world));
@@ -161,14 +155,15 @@ impl<S: System> Run<'_, S> {
         }
     }
 
-    /// How long a node may take to answer a request that it cannot serve: it may have to notice that
-    /// by its own clock.
+    /// Returns how long a node may take to reject a request that it cannot serve. It may need
+    /// several election timeouts to find that out.
     fn patience(&self) -> u64 {
         let Scenario { limits, .. } = &self.world.scenario();
         limits.settle.max(self.world.scope().election_timeout().saturating_mul(30))
     }
 
-    /// The oldest request that a healed node has not answered, with when it was taken.
+    /// Returns the oldest unanswered request on a healed node with its delivery time, if the system
+    /// guarantees a response to every request.
     fn unanswered(&self) -> Option<(Nanos, Finding)> {
         if !self.world.scope().contract.capabilities.answers {
             return None;

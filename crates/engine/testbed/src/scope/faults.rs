@@ -1,5 +1,3 @@
-//! What a contract leaves of a fault: all of it, a part, or nothing.
-
 use squall_scenario::{
     Disk, DiskFaultKind, Fault, Links, MemberChange, MemberKind, Membership, Reconfigure, Restart,
 };
@@ -8,7 +6,8 @@ use squall_system::{
     Capabilities, ConfChange, Contract, LinkContract, RestartContract, Setup, Transition,
 };
 
-/// Why something is left out: what is so of the system.
+/// Reasons for skipping a fault or setting. Each is a clause about the system that can follow
+/// "because".
 pub(super) const LOSS: &str = "its links must lose nothing";
 pub(super) const TWICE: &str = "its links must deliver each message once";
 pub(super) const ORDER: &str = "its links must keep their order";
@@ -24,18 +23,18 @@ const FORCE: &str = "its members cannot be forced";
 const RELEASES: &str = "it has one release";
 const TRANSFER: &str = "its leadership cannot be handed over";
 
-/// What remains of a fault.
+/// The extent to which a contract allows a fault.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Remains {
-    /// All of it.
+    /// The fault is allowed as it is.
     All,
-    /// This, and why not more.
+    /// Only this weakened fault is allowed, for the given reason.
     Part(Fault, &'static str),
-    /// Nothing.
+    /// The fault is skipped, for the given reason.
     Nothing(&'static str),
 }
 
-/// What a contract leaves of a fault.
+/// Determines how much of a fault the contract allows.
 pub(super) fn remains(fault: &Fault, contract: &Contract) -> Remains {
     let forgets = contract.restart == RestartContract::Volatile;
     let offers = &contract.capabilities;
@@ -47,7 +46,7 @@ pub(super) fn remains(fault: &Fault, contract: &Contract) -> Remains {
             let unknown = [(Setup::MEMBERS, FORCE), (Setup::RELEASE, RELEASES)];
             unknown.into_iter().find_map(|(key, why)| is_unknown(key).then_some(why))
         }
-        // A disk that only takes its time takes nothing away.
+        // Slow and stalled disks never force a restart, so every system can tolerate them.
         Fault::Disk(Disk { fault, .. }) => {
             let takes_time = matches!(fault.kind, DiskFaultKind::Stall | DiskFaultKind::Slow);
             (forgets && !takes_time).then_some(MEMORY)
@@ -60,7 +59,8 @@ pub(super) fn remains(fault: &Fault, contract: &Contract) -> Remains {
             lacking(offers, true, is_joint, learns)
         }
         Fault::Membership(Membership { change }) => return membership(*change, contract),
-        // A link that is cut holds its messages, if they must not be lost.
+        // Always allowed. For a system that requires lossless links, a cut link holds its messages
+        // back.
         Fault::Partition(_) | Fault::Flap(_) | Fault::Clog(_) => None,
         Fault::Pause(_) | Fault::Drift(_) | Fault::Jump(_) | Fault::TickStall(_) => None,
         Fault::Load(_) => None,
@@ -68,7 +68,7 @@ pub(super) fn remains(fault: &Fault, contract: &Contract) -> Remains {
     ruled_out.map_or(Remains::All, Remains::Nothing)
 }
 
-/// The first thing that a change needs and the system does not offer.
+/// Returns the reason if the system lacks one of the required membership features.
 fn lacking(
     offers: &Capabilities,
     members: bool,
@@ -83,7 +83,7 @@ fn lacking(
     needs.into_iter().find_map(|(is_lacking, why)| is_lacking.then_some(why))
 }
 
-/// A change that is found when it begins: of its kind it is known what it may ask for.
+/// Checks a random membership change, based on the features that its kind can require.
 fn membership(change: MemberChange, contract: &Contract) -> Remains {
     let offers = &contract.capabilities;
     let why = match change.kind {
@@ -91,7 +91,7 @@ fn membership(change: MemberChange, contract: &Contract) -> Remains {
         MemberKind::Add | MemberKind::Remove | MemberKind::RemoveLeader => {
             lacking(offers, true, false, false)
         }
-        // The node would come back under its old id.
+        // Rejoining restarts the node under its old id.
         MemberKind::Rejoin if contract.restart == RestartContract::Volatile => Some(MEMORY),
         MemberKind::Rejoin => lacking(offers, true, false, false),
         MemberKind::AddLearner | MemberKind::Promote | MemberKind::Demote => {
@@ -112,7 +112,7 @@ fn membership(change: MemberChange, contract: &Contract) -> Remains {
     }
 }
 
-/// Another quality of links, without what messages must not suffer.
+/// Removes the unsupported conditions from a `links` fault.
 fn links(fault: &Links, link: LinkContract) -> Remains {
     match bearable(fault.quality, link) {
         (_, None) => Remains::All,
@@ -123,11 +123,12 @@ fn links(fault: &Links, link: LinkContract) -> Remains {
     }
 }
 
-/// What messages may suffer of a quality, and why not all.
+/// Returns the link conditions that the contract allows and, if any were removed, the reason.
 pub(super) fn bearable(quality: Quality, link: LinkContract) -> (Quality, Option<&'static str>) {
     let (mut left, mut reason) = (quality, None);
     if !link.loss {
-        // What is damaged is refused, and a full send buffer drops what comes.
+        // Corruption and bandwidth limits also lose messages, through checksum failures and full
+        // send buffers.
         (left.loss, left.corrupt, left.bandwidth) = (None, None, None);
         reason = (left != quality).then_some(LOSS);
     }

@@ -1,5 +1,3 @@
-//! Settings of a scenario that a contract may rule out, and what takes their place.
-
 use squall_scenario::{DiskOptions, Mix, ModelRef, Scenario, ScriptedOp};
 use squall_system::{Calls, Contract, OpKind, ReadMode, RestartContract};
 
@@ -7,19 +5,19 @@ use super::faults::{
     LEARNERS, LEASES, LOSS, MEMORY, NOT_OFFERED, ORDER, SESSIONS, TWICE, WORSE, bearable,
 };
 
-/// A setting of a scenario.
+/// A rule that replaces a scenario setting if the contract excludes it.
 pub(super) struct Setting {
-    /// Its key.
+    /// The setting's key.
     pub(super) what: &'static str,
-    /// Why it is left out.
+    /// The reason to report when the rule applies.
     pub(super) why: &'static str,
-    /// Whether a contract rules out what the scenario has there.
+    /// Returns `true` if the contract excludes the setting's value.
     is_outside: fn(&Scenario, &Contract) -> bool,
-    /// Puts something in its place that every system allows.
+    /// Replaces the value with one that the contract allows.
     pub(super) leave_out: fn(&mut Scenario, &Contract),
 }
 
-/// The settings that a contract rules out of a scenario.
+/// Returns the rules that apply to this scenario and contract.
 pub(super) fn outside<'a>(
     scenario: &'a Scenario,
     contract: &'a Contract,
@@ -50,7 +48,7 @@ const SETTINGS: &[Setting] = &[
         leave_out: |scenario, _| scenario.net.loss = 0,
     },
     Setting {
-        // What is damaged is refused, and so lost.
+        // The checksum turns corruption into message loss.
         what: "net.corrupt",
         why: LOSS,
         is_outside: |scenario, contract| {
@@ -59,7 +57,7 @@ const SETTINGS: &[Setting] = &[
         leave_out: |scenario, _| scenario.net.corrupt = 0,
     },
     Setting {
-        // A full send buffer drops what comes.
+        // A bandwidth limit loses messages when the send buffer fills up.
         what: "net.bandwidth",
         why: LOSS,
         is_outside: |scenario, contract| scenario.net.bandwidth.is_some() && !contract.link.loss,
@@ -124,7 +122,7 @@ const SETTINGS: &[Setting] = &[
         leave_out: |scenario, contract| {
             scenario.workload.script.retain(|op| is_offered(op, contract));
             if scenario.workload.script.is_empty() {
-                // An empty script would mean operations that are drawn.
+                // An empty script would enable the random workload.
                 scenario.cluster.clients = 0;
             }
         },
@@ -157,14 +155,14 @@ const SETTINGS: &[Setting] = &[
         is_outside: |scenario, contract| {
             scenario.cluster.learners > 0 && !contract.capabilities.learners
         },
-        // Their ids come between those of voters and spares.
+        // Turning the learners into spares preserves all node ids.
         leave_out: |scenario, _| {
             scenario.cluster.spares += std::mem::take(&mut scenario.cluster.learners);
         },
     },
 ];
 
-/// Takes an operation out of the mix. Where no other is in it, clients put.
+/// Removes an operation type from the mix. Falls back to `put` if no other type remains.
 fn take_share(scenario: &mut Scenario, share: fn(&mut Mix) -> &mut u32) {
     let mix = &mut scenario.workload.mix;
     *share(mix) = 0;
@@ -184,7 +182,7 @@ fn is_offered(scripted: &ScriptedOp, contract: &Contract) -> bool {
     contract.capabilities.has(scripted.op.kind())
 }
 
-/// The scenario's disks, as they are when nothing fails.
+/// Returns the scenario's disk options with all failure rates removed.
 fn sound(scenario: &Scenario) -> DiskOptions {
     let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
     DiskOptions::sound(write, sync, sector_bytes, survive, tear)

@@ -1,21 +1,19 @@
-//! A run that is tried, and how large it is.
-
 use squall_scenario::{Plan, RecoveryBounds, Scenario};
 use squall_system::Digest;
 
 use crate::Report;
 
-/// A run that may be the smaller one: all that it depends on.
+/// A run that the shrinker considers: a scenario without random faults, and a seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// The scenario, with every fault written down.
+    /// The scenario, with all faults listed explicitly.
     pub scenario: Scenario,
-    /// The seed.
+    /// The seed to run the scenario with.
     pub seed: u64,
 }
 
 impl Candidate {
-    /// The run of a plan, with nothing left to draw.
+    /// Converts a plan into a candidate by replacing its random faults with the sampled ones.
     pub(crate) fn of(plan: &Plan) -> Self {
         let scenario = Scenario {
             draws: Vec::new(),
@@ -28,28 +26,27 @@ impl Candidate {
         Candidate { scenario, seed: plan.seed }
     }
 
-    /// The same for equal candidates.
+    /// Returns a hash that identifies the candidate.
     pub(super) fn fingerprint(&self) -> u64 {
         let text = self.scenario.to_document().to_string();
         Digest::new().u64(self.seed).bytes(text.as_bytes()).finish()
     }
 }
 
-/// How large a run is for somebody who reads it.
+/// The size of a run, in the dimensions that make it hard to read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Faults of its plan.
+    /// The number of faults in the plan.
     pub faults: u64,
-    /// Operations that clients began.
+    /// The number of client operations started.
     pub operations: u64,
-    /// Nodes, with learners and spares.
+    /// The number of nodes, including learners and spares.
     pub nodes: u64,
-    /// Events, up to the violation where the run ends there.
+    /// The number of events in the trace.
     pub events: u64,
 }
 
 impl Size {
-    /// The size of a run.
     pub(super) fn of(scenario: &Scenario, faults: usize, report: &Report) -> Size {
         let cluster = &scenario.cluster;
         Size {
@@ -60,7 +57,8 @@ impl Size {
         }
     }
 
-    /// What it costs to read: a fault or an operation counts like a few dozen events.
+    /// Combines the dimensions into one cost, in which a fault, operation or node counts as 50
+    /// events.
     pub(super) fn weight(&self) -> u64 {
         50 * (self.faults + self.operations + self.nodes) + self.events
     }

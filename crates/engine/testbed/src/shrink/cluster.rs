@@ -1,4 +1,4 @@
-//! The cluster gets smaller: nodes and clients are removed, and the others take their names.
+//! Shrinking passes that remove nodes and clients, and renumber the remaining ones.
 
 use serde_json::Value;
 use squall_scenario::parse_scenario;
@@ -6,8 +6,7 @@ use squall_scenario::parse_scenario;
 use super::candidate::Candidate;
 use super::search::Search;
 
-/// Removes one node after the other, the last ones first. Nodes after it move up, also where faults
-/// and operations name them.
+/// Tries to remove each node, starting with the highest id.
 pub(super) fn fewer_nodes(search: &mut Search<'_>) {
     search.begin("nodes");
     let mut node = search.size().nodes;
@@ -19,7 +18,8 @@ pub(super) fn fewer_nodes(search: &mut Search<'_>) {
     }
 }
 
-/// Removes clients without operations, or those of a drawn workload.
+/// Reduces the number of clients. In a scripted workload, this drops the clients that have no
+/// operations.
 pub(super) fn fewer_clients(search: &mut Search<'_>) {
     search.begin("clients");
     if search.best().scenario.workload.script.is_empty() {
@@ -42,13 +42,15 @@ pub(super) fn fewer_clients(search: &mut Search<'_>) {
     });
 }
 
-/// The candidate without a node; `None` if no cluster is left.
+/// Removes a node and the faults that target it, and renumbers the nodes after it. Returns `None`
+/// if the result is not a valid scenario.
 pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
     let cluster = &best.scenario.cluster;
     let mut smaller = best.scenario.clone();
     if gone <= cluster.nodes {
         smaller.cluster.nodes = cluster.nodes.checked_sub(1).filter(|nodes| *nodes > 0)?;
-        // A minority that may lose its data must not become a majority: no Raft survives that.
+        // If only a minority could lose data, keep it that way. Otherwise even a correct system
+        // could fail.
         if smaller.budget.data_loss <= cluster.nodes / 2 {
             smaller.budget.data_loss = smaller.budget.data_loss.min(smaller.cluster.nodes / 2);
         }
@@ -64,7 +66,7 @@ pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
             if list == "fault" {
                 return rename(entry, gone);
             }
-            // Keys and values of operations may look like names of nodes.
+            // Renumber only `to`, because keys and values may happen to look like node names.
             if entry.get_mut("to").is_some_and(|to| !rename(to, gone)) {
                 entry.as_object_mut().map(|entry| entry.remove("to"));
             }
@@ -75,8 +77,8 @@ pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
     Some(Candidate { scenario, seed: best.seed })
 }
 
-/// Gives the nodes after `gone` the names of those before them. False if the value is about the node
-/// that is gone; in a list only its entry goes.
+/// Decrements all node names above `gone`, and drops list items that refer to `gone`. Returns
+/// `false` if the value as a whole depends on that node.
 fn rename(value: &mut Value, gone: u64) -> bool {
     match value {
         Value::String(text) => {

@@ -1,6 +1,8 @@
-//! What cannot go alone may go if something else moves: times that fit each other by chance hold a small
-//! run together. So one entry is removed, the times of the others are drawn again around what they were,
-//! and often the seed, too.
+//! A shrinking pass that escapes local minima by perturbing the timing.
+//!
+//! A small failing run often depends on coincidental timing, so no single fault or operation can be
+//! removed. This pass removes a random one, jitters the times of the rest and, in half of the
+//! attempts, changes the seed.
 
 use squall_scenario::{Crash, CrashPoint, Fault, Scenario};
 use squall_sim::{Chance, Stream, StreamName};
@@ -10,19 +12,19 @@ use squall_system::options::MILLI;
 use super::candidate::Candidate;
 use super::search::Search;
 
-/// A run with more events takes too long for this.
+/// Longer runs are too slow to retry hundreds of times.
 const EVENTS: u64 = 2_000;
 
-/// So few faults and operations are few enough.
+/// The number of faults and operations at which a run is small enough.
 const ENTRIES: u64 = 2;
 
-/// After so many tries in vain no more are made.
 const TRIES: u64 = 800;
 
-/// How far a time moves, at most.
+/// The maximum distance by which a start time moves.
 const REACH: Nanos = 60 * MILLI;
 
-/// Removes faults and operations of a small run that hold each other.
+/// Tries jittered candidates until the run is small enough or too many attempts in a row have
+/// failed.
 pub(super) fn remove(search: &mut Search<'_>) {
     search.begin("chance");
     let mut in_vain = 0;
@@ -39,7 +41,8 @@ pub(super) fn remove(search: &mut Search<'_>) {
     }
 }
 
-/// A run with one entry less, and with other times. `None` if nothing is listed that could go.
+/// Removes one random fault or operation and jitters the rest. Returns `None` if nothing can be
+/// removed.
 fn jolted(best: &Candidate, draw: &mut Stream) -> Option<Candidate> {
     let mut candidate = best.clone();
     if draw.below(2) == 0 {
@@ -47,7 +50,7 @@ fn jolted(best: &Candidate, draw: &mut Stream) -> Option<Candidate> {
     }
     let Scenario { faults, workload, limits, .. } = &mut candidate.scenario;
     let operations = &mut workload.script;
-    // An empty list would mean operations that are drawn.
+    // Keep the last operation, because an empty script would enable the random workload.
     let removable = operations.len().saturating_sub(1);
     let entries = faults.len() + removable;
     if entries == 0 {
@@ -76,7 +79,7 @@ fn jolted(best: &Candidate, draw: &mut Stream) -> Option<Candidate> {
     Some(candidate)
 }
 
-/// A time that is near, in whole milliseconds; half of them stay.
+/// Returns `at` unchanged in half of the calls, and otherwise a nearby time in whole milliseconds.
 fn moved(at: Nanos, draw: &mut Stream) -> Nanos {
     if draw.below(2) == 0 {
         return at;

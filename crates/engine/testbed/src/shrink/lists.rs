@@ -1,15 +1,15 @@
-//! Lists get shorter: faults and operations that the failure does not need are removed.
+//! Shrinking passes that remove faults and scripted operations by delta debugging.
 
 use squall_scenario::Scenario;
 
 use super::candidate::Candidate;
 use super::search::Search;
 
-/// Removes faults.
+/// Removes the faults that the failure doesn't need, then tries to renumber the rest.
 pub(super) fn faults(search: &mut Search<'_>) {
     search.begin("faults");
     reduce(search, |scenario| &mut scenario.faults);
-    // A fault that keeps its name draws as before; most failures do not need that.
+    // A fault's id keys its random stream, so renumbering has to be tested like any other change.
     search.attempt_change(|scenario| {
         scenario.faults.sort_by_key(|fault| fault.at);
         for (fault, number) in scenario.faults.iter_mut().zip(1..) {
@@ -18,13 +18,14 @@ pub(super) fn faults(search: &mut Search<'_>) {
     });
 }
 
-/// Removes operations that are written down.
+/// Removes the scripted operations that the failure doesn't need.
 pub(super) fn operations(search: &mut Search<'_>) {
     search.begin("operations");
     if search.best().scenario.workload.script.is_empty() {
         return;
     }
-    // An empty list is a drawn workload. Without clients there is none.
+    // To remove all operations, remove the clients too. An empty script would enable the random
+    // workload.
     search.attempt_change(|scenario| {
         scenario.cluster.clients = 0;
         scenario.workload.script.clear();
@@ -32,20 +33,23 @@ pub(super) fn operations(search: &mut Search<'_>) {
     reduce(search, |scenario| &mut scenario.workload.script);
 }
 
-/// Removes whatever can go: the whole list first, then halves, quarters and so on, until no single
-/// entry can go (*Zeller and Hildebrandt 2002, ddmin*, with the complements alone: a subset that
-/// fails is found by removing the others). Where a single entry can not go, other seeds are asked.
+/// Removes chunks of decreasing size from a list, until no single entry can be removed.
+///
+/// This is ddmin (Zeller and Hildebrandt, 2002), restricted to testing complements. For `n` entries
+/// it needs O(log n) runs per essential entry if removals are independent, and O(n²) in the worst
+/// case. Single entries are also tried with other seeds.
 fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
     let mut chunk = length(search, list);
     while chunk > 0 {
         let before = length(search, list);
-        // From the end: what came last is needed least, and its removal moves nothing before it.
+        // Work backward. Late entries are the least likely to matter, and removing them doesn't
+        // affect earlier events.
         let mut end = before;
         while end > 0 && !search.is_stopped() {
             let start = end.saturating_sub(chunk);
             let mut candidate = search.best().clone();
             list(&mut candidate.scenario).drain(start..end);
-            // Without any operation written down, clients would draw some.
+            // Don't empty the script, which would enable the random workload.
             let is_drawn = |candidate: &Candidate| {
                 let Scenario { workload, cluster, .. } = &candidate.scenario;
                 workload.script.is_empty() && cluster.clients > 0

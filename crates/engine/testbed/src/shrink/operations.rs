@@ -1,5 +1,5 @@
-//! The workload becomes a list: what clients drew is written down, operation by operation, so that
-//! single ones can be removed.
+//! Shrinking passes that simplify the workload, and turn it into a script from which single
+//! operations can be removed.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,14 @@ use squall_trace::{Event, Kind};
 
 use super::search::Search;
 
-/// A workload with fewer operations need not be thinned out.
+/// The number of operations below which thinning out is not worth a run.
 const FEW: u64 = 20;
 
-/// Pauses between the operations of a client, the longest first.
+/// The think times to try, in milliseconds.
 const PAUSES: [u64; 4] = [1_000, 200, 50, 20];
 
-/// Lets fewer clients do less, as long as operations are drawn: one run may save hundreds of them.
+/// Tries fewer clients and longer think times for a random workload. One success can remove
+/// hundreds of operations.
 pub(super) fn thin_out(search: &mut Search<'_>) {
     search.begin("workload");
     if !search.best().scenario.workload.script.is_empty() {
@@ -41,7 +42,7 @@ pub(super) fn thin_out(search: &mut Search<'_>) {
     }
 }
 
-/// Writes down what clients did in the best run.
+/// Replaces the random workload with the operations that it generated in the best run.
 pub(super) fn write_down(search: &mut Search<'_>) {
     search.begin("workload");
     if search.best().scenario.workload.script.is_empty() {
@@ -50,7 +51,7 @@ pub(super) fn write_down(search: &mut Search<'_>) {
     }
 }
 
-/// Gives operations that are written down short keys and values.
+/// Replaces the keys and values of scripted operations with short ones.
 pub(super) fn rename(search: &mut Search<'_>) {
     let script = renamed(&search.best().scenario.workload.script);
     if !script.is_empty() {
@@ -58,12 +59,13 @@ pub(super) fn rename(search: &mut Search<'_>) {
     }
 }
 
-/// Lists operations in the order in which they begin.
+/// Sorts the scripted operations by start time.
 pub(super) fn sort(search: &mut Search<'_>) {
     search.attempt_change(|scenario| scenario.workload.script.sort_by_key(|op| op.at));
 }
 
-/// The operations of the storm of a run, each with the node that was asked first.
+/// Performs a run and returns the operations of its fault phase as a script, each directed at the
+/// node that received its first attempt.
 pub(crate) fn storm_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -> Vec<ScriptedOp> {
     let mut script: Vec<(OpId, ScriptedOp)> = Vec::new();
     let mut asked: BTreeMap<OpId, NodeId> = BTreeMap::new();

@@ -1,8 +1,10 @@
-//! Faults name the nodes that they struck.
+//! A shrinking pass that replaces symbolic targets and triggers with the nodes and times that they
+//! resolved to.
 //!
-//! "The leader" is another node as soon as something else is gone. So a fault that was aimed at a kind
-//! of node is aimed at the node that it struck, one fault for each; and a change of members that was
-//! drawn becomes the change that was made.
+//! Removing one fault can change which node is the leader, and with it the victim of every later
+//! fault. Pinning the faults first makes them independent of each other. A fault with several
+//! victims becomes one fault per node, and a random membership change becomes the request that was
+//! sent.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +14,18 @@ use squall_trace::{FaultId, Kind};
 
 use super::search::Search;
 
-/// What the events say of one fault.
+/// The observed behavior of one fault in a run.
 #[derive(Default)]
 struct Struck {
-    /// The event of its beginning, and when that was.
+    /// The sequence number of the fault's start event.
     seq: u64,
     at: Nanos,
     nodes: NodeSet,
-    /// The changes of the cluster that it asked for, and when.
+    /// The administrative requests that the fault issued, with their times.
     changes: Vec<(u64, Admin)>,
 }
 
-/// Pins all faults at once, or, if the failure goes away with that, one after the other.
+/// Tries to pin all faults at once, and falls back to pinning them one by one.
 pub(super) fn pin(search: &mut Search<'_>) {
     search.begin("targets");
     let struck = observed(search);
@@ -63,7 +65,7 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, Struck> {
     struck
 }
 
-/// The fault as it struck, at the time at which it did.
+/// Returns explicit faults that reproduce the observed behavior of `fault`.
 fn pins(fault: &ScriptedFault, struck: &Struck) -> Vec<ScriptedFault> {
     let at = if fault.when.is_some() { struck.at } else { fault.at };
     let fault = &ScriptedFault { at, when: None, ..fault.clone() };
@@ -85,7 +87,7 @@ fn pins(fault: &ScriptedFault, struck: &Struck) -> Vec<ScriptedFault> {
         if what == fault.fault {
             return vec![fault.clone()];
         }
-        // One name for one fault.
+        // Fault ids must be unique.
         let id = match aimed.is_empty() {
             true => fault.id.clone(),
             false => format!("{}-n{node}", fault.id),

@@ -1,5 +1,7 @@
-//! What may vary: other values of a small failing run that fail, too. They tell what the failure is
-//! about, and what is chance.
+//! Sensitivity analysis of a shrunk run: measures how far each fault's timing can vary without
+//! losing the failure.
+//!
+//! A narrow range points to a race, while a wide one shows that the exact value is irrelevant.
 
 use squall_scenario::Scenario;
 use squall_system::Nanos;
@@ -9,14 +11,15 @@ use squall_trace::text::exact_time;
 use super::candidate::Candidate;
 use super::search::Search;
 
-/// Other seeds that are asked.
+/// The number of other seeds to try.
 const SEEDS: u64 = 20;
 
-/// Times are looked for up to so many times the one that is known.
+/// The upper end of the search, as a multiple of the original value.
 const FACTOR_MAX: Nanos = 8;
 
-/// A sentence for each fault, and one for the seeds. Each is tried with everything else as it is; a search
-/// that is stopped has none for what it did not try.
+/// Returns sentences that describe the tolerated range of each fault's start and duration, and how
+/// many other seeds fail. Each value is varied on its own. If the search is cancelled, the list is
+/// incomplete.
 pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
     search.begin("what may vary");
     let best = search.best().clone();
@@ -51,8 +54,8 @@ fn sentence(name: &str, verb: &str, (least, most): (Nanos, Nanos)) -> String {
     }
 }
 
-/// The smallest and the largest time around a known one that still fail, as far as halving and doubling
-/// the distance finds them.
+/// Searches outward from `known`, with steps that halve down to 1 ms, for the smallest and largest
+/// values that still fail. Values in between are not all tested.
 fn range(
     search: &mut Search<'_>,
     known: Nanos,

@@ -1,5 +1,3 @@
-//! Candidates are run one after the other, and the smallest one that fails in the same way is kept.
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::Scenario;
@@ -9,42 +7,42 @@ use squall_trace::{Event, Verdict};
 use super::candidate::{Candidate, Size};
 use super::{Run, Shrunk};
 
-/// How far the search is.
+/// The state of the shrinker, as passed to the progress callback.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress<'a> {
-    /// What it tries.
+    /// The name of the current pass.
     pub step: &'static str,
-    /// Candidates that were run.
+    /// The number of runs performed so far.
     pub runs: u64,
-    /// Those that failed with the same signature.
+    /// The number of runs that failed with the target signature.
     pub failing: u64,
-    /// The size of the smallest one.
+    /// The size of the best candidate.
     pub size: Size,
-    /// The smallest one.
+    /// The smallest failing candidate so far.
     pub best: &'a Candidate,
-    /// How it fails.
+    /// The failure signature of the best candidate.
     pub signature: &'a str,
-    /// Whether the last candidate became the smallest one.
+    /// Whether the most recent candidate became the best one.
     pub is_new: bool,
 }
 
-/// A candidate may take so many steps more than the run that it comes from, beside half of its steps.
+/// A candidate is cut off after 1.5 times the steps of the best run, plus this many.
 const STEPS_MORE: u64 = 2_000;
 
-/// A candidate may have so many events more than the run that it comes from, beside an eighth of its
-/// events: what is left out makes room for something else.
+/// A candidate may have 1/8 more events than the best run, plus this many. Removing a fault often
+/// lets the cluster do more work.
 const EVENTS_MORE: u64 = 50;
 
-/// Candidates are tried with so many other seeds if the search asks for that and runs are short.
+/// The number of extra seeds to try when a removal loses the failure.
 const OTHER_SEEDS: u64 = 4;
 
-/// A run with more events is not short.
+/// The maximum number of events in a run for which extra seeds are tried.
 const SHORT: u64 = 3_000;
 
-/// A history that no order explains, and that shows no anomaly with a name.
+/// The signature of a non-linearizable history that matches no named anomaly.
 const UNNAMED: &str = "linearizable/not-linearizable";
 
-/// A run that fails with the signature that is searched for.
+/// The measurements of a candidate that reproduced the failure.
 struct Failing {
     signature: String,
     size: Size,
@@ -56,7 +54,7 @@ pub(super) struct Search<'a> {
     run: &'a mut Run<'a>,
     go_on: &'a mut dyn FnMut(&Progress<'_>) -> bool,
     signature: String,
-    /// Loss and damage of the first run's network, in parts per million.
+    /// The original run's baseline loss and corruption rates, in parts per million.
     first_losses: [u32; 2],
     best: Candidate,
     size: Size,
@@ -67,13 +65,14 @@ pub(super) struct Search<'a> {
     steps_of_all: u64,
     failing: u64,
     slipped: BTreeMap<String, Candidate>,
-    /// Hashes of candidates that failed to fail.
+    /// The fingerprints of rejected candidates, to avoid running them again.
     refused: BTreeSet<u64>,
     is_stopped: bool,
 }
 
 impl<'a> Search<'a> {
-    /// Runs the first candidate. From then on a run ends at the violation, if it shows there.
+    /// Verifies that the initial candidate fails with `signature`. Enables `stop-on-violation` if
+    /// the failure still reproduces with it.
     pub(super) fn new(
         first: Candidate,
         signature: &str,
@@ -102,7 +101,7 @@ impl<'a> Search<'a> {
         if search.attempt_if(short, |_, _| true) {
             return Ok(search);
         }
-        // Nobody can stop the search before it has the failure.
+        // Ignore cancellation until there is a failing run to return.
         search.is_stopped = false;
         if search.attempt_if(first.clone(), |_, _| true) {
             return Ok(search);
@@ -111,50 +110,52 @@ impl<'a> Search<'a> {
         Err(report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned()))
     }
 
-    /// The smallest run so far.
+    /// Returns the smallest failing candidate so far.
     pub(super) fn best(&self) -> &Candidate {
         &self.best
     }
 
-    /// Its size.
+    /// Returns the size of the best candidate.
     pub(super) fn size(&self) -> Size {
         self.size
     }
 
-    /// When the best run ended: at the violation, if it shows before the end of the storm.
+    /// Returns the virtual time at which the best run ended.
     pub(super) fn end(&self) -> Nanos {
         self.end
     }
 
-    /// Steps of all runs so far.
+    /// Returns the total number of simulation steps over all candidates.
     pub(super) fn steps_of_all(&self) -> u64 {
         self.steps_of_all
     }
 
-    /// Lets candidates be tried again that were too long beside an earlier best run.
+    /// Clears the cache of rejected candidates. Some were rejected only relative to an earlier best
+    /// run.
     pub(super) fn forget(&mut self) {
         self.refused.clear();
     }
 
-    /// Whether the caller wants no more.
+    /// Returns `true` if the progress callback has cancelled the search.
     pub(super) fn is_stopped(&self) -> bool {
         self.is_stopped
     }
 
-    /// Names what is tried from now on, for people who wait.
+    /// Sets the name of the current pass for progress reports.
     pub(super) fn begin(&mut self, step: &'static str) {
         self.step = step;
     }
 
-    /// Runs a candidate. If it fails with the same signature it is the new best one.
+    /// Runs a candidate, and adopts it if it reproduces the failure without being much longer.
+    /// Returns `true` if it was adopted.
     pub(super) fn attempt(&mut self, candidate: Candidate) -> bool {
         self.attempt_if(candidate, |new, old| {
             new.events <= old.events + old.events / 8 + EVENTS_MORE
         })
     }
 
-    /// The same for a run that has nothing to do with the best one, but for its signature: it counts
-    /// if it is shorter, and takes no longer to find that out.
+    /// Runs a candidate that is not derived from the best run, and adopts it only if it has fewer
+    /// events. It may take at most as many steps as the best run.
     pub(super) fn attempt_sooner(&mut self, mut candidate: Candidate) -> bool {
         candidate.scenario.limits.stop_on_violation = self.best.scenario.limits.stop_on_violation;
         candidate.scenario.limits.steps_max = self.steps;
@@ -164,13 +165,13 @@ impl<'a> Search<'a> {
         is_shorter
     }
 
-    /// The same for a change that makes nothing smaller by itself: it counts only if the run does
-    /// not get longer.
+    /// Runs a candidate that is not simpler by itself, and adopts it only if it has no more events
+    /// than the best run.
     pub(super) fn attempt_shorter(&mut self, candidate: Candidate) -> bool {
         self.attempt_if(candidate, |new, old| new.events <= old.events)
     }
 
-    /// Tries a change of the best run with its own seed, then with some others.
+    /// Tries a candidate with its own seed and, if the best run is short, with a few others.
     pub(super) fn attempt_seeds(&mut self, candidate: &Candidate) -> bool {
         let others = if self.size.events <= SHORT { OTHER_SEEDS } else { 0 };
         let seeds = [candidate.seed].into_iter().chain(1..=others);
@@ -178,19 +179,20 @@ impl<'a> Search<'a> {
         seeds.any(|candidate| self.attempt(candidate))
     }
 
-    /// Tries a change of the best scenario.
+    /// Applies `change` to a copy of the best scenario and tries the result, unless nothing
+    /// changed.
     pub(super) fn attempt_change(&mut self, change: impl FnOnce(&mut Scenario)) -> bool {
         let mut candidate = self.best.clone();
         change(&mut candidate.scenario);
         candidate != self.best && self.attempt(candidate)
     }
 
-    /// Whether a change of the best scenario fails with the same signature. The best one stays.
+    /// Returns `true` if the candidate reproduces the failure. Never adopts it.
     pub(super) fn still_fails(&mut self, candidate: &Candidate) -> bool {
         self.judged(candidate).is_some()
     }
 
-    /// Runs the best candidate once more and shows its events.
+    /// Reruns the best candidate and passes its events to `observer`.
     pub(super) fn observe(&mut self, observer: &mut dyn FnMut(&Event)) {
         let plan = crate::plan(&self.best.scenario, self.best.seed);
         self.runs += 1;
@@ -225,21 +227,21 @@ impl<'a> Search<'a> {
         is_new
     }
 
-    /// Whether this is the failure that is searched for. One without a name may become one that has a
-    /// name: that is easier to explain.
+    /// Returns `true` if `signature` counts as the target failure. A generic linearizability
+    /// failure also matches any named anomaly.
     fn is_same(&self, signature: &str) -> bool {
         let has_name = signature.starts_with("linearizable/");
         signature == self.signature || (self.signature == UNNAMED && has_name)
     }
 
-    /// Whether the system is to blame. The losses of `[net]` are never healed, and with enough of them no Raft is
-    /// live.
+    /// Returns `false` for liveness failures under a lossier network than the original. Baseline
+    /// loss is never healed, and enough of it stalls even a correct system.
     fn is_fair(&self, candidate: &Candidate, signature: &str) -> bool {
         let (net, [loss, corrupt]) = (&candidate.scenario.net, self.first_losses);
         !signature.starts_with("liveness/") || (net.loss <= loss && net.corrupt <= corrupt)
     }
 
-    /// Runs a candidate. `None` if it does not fail with the same signature.
+    /// Runs a candidate. Returns `None` if it was rejected before or doesn't reproduce the failure.
     fn judged(&mut self, candidate: &Candidate) -> Option<Failing> {
         if self.is_stopped {
             return None;
@@ -249,11 +251,13 @@ impl<'a> Search<'a> {
             return None;
         }
         let mut plan = crate::plan(&candidate.scenario, candidate.seed);
-        // Most candidates that do not fail would go on for much longer than the failure takes.
+        // Limit the steps, because most passing candidates would run far longer than the failure
+        // takes.
         let steps_max = self.steps.saturating_add(self.steps / 2 + STEPS_MORE);
         plan.scenario.limits.steps_max = steps_max.min(plan.scenario.limits.steps_max);
         if !self.signature.starts_with("linearizable/") {
-            // What clients saw is not the question, and may take longer to judge than the run.
+            // The linearizability search is irrelevant here, and can take longer than the run
+            // itself.
             plan.scenario.limits.check_max = 1;
         }
         self.runs += 1;

@@ -1,21 +1,18 @@
-//! Other seeds of the same scenario may fail in the same way, and much sooner.
-
 use squall_scenario::Plan;
 
 use super::candidate::Candidate;
 use super::search::Search;
 
-/// So many other seeds are asked.
 const SEEDS: u64 = 24;
 
-/// A run with fewer events is short enough to begin with.
+/// The number of events below which other fault schedules are not worth trying.
 const EVENTS: u64 = 1_500;
 
-/// One with fewer events is as short as most failures get.
+/// The number of events below which another seed is unlikely to fail sooner.
 const EVENTS_FEW: u64 = 300;
 
-/// Looks for a shorter run among the next seeds of the plan's scenario. No candidate takes longer than
-/// the shortest run so far.
+/// Looks for a shorter failing run among the next seeds of the original scenario, each with its own
+/// random faults.
 pub(super) fn earliest(search: &mut Search<'_>, plan: &Plan) {
     search.begin("other seeds");
     for number in 1..=SEEDS {
@@ -27,7 +24,7 @@ pub(super) fn earliest(search: &mut Search<'_>, plan: &Plan) {
     }
 }
 
-/// Looks for a seed with which the best run fails sooner, everything else being equal.
+/// Looks for a seed with which the best scenario fails sooner.
 pub(super) fn sooner(search: &mut Search<'_>) {
     search.begin("seeds");
     let first = search.best().seed;

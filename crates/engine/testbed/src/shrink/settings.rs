@@ -1,4 +1,4 @@
-//! Options get simpler: their defaults first, then constant times and fewer ticks.
+//! Shrinking passes that simplify scenario options.
 
 use serde_json::Value;
 use squall_scenario::{Scenario, parse_scenario};
@@ -7,13 +7,14 @@ use squall_system::options::{Delay, MICRO, MILLI};
 use super::candidate::Candidate;
 use super::search::Search;
 
-/// The sections whose options are tried at their defaults.
+/// The sections whose options are reset to their defaults.
 const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
 
-/// Sets an option to a value, if it has not its default.
+/// Sets an option to the given value, unless it is at its default. Returns `true` if it changed.
 type Set = fn(&mut Scenario, u64) -> bool;
 
-/// Options that failures may need, and values with which they come sooner.
+/// Options that a failure may depend on, each with more aggressive values that can trigger it
+/// sooner.
 const SOONER: &[(Set, &[u64])] = &[
     (|s, v| sooner(&mut s.node.snapshot_every, 500, v), &[1, 2, 5, 10]),
     (|s, v| sooner(&mut s.node.catch_up_entries, 50, v), &[1, 5]),
@@ -31,7 +32,8 @@ fn sooner<T: Copy + PartialEq>(option: &mut T, usual: T, value: T) -> bool {
     changes
 }
 
-/// Tries every section, then every option, at its default, and what is simpler than that.
+/// Resets whole sections, or else single options, to their defaults. Then tries constant latencies
+/// and fewer ticks.
 pub(super) fn simplify(search: &mut Search<'_>) {
     search.begin("options");
     let defaults = Scenario::default().to_document();
@@ -57,7 +59,7 @@ pub(super) fn simplify(search: &mut Search<'_>) {
         scenario.disk.write = Delay::Fixed(20 * MICRO);
     };
     search.attempt_change(steady);
-    // The same election timeout in fewer ticks: a tick of each node is an event.
+    // Keep the election timeout but use fewer, longer ticks, which produces fewer events.
     let mut calm = search.best().clone();
     let node = &mut calm.scenario.node;
     let election = node.tick * u64::from(node.election_ticks);
@@ -68,7 +70,8 @@ pub(super) fn simplify(search: &mut Search<'_>) {
     }
 }
 
-/// Gives options that the failure may need values with which it needs less of everything else.
+/// Tries more aggressive values for non-default options, so that the failure needs fewer operations
+/// and faults.
 pub(super) fn hurry(search: &mut Search<'_>) {
     for (set, values) in SOONER {
         for value in *values {
@@ -80,7 +83,8 @@ pub(super) fn hurry(search: &mut Search<'_>) {
     }
 }
 
-/// Tries the best scenario with its document changed. What cannot be read is no scenario.
+/// Applies `change` to the serialized best scenario, and tries the result if it is different and
+/// still valid.
 fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
     let best = search.best();
     let mut document = best.scenario.to_document();

@@ -1,6 +1,8 @@
-//! Small runs of the same kind. A long run is one of many that fail in the same way, and most of what
-//! happens in it has nothing to do with that. To remove it piece by piece takes as many long runs as it
-//! has pieces. In the same time hundreds of short ones can be drawn that have only a few of its faults.
+//! Shrinking passes that search for a different, shorter run with the same failure.
+//!
+//! Removing entries from a long run takes many reruns that are nearly as long. The same time buys
+//! hundreds of short runs, sampled from the same options and a few of the faults, and one of those
+//! often hits the same bug.
 
 use squall_scenario::{Pace, ScriptedFault};
 use squall_sim::{Chance, Stream, StreamName};
@@ -11,21 +13,21 @@ use super::candidate::Candidate;
 use super::cluster::without_node;
 use super::search::Search;
 
-/// A run with fewer events is small enough to begin with.
+/// The number of events below which sampling is not worthwhile.
 const EVENTS: u64 = 1_500;
 
-/// Steps that all small runs may take together: some seconds.
+/// The simulation step budget of one sampling pass, which takes a few seconds.
 const STEPS: u64 = 5_000_000;
 
-/// How many faults of the long run a small one has, at most.
+/// The maximum number of faults in a random subset.
 const FAULTS: u64 = 3;
 
-/// Looks for a small run that fails in the same way.
+/// Samples short runs until the best run is small or the step budget is exhausted.
 pub(super) fn runs(search: &mut Search<'_>) {
     search.begin("small runs");
     let (long, end) = (search.best().clone(), search.end());
     let steps_max = search.steps_of_all() + STEPS;
-    // The next call draws others.
+    // Start at the step count, so that a second call samples different runs.
     for number in search.steps_of_all().. {
         let is_spent = search.steps_of_all() > steps_max || search.is_stopped();
         if search.size().events <= EVENTS || is_spent {
@@ -37,7 +39,8 @@ pub(super) fn runs(search: &mut Search<'_>) {
     }
 }
 
-/// A small run with the options of a long one, which ended at `end`, and some of its faults.
+/// Samples a short run with a lighter workload and some of the faults of `long`, which ended at
+/// `end`.
 fn small(long: &Candidate, end: Nanos, number: u64, draw: &mut Stream) -> Candidate {
     let mut scenario = long.scenario.clone();
     scenario.faults = match number % 2 {
@@ -59,7 +62,7 @@ fn small(long: &Candidate, end: Nanos, number: u64, draw: &mut Stream) -> Candid
     Candidate { scenario, seed: draw.next_u64() >> 32 }
 }
 
-/// Some of the last nodes leave, if the faults allow it.
+/// Removes a random number of the highest-numbered nodes, as long as the scenario stays valid.
 fn with_fewer_nodes(mut small: Candidate, draw: &mut Stream) -> Candidate {
     let cluster = &small.scenario.cluster;
     let nodes = cluster.nodes + cluster.learners + cluster.spares;
@@ -72,7 +75,8 @@ fn with_fewer_nodes(mut small: Candidate, draw: &mut Stream) -> Candidate {
     small
 }
 
-/// The faults that began shortly before the end, with the same time between them.
+/// Returns the faults that started shortly before `end`, moved to the start of the run with their
+/// spacing intact.
 fn last(faults: &[ScriptedFault], end: Nanos, draw: &mut Stream) -> Vec<ScriptedFault> {
     let start = end.saturating_sub(draw.between(100 * MILLI, 1_500 * MILLI));
     let first = draw.between(150 * MILLI, 500 * MILLI);
@@ -80,7 +84,7 @@ fn last(faults: &[ScriptedFault], end: Nanos, draw: &mut Stream) -> Vec<Scripted
     recent.map(|fault| ScriptedFault { at: fault.at - start + first, ..fault.clone() }).collect()
 }
 
-/// Up to [`FAULTS`] of the faults, each at any time.
+/// Returns a small random subset of the faults, each with a new random start time.
 fn some(faults: &[ScriptedFault], draw: &mut Stream) -> Vec<ScriptedFault> {
     let mut faults = faults.to_vec();
     let count = draw.below(FAULTS + 1) as usize;

@@ -1,5 +1,4 @@
-//! Time gets shorter: faults last less, the storm ends sooner, and everything happens as early as the
-//! failure allows.
+//! A shrinking pass that shortens faults and idle time.
 
 use squall_scenario::Scenario;
 use squall_system::Nanos;
@@ -7,10 +6,10 @@ use squall_system::options::MILLI;
 
 use super::search::Search;
 
-/// With more operations and faults only the storm gets shorter.
+/// The maximum number of distinct start times for which moving entries earlier is attempted.
 const STARTS_MAX: usize = 60;
 
-/// Shortens faults, pauses and the storm.
+/// Shortens each fault, the gaps between faults and operations, and the fault phase.
 pub(super) fn shorten(search: &mut Search<'_>) {
     search.begin("times");
     round(search);
@@ -24,7 +23,7 @@ pub(super) fn shorten(search: &mut Search<'_>) {
     }
     for start in starts {
         let earlier = move |scenario: &mut Scenario, by: Nanos| move_up(scenario, start, by);
-        // As much as possible first: all of the time before it, then halves of that.
+        // Try the largest shift first, and halve it until one succeeds.
         let mut by = start / MILLI;
         while by > 0 && !search.attempt_change(|scenario| earlier(scenario, by * MILLI)) {
             by /= 2;
@@ -36,7 +35,7 @@ pub(super) fn shorten(search: &mut Search<'_>) {
     least(search, idle, |scenario, idle| scenario.limits.storm = (busy + idle).max(MILLI));
 }
 
-/// Times in whole milliseconds are easier to read.
+/// Rounds all times up to whole milliseconds for readability.
 fn round(search: &mut Search<'_>) {
     search.attempt_change(|scenario| {
         for fault in &mut scenario.faults {
@@ -48,8 +47,7 @@ fn round(search: &mut Search<'_>) {
     });
 }
 
-/// Tries the smallest value of a duration that still fails: an eighth, a quarter, a half, three
-/// quarters of it.
+/// Tries 1/8, 1/4, 1/2 and 3/4 of a duration, and keeps the first that still fails.
 fn least(search: &mut Search<'_>, now: Nanos, set: impl Fn(&mut Scenario, Nanos)) {
     for eighths in [1, 2, 4, 6] {
         let shorter = (now / 8 * eighths).next_multiple_of(MILLI);
@@ -59,7 +57,7 @@ fn least(search: &mut Search<'_>, now: Nanos, set: impl Fn(&mut Scenario, Nanos)
     }
 }
 
-/// When something of the plan begins, in order.
+/// Returns the distinct start times of all faults and scripted operations, in order.
 fn moments(scenario: &Scenario) -> Vec<Nanos> {
     let faults = scenario.faults.iter().map(|fault| fault.at);
     let mut all: Vec<Nanos> =
@@ -69,7 +67,8 @@ fn moments(scenario: &Scenario) -> Vec<Nanos> {
     all
 }
 
-/// Everything from `start` on happens earlier.
+/// Moves everything that starts at or after `start` earlier by `by`, and shortens the fault phase
+/// to match.
 fn move_up(scenario: &mut Scenario, start: Nanos, by: Nanos) {
     for at in beginnings(scenario).filter(|at| **at >= start) {
         *at -= by;

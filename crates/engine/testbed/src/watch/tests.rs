@@ -1,5 +1,3 @@
-//! When something is demanded of a quorum, and what puts that off.
-
 use squall_history::OpId;
 use squall_system::{Op, Output};
 
@@ -7,7 +5,7 @@ use super::*;
 
 const SECOND: Nanos = 1_000_000_000;
 
-/// The end of the tale. The bound is 3 s.
+/// The time at which the tests query the monitor. The bound is 3 s.
 const END: Nanos = 5 * SECOND;
 
 fn record(watch: &mut Watch, at: Nanos, kind: Kind) {
@@ -18,7 +16,7 @@ fn start(watch: &mut Watch, at: Nanos, node: NodeId) {
     record(watch, at, Kind::Start { node, incarnation: 0 });
 }
 
-/// Three voters that are up, hear each other and are asked every 100 ms.
+/// Creates a monitor for three connected voters that started at time 0.
 fn three() -> Watch {
     let text = "about = \"a test\"\n[cluster]\nnodes = 3\nclients = 1\n";
     let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).expect("it is sound");
@@ -32,8 +30,8 @@ fn three() -> Watch {
     watch
 }
 
-/// Whether something is demanded at the end, if `happens` is called every 100 ms on the way.
-/// Clients ask each time that it returns true.
+/// Returns `true` if progress is required at [`END`]. The callback runs every 100 ms, and a client
+/// sends a request whenever it returns `true`.
 fn is_due(happens: impl Fn(&mut Watch, Nanos) -> bool) -> bool {
     let mut watch = three();
     for at in (0..=END).step_by(100_000_000) {
@@ -47,7 +45,8 @@ fn is_due(happens: impl Fn(&mut Watch, Nanos) -> bool) -> bool {
     watch.due_quorum(END, view).is_some()
 }
 
-/// As [`is_due`], if this happens three seconds before the end, and clients ask all the time.
+/// Returns `true` if progress is required at [`END`], given continuous requests and one change at 3
+/// s.
 fn is_due_after(happens: impl Fn(&mut Watch, Nanos)) -> bool {
     is_due(|watch, at| {
         if at == 3 * SECOND {

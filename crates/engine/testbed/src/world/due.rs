@@ -1,54 +1,52 @@
-//! What waits in the queue for its time.
-
 use squall_system::{ClientId, Input, NodeId, Reply, Request, RequestId};
 use squall_trace::FaultId;
 
 use super::wires::Arrival;
 
-/// Something that is due at a time.
+/// An entry in the simulation's event queue.
 pub(crate) enum Due<M> {
-    /// A message reaches its receiver.
+    /// A peer message reaches its receiver.
     Arrival(Arrival<M>),
     /// A request reaches a node.
     Request { to: NodeId, id: RequestId, request: Box<Request>, cause: u64 },
-    /// A reply reaches a client.
+    /// A reply reaches a client or the nemesis.
     Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
-    /// Something for a node, if it still runs as it did when this was scheduled.
+    /// An event for one incarnation of a node. It is ignored if that incarnation has ended.
     Node { node: NodeId, incarnation: u64, due: NodeDue<M> },
-    /// A client may have something to do.
+    /// A client wakes up to start an operation, retry or time out.
     Client { client: ClientId },
-    /// The nemesis has a change of the cluster under way.
+    /// The nemesis retries an administrative request.
     Admin { index: usize },
-    /// The disks are copied for a fault that is to come.
+    /// The disks are backed up for a later `restore` fault.
     Backup(FaultId),
-    /// A fault begins.
+    /// A planned fault starts.
     FaultStart(FaultId),
-    /// A fault ends.
+    /// A planned fault ends.
     FaultEnd(FaultId),
-    /// A flapping partition begins or ends.
+    /// A flapping partition toggles.
     Flap { fault: FaultId },
     /// A crashed node restarts.
     Restart { node: NodeId, incarnation: u64 },
     /// A removed node restarts if another node still counts it as a member.
     Recall { node: NodeId, incarnation: u64 },
-    /// The phase may be over.
+    /// The simulation checks whether the current phase is complete.
     Phase,
-    /// The liveness of the cluster is checked.
+    /// The periodic liveness check runs.
     Watch,
 }
 
-/// What is due at a node that runs.
+/// A scheduled event for a running node.
 pub(crate) enum NodeDue<M> {
     /// A timer fires.
     Timer { generation: u64 },
-    /// The effect under way ends.
+    /// The node's blocking effect or pending latency is over.
     EffectDone,
-    /// A submitted effect ends.
+    /// The latency of a submitted disk operation is over.
     Submitted,
-    /// The transport reports something.
+    /// The transport reports a delivery result or a change in link state.
     Notice { input: Box<Input<M>>, cause: u64 },
-    /// It is in a crash loop, and crashes again.
+    /// The node's uptime in a crash loop expires.
     CrashAgain,
-    /// It was asked to stop, and should have stopped.
+    /// The deadline for a graceful stop expires.
     StopOverdue,
 }

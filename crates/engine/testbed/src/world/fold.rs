@@ -1,32 +1,34 @@
-//! When does the judge of a long run drop what is decided ([`squall_checker::Judge::fold`])?
-//!
-//! **Invariant:** a fold makes no event and draws no chance. A run is the same with and without it.
-
 use squall_system::Nanos;
 
 use super::World;
 use crate::stage::Phase;
 
-/// A run keeps everything for this long, so that a short run that fails is played only once.
+/// The virtual time before the first pruning. Shorter runs never have to be repeated.
 pub(super) const FOLD_AFTER: Nanos = 60_000_000_000;
 
-/// The virtual time between two folds.
+/// The virtual time between two prunings.
 const FOLD_EVERY: Nanos = 5_000_000_000;
 
 impl<M> World<'_, M> {
-    /// The judge of this run drops nothing.
+    /// Disables pruning for this run.
     pub(crate) fn keep_everything(&mut self) {
         self.fold_at = Nanos::MAX;
     }
 
-    /// Folds if it is time. Ends a run that has folded and cannot be confirmed any more.
+    /// Drops checked operations and compacted log entries from the checker, if pruning is due.
+    ///
+    /// Without pruning, memory use would grow with the length of the run. Pruning records no events
+    /// and doesn't affect any random choice, so the trace is the same with and without it. If an
+    /// already pruned run can no longer pass, this ends it early so that it can be repeated with
+    /// its full history.
     pub(crate) fn fold(&mut self) {
         if self.now() <= self.fold_at || self.scenario().limits.stop_on_violation {
             return;
         }
         self.fold_at = self.now() + FOLD_EVERY;
         let limits = self.check_limits();
-        // A disk loses compacted entries segment by segment, and a crash may undo the last compaction.
+        // Compacted entries can reappear, because the log is deleted in whole segments and a crash
+        // can undo the last compaction.
         let compacted_max = self.scope.compacted_entries_max();
         let judge = &mut self.recorder.judge;
         if judge.may_pass() {

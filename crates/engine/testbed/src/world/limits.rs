@@ -1,5 +1,3 @@
-//! What ends a run early: a limit of the scenario, a violation, or a livelock.
-
 use squall_history::linearizability::Limits;
 use squall_history::{OpId, Violation};
 use squall_sim::StreamName;
@@ -11,20 +9,19 @@ use crate::finding::Finding;
 use crate::signatures::Liveness;
 use crate::stage::Phase;
 
-/// Steps within one instant of virtual time; a node that takes more is in a livelock.
+/// The number of steps at one instant of virtual time above which the run is in a livelock.
 const INSTANT_STEPS_MAX: u64 = 1_000_000;
 
-/// How many steps a run has taken.
+/// Counts simulation steps, in total and at the current instant.
 #[derive(Default)]
 pub(super) struct Steps {
     pub(super) total: u64,
-    /// The moment of the last step, and how many were taken in it.
+    /// The virtual time of the latest step.
     instant: Nanos,
     within_instant: u64,
 }
 
 impl Steps {
-    /// Counts a step.
     pub(super) fn take(&mut self, now: Nanos) {
         self.total += 1;
         self.within_instant = if now == self.instant { self.within_instant + 1 } else { 0 };
@@ -33,8 +30,8 @@ impl Steps {
 }
 
 impl<M> World<'_, M> {
-    /// Whether the run may go on. A limit that is reached is no finding: it ends the run without a
-    /// verdict. A livelock is a finding.
+    /// Returns `false` and ends the run if it has to stop early. Exceeding a limit makes the run
+    /// inconclusive, while a livelock fails it.
     pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
         if limits.stop_on_violation && self.recorder.is_broken(limits.check_max) {
@@ -62,7 +59,7 @@ impl<M> World<'_, M> {
         self.cut_off(Some(why))
     }
 
-    /// Ends the run here. Always false.
+    /// Ends the run early. Always returns `false`, for the caller to pass on.
     fn cut_off(&mut self, why: Option<String>) -> bool {
         self.cut_off = why;
         self.recorder.judge.stop();
@@ -70,12 +67,13 @@ impl<M> World<'_, M> {
         false
     }
 
-    /// Records that the cluster did not do in time what it must, and ends the run. What proves it is
-    /// the first event at which it made no progress, or the invocation of the operation concerned, or
-    /// else the beginning of the phase.
+    /// Records a liveness violation and ends the run.
+    ///
+    /// The violation cites the event at which the stall was noticed. Failing that, it cites the
+    /// invocation of the affected operation or the start of the phase.
     pub(crate) fn not_live(&mut self, finding: Finding) {
         if self.recorder.judge.has_folded() {
-            // The invocation that proves it may have been dropped.
+            // The invocation to cite may have been pruned, so the run has to be repeated.
             self.recorder.events.abandon();
         }
         let Finding { kind, message, since, nodes, ops } = finding;
@@ -89,8 +87,8 @@ impl<M> World<'_, M> {
         self.stage.enter(Phase::Over);
     }
 
-    /// What the check of the clients' history may cost, and whether this seed lets it use the order
-    /// of the log.
+    /// Returns the linearizability search budget, and whether this seed may use the log order as a
+    /// witness.
     pub(super) fn check_limits(&self) -> Limits {
         let limits = &self.plan.scenario.limits;
         let witness = self.chances.first().stream(StreamName::Witness).chance(limits.witness);

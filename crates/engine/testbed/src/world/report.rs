@@ -1,5 +1,3 @@
-//! What a run leaves: the verdict, and what happened in numbers.
-
 use std::collections::BTreeMap;
 
 use squall_checker::Reached;
@@ -13,49 +11,53 @@ use crate::nemesis::missed::{self, MissedFault};
 use crate::record::Prefix;
 use crate::scope::LeftOut;
 
-/// The result of a run.
+/// The verdict and statistics of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The judgement.
+    /// Whether the run passed, failed or was inconclusive.
     pub verdict: Verdict,
-    /// The hash over every event: equal for equal runs.
+    /// The hash of all events. Identical runs have identical hashes.
     pub hash: u64,
-    /// How many events were recorded.
+    /// The number of events recorded.
     pub events: u64,
-    /// How many steps the simulation took: one for each thing that was due.
+    /// The number of simulation steps, one per entry taken from the event queue.
     pub dues: u64,
-    /// The virtual time at the end.
+    /// The virtual time at which the run ended, in nanoseconds.
     pub at: Nanos,
-    /// What happened, in numbers.
+    /// Counts of the notable events in the run.
     pub counters: Counters,
-    /// The situations that it reached; see [`squall_trace::situation`].
+    /// The coverage points that the run reached.
     pub situations: Vec<Reached>,
-    /// Each check of a run, and whether it had something to judge.
+    /// The name of each check, and whether the run produced anything for it to verify.
     pub exercised: Vec<(&'static str, bool)>,
-    /// What the clients saw; `None` for a long run that dropped it, which a run that fails never does.
+    /// The client history, or `None` if it was pruned. Failing runs always have their full history.
     pub history: Option<History>,
-    /// Virtual time from the healing to convergence.
+    /// The virtual time from healing to convergence in nanoseconds, or 0 if the cluster did not
+    /// converge.
     pub recovery: Nanos,
-    /// In the storm, each time that a quorum could decide again: the virtual time from then to
-    /// the first answer that needed it.
+    /// The recovery times during the fault phase, each from a quorum becoming available to its
+    /// first response.
     pub recoveries: Histogram,
-    /// Faults of the plan that did nothing, and why.
+    /// The planned faults that had no effect.
     pub missed: Vec<MissedFault>,
-    /// Of a loss of power whose outcome the plan chooses: how many outcomes it could have had; else 0.
+    /// The number of possible outcomes of a power failure whose outcome the plan specifies, or 0 if
+    /// there was none.
     pub outcomes: u64,
-    /// Of such a loss of power after an effect: the next effect, if it would have come at that moment.
+    /// The effect that would have immediately followed such a power failure, if any. The exhaustive
+    /// crash test uses it to skip equivalent crash points.
     pub next_effect: Option<EffectKind>,
-    /// What the contract of the system rules out of the plan, with how often.
+    /// The settings and faults that were skipped because the system doesn't support them, with
+    /// their counts.
     pub left_out: BTreeMap<LeftOut, u64>,
-    /// What the seed drew before the faults: see [`Plan::knobs`].
+    /// The per-seed parameters, copied from [`squall_scenario::Plan::knobs`].
     pub knobs: Vec<(String, u64)>,
 }
 
-/// Why a run in which nothing could have gone wrong has not passed.
+/// The reason why a run that exercised no meaningful check is inconclusive.
 const VACUOUS: &str = "nothing that matters was exercised: no write succeeded (does [workload] mix \
                        have any?), and no node reported a vote or a log entry";
 
-/// What is known of a loss of power whose outcome the plan chooses.
+/// Details of a power failure with a specified outcome, collected for the exhaustive crash test.
 #[derive(Default)]
 pub(super) struct ChosenLoss {
     outcomes: u64,
@@ -63,18 +65,19 @@ pub(super) struct ChosenLoss {
 }
 
 impl<M> World<'_, M> {
-    /// A disk has lost its power.
+    /// Updates the statistics after a crash.
     pub(crate) fn count_loss(&mut self, loss: &squall_sim::Loss) {
         self.chosen_loss.outcomes = self.chosen_loss.outcomes.max(loss.outcomes);
         self.recorder.counters.lost_names += u64::from(loss.lost_names);
     }
 
-    /// What a node would have done next, at a loss of power whose outcome the plan chooses.
+    /// Records the effect that would have followed a power failure with a specified outcome.
     pub(crate) fn set_next_effect(&mut self, next: Option<EffectKind>) {
         self.chosen_loss.next_effect = next;
     }
 
-    /// Judges the run. If it must be played again, also returns what the caller has seen of it.
+    /// Runs the final checks and builds the report. If the run has to be repeated without pruning,
+    /// also returns the prefix that the observer has seen.
     pub(crate) fn finish(mut self) -> (Report, Option<Prefix>) {
         let at = self.queue.now();
         let history = std::mem::take(&mut self.recorder.history).finish();

@@ -1,5 +1,3 @@
-//! Messages, requests and replies on their way.
-
 use squall_history::OpId;
 use squall_sim::network::Load;
 use squall_system::{NodeId, Reply, Request, RequestId, Summary};
@@ -7,16 +5,17 @@ use squall_trace::{DropReason, FaultId, Kind, MessageId};
 
 use super::{Arrival, Due, World};
 
-/// A request or an answer, in bytes, for links with a bandwidth.
+/// The nominal size of a request or reply, for bandwidth accounting.
 const REQUEST_BYTES: u32 = 100;
 
-/// The network's name for a client.
+/// Returns a client's network address, which lies above all node ids.
 fn client_endpoint(client: u64) -> u64 {
     64 + client
 }
 
 impl<M> World<'_, M> {
-    /// A node's message leaves. If it is lost at once, this returns the event of its loss.
+    /// Sends a peer message. If it is dropped immediately, returns the sequence number of the drop
+    /// event.
     #[inline]
     pub(crate) fn send(
         &mut self,
@@ -61,7 +60,7 @@ impl<M> World<'_, M> {
         None
     }
 
-    /// A message is lost; returns the event.
+    /// Records that a message was dropped, and returns the event's sequence number.
     pub(crate) fn drop_message(
         &mut self,
         lost: &Arrival<M>,
@@ -72,14 +71,14 @@ impl<M> World<'_, M> {
         self.record(cause, Kind::Drop { message, kind, why, fault })
     }
 
-    /// A message is received; returns the event.
+    /// Records that a message was received, and returns the event's sequence number.
     pub(crate) fn receive(&mut self, arrival: &Arrival<M>) -> u64 {
         let Arrival { message, kind, cause, .. } = *arrival;
         self.recorder.counters.reordered += u64::from(self.wires.is_overtaken(message));
         self.record_by(|recorder| recorder.record_receive(cause, message, kind))
     }
 
-    /// A client's request leaves for a node.
+    /// Sends a client's request to a node.
     pub(crate) fn send_request(
         &mut self,
         client: u64,
@@ -95,7 +94,7 @@ impl<M> World<'_, M> {
         }
     }
 
-    /// A node's answer leaves for a client.
+    /// Sends a node's reply to the client that made the request.
     pub(crate) fn reply(&mut self, from: NodeId, id: RequestId, reply: Reply, cause: u64) {
         let now = self.now();
         let (client, _, _) = parts(id);
@@ -106,13 +105,13 @@ impl<M> World<'_, M> {
     }
 }
 
-/// The id of a client's request; [`OpId::of`] reads the operation from it.
+/// Packs a client id, an operation number and an attempt number into a request id.
 pub(crate) fn request_id(client: u64, number: u64, attempt: u32) -> RequestId {
     assert!(client < 1 << 24 && number < 1 << 28, "too many clients or operations");
     client << 40 | number << 12 | u64::from(attempt.min(0xfff))
 }
 
-/// Client, operation and attempt of a request id.
+/// Unpacks a request id into its client id, operation number and attempt number.
 pub(crate) fn parts(id: RequestId) -> (u64, u64, u32) {
     let OpId { client, number } = OpId::of(id);
     (client, number, (id & 0xfff) as u32)

@@ -1,4 +1,4 @@
-//! The wires: the network, and what the transports of the nodes remember of their links.
+//! The transport layer: the simulated network plus the connection state of each link.
 
 use squall_scenario::{LinkOptions, Scenario, Target};
 use squall_sim::network::Scope;
@@ -8,32 +8,32 @@ use squall_trace::{FaultId, MessageId};
 
 use crate::nemesis::shape;
 
-/// A message on its way.
+/// A peer message in flight.
 pub(crate) struct Arrival<M> {
     pub(crate) message: MessageId,
     pub(crate) kind: MessageKind,
     pub(crate) body: M,
     pub(crate) cause: u64,
-    /// The sender's name for it, if the sender wants a report of its delivery.
+    /// The token for the delivery report, if the sender requested one.
     pub(crate) report: Option<u64>,
-    /// Chooses which bits are flipped, if any are.
+    /// If the message is corrupted, the random number that selects the flipped bits.
     pub(crate) damage: Option<u64>,
 }
 
-/// All links.
+/// The network and the connection state of all links.
 pub(crate) struct Wires<M> {
     network: Network,
     nodes: NodeId,
-    /// The highest number that arrived, for each directed link.
+    /// The highest message number received on each directed link.
     arrived: Vec<u64>,
-    /// For each sender, the receivers that it has noticed to be down.
+    /// For each sender, the peers that it has been told are down.
     noticed_down: Vec<NodeSet>,
-    /// Messages that wait for their links to be whole, because the system allows no loss.
+    /// The messages held on cut links, for systems that require lossless delivery.
     held: Vec<Arrival<M>>,
 }
 
 impl<M> Wires<M> {
-    /// The wires of a scenario before the first fault.
+    /// Creates the fault-free transport for a scenario.
     pub(super) fn new(scenario: &Scenario, link: LinkContract, chance: &Chance) -> Self {
         let cluster = &scenario.cluster;
         let nodes = cluster.nodes + cluster.learners + cluster.spares;
@@ -49,7 +49,7 @@ impl<M> Wires<M> {
         }
     }
 
-    /// The highest id of a node.
+    /// Returns the number of nodes.
     pub(super) fn nodes(&self) -> NodeId {
         self.nodes
     }
@@ -58,12 +58,13 @@ impl<M> Wires<M> {
         &mut self.network
     }
 
-    /// The fault that cuts a link, if one does.
+    /// Returns the fault that is cutting the link, if any.
     pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultId> {
         self.network.is_cut(from, to)
     }
 
-    /// A message arrives. True if a later one of its link was faster.
+    /// Records an arrival, and returns `true` if a later message on the same link has already
+    /// arrived.
     pub(super) fn is_overtaken(&mut self, message: MessageId) -> bool {
         let last = &mut self.arrived[(message.from * (self.nodes + 1) + message.to) as usize];
         let overtaken = message.number < *last;
@@ -71,17 +72,17 @@ impl<M> Wires<M> {
         overtaken
     }
 
-    /// A message waits until its link is whole.
+    /// Holds a message until its link is healed.
     pub(crate) fn hold(&mut self, arrival: Arrival<M>) {
         self.held.push(arrival);
     }
 
-    /// All messages that wait, in their order.
+    /// Removes and returns all held messages, in order.
     pub(crate) fn take_held(&mut self) -> Vec<Arrival<M>> {
         std::mem::take(&mut self.held)
     }
 
-    /// The sender learns whether a link works. True if that is news.
+    /// Records whether `from` can reach `to`. Returns `true` if that has changed.
     pub(crate) fn notices(&mut self, from: u64, to: u64, up: bool) -> bool {
         let down = &mut self.noticed_down[from as usize];
         let is_news = down.contains(to) == up;
@@ -94,10 +95,10 @@ impl<M> Wires<M> {
     }
 }
 
-/// The network that a scenario has before the first fault.
+/// Builds the network with the scenario's permanent per-link conditions.
 fn network(scenario: &Scenario, all: NodeSet, chance: &Chance) -> Network {
     let mut network = Network::new(scenario.net, chance);
-    // Named nodes need no chance.
+    // `[[net.link]]` entries name their nodes, so the random stream doesn't affect the result.
     let mut unused = chance.stream(StreamName::Target(0));
     for LinkOptions { shape, kinds: some, quality } in &scenario.links {
         let named = |target, _: &mut Stream| match target {

@@ -1,10 +1,4 @@
-//! Calls: file operations whose result comes back at once, for code that was written for an
-//! operating system.
-//!
-//! A call pushes its effect, and the disk decides now how that effect will end. The host performs
-//! it in its turn, after all that was pushed before and with the time that it takes, and with the
-//! result that the disk decided. So nothing need be undone in the node when it crashes inside a
-//! call: what comes after has not been performed, and the memory of the node is gone.
+//! Synchronous file operations on top of the effect queue.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -13,21 +7,25 @@ use super::Effects;
 use crate::effect::{Called, Effect, FileEffect};
 use crate::files::{DiskAnswer, DiskError, FilePath, Files};
 
-/// A node's disk as a program uses it: calls that return their results. Clones use the same one.
+/// A synchronous file API for storage code that expects each operation to return its result. Clones
+/// refer to the same disk.
 ///
-/// * A call takes its time after the turn in which it was made: `now` does not change meanwhile,
-///   and what is pushed after it (a message, a reply) leaves when that time has passed.
-/// * After an error the node goes on. Only effects that are pushed end in [`crate::Input::DiskFailed`].
-/// * A crash can strike before, inside and after each call.
-/// * A call panics while a submission ([`Effect::Submit`]) is under way: how that ends is not known yet.
-/// * It is not `Send`, because a node has one thread. Where a library asks for that, wrap it in
-///   `send_wrapper::SendWrapper`.
+/// * An operation returns immediately, and its latency is charged after the current turn. `now`
+///   doesn't advance during the turn, but messages and replies pushed after the operation are
+///   delayed until it completes.
+/// * Errors are returned to the caller and the node keeps running. Only effects pushed directly
+///   cause [`crate::Input::DiskFailed`].
+/// * The node can crash before, during or after any operation.
+/// * Operations that modify the disk panic while an [`Effect::Submit`] is in flight, because its
+///   outcome is not yet known.
+/// * The handle is not `Send`, because a node is single-threaded. If a library requires `Send`,
+///   wrap the handle in `send_wrapper::SendWrapper`.
 #[derive(Clone)]
 pub struct DiskHandle {
     calls: Rc<dyn Calls>,
 }
 
-/// [`Effects`], whatever its messages are.
+/// The file operations of [`Effects`], with the message type erased.
 trait Calls {
     fn call(&self, effect: FileEffect) -> Result<(), DiskError>;
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError>;
@@ -36,51 +34,52 @@ trait Calls {
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError>;
 }
 
-/// Every error is what the disk answers: see [`DiskError`].
+/// All methods return a [`DiskError`] if the disk fails the operation.
 #[expect(clippy::missing_errors_doc, reason = "stated once, above")]
 impl DiskHandle {
-    /// Writes at the end of a file, creating it if it is absent.
+    /// Appends `data` to a file, creating the file if necessary.
     pub fn append(&self, path: &str, data: &[u8]) -> Result<(), DiskError> {
         self.calls.call(Effect::Append { path: path.into(), data: data.to_vec() })
     }
 
-    /// Writes at `offset`, creating the file if it is absent and filling a gap with zeros.
+    /// Writes `data` at `offset`, creating the file if necessary. A gap before `offset` is filled
+    /// with zeros.
     pub fn write_at(&self, path: &str, offset: u64, data: &[u8]) -> Result<(), DiskError> {
         self.calls.call(Effect::Write { path: path.into(), offset, data: data.to_vec() })
     }
 
-    /// Cuts a file to `len` bytes.
+    /// Truncates a file to `len` bytes.
     pub fn truncate(&self, path: &str, len: u64) -> Result<(), DiskError> {
         self.calls.call(Effect::Truncate { path: path.into(), len })
     }
 
-    /// Makes the content of a file durable.
+    /// Makes a file's contents durable (fsync).
     pub fn sync(&self, path: &str) -> Result<(), DiskError> {
         self.calls.call(Effect::Sync { path: path.into() })
     }
 
-    /// Gives a file another name in its directory, and replaces the file that had it.
+    /// Renames a file within its directory, replacing any existing file at the destination.
     pub fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         self.calls.call(Effect::Rename { from: from.into(), to: to.into() })
     }
 
-    /// Removes a file; removing what is absent does nothing.
+    /// Removes a file. Succeeds if the file doesn't exist.
     pub fn remove(&self, path: &str) -> Result<(), DiskError> {
         self.calls.call(Effect::Remove { path: path.into() })
     }
 
-    /// Makes creations, renames and removals in a directory durable.
+    /// Makes all file creations, renames and removals in a directory durable.
     pub fn sync_dir(&self, dir: &str) -> Result<(), DiskError> {
         self.calls.call(Effect::SyncDir { dir: dir.into() })
     }
 
-    /// The whole content of a file, or `None` if there is no such file.
+    /// Returns the contents of a file, or `None` if it doesn't exist.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         self.calls.read(path)
     }
 
-    /// Reads from `offset` on into `buffer`, and returns how many bytes: fewer than fit only at the
-    /// end of the file. `None` if there is no such file.
+    /// Reads into `buffer`, starting at `offset`. Returns the number of bytes read, or `None` if
+    /// the file doesn't exist. The read is short only at the end of the file.
     pub fn read_at(
         &self,
         path: &str,
@@ -90,19 +89,19 @@ impl DiskHandle {
         self.calls.read_at(path, offset, buffer)
     }
 
-    /// The length of a file in bytes, or `None` if there is no such file.
+    /// Returns the length of a file in bytes, or `None` if it doesn't exist.
     pub fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
         self.calls.len(path)
     }
 
-    /// The full paths of the files in a directory, in ascending order.
+    /// Returns the full paths of the files in a directory, in ascending order.
     pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
         self.calls.list(dir)
     }
 }
 
 impl<M: 'static> Effects<M> {
-    /// The node's disk, for code that wants the result of each operation at once.
+    /// Returns a synchronous file API for the node's disk.
     #[must_use]
     pub fn disk(&self) -> DiskHandle {
         DiskHandle { calls: Rc::new(self.clone()) }
@@ -110,8 +109,8 @@ impl<M: 'static> Effects<M> {
 }
 
 impl<M> Calls for Effects<M> {
-    /// An effect that was pushed before comes first. If that one fails, the call fails too, and is not
-    /// performed.
+    /// Resolves any file effects queued earlier, then `effect`. If an earlier one fails, returns
+    /// its error without queuing `effect`.
     fn call(&self, effect: FileEffect) -> Result<(), DiskError> {
         assert!(
             !self.is_submitting(),
@@ -143,15 +142,16 @@ impl<M> Calls for Effects<M> {
 }
 
 impl<M> Effects<M> {
-    /// Whether a submission is under way or waits. Before a call there is none.
+    /// Returns whether a submission is in flight or queued. The search can stop at the last
+    /// resolved effect, because no submission can precede one.
     fn is_submitting(&self) -> bool {
         let pending = self.shared.pending.borrow();
         let mut since = pending.iter().rev().take_while(|e| !matches!(e, Effect::Called(_)));
         self.shared.is_submitting.get() || since.any(|e| matches!(e, Effect::Submit { .. }))
     }
 
-    /// Whether the host's files are what the node must see: nothing waits, or the disk has answered
-    /// all that does.
+    /// Returns whether reads can go straight to the host's files, because the queue is empty or all
+    /// its file effects are resolved. Resolves the remaining ones if any already are.
     pub(super) fn shows_files(&self) -> bool {
         if self.shared.has_calls.get() {
             self.answer_pushed();
@@ -160,8 +160,8 @@ impl<M> Effects<M> {
         self.is_empty()
     }
 
-    /// Has the disk answer the file effects that were pushed since the last call. Returns the error if
-    /// one of them fails: the host will drop what comes after it.
+    /// Resolves the file effects queued after the last resolved one. Returns the error if one of
+    /// them fails, in which case the host will discard everything behind it.
     pub(super) fn answer_pushed(&self) -> Option<DiskError> {
         let mut pending = self.shared.pending.borrow_mut();
         let last = pending.iter().rposition(|effect| matches!(effect, Effect::Called(_)));
@@ -175,7 +175,7 @@ impl<M> Effects<M> {
         answer_each(&mut pending, later, &*self.shared.files)
     }
 
-    /// Tells the disk that nothing waits, if it has answered calls.
+    /// Tells the disk to discard its resolved outcomes, if there are any.
     #[inline]
     pub(super) fn settle(&self) {
         if self.shared.has_calls.take() {
@@ -184,8 +184,8 @@ impl<M> Effects<M> {
     }
 }
 
-/// Puts `effects` at the end of `pending`, those on files with the answer of the disk, up to the first
-/// one that fails. Returns its error.
+/// Appends `effects` to `pending`, resolving the file effects among them until one fails. Returns
+/// that effect's error.
 fn answer_each<M>(
     pending: &mut VecDeque<Effect<M>>,
     effects: VecDeque<Effect<M>>,

@@ -1,4 +1,4 @@
-//! A program inside of a program, with messages of its own: its effects become those of the outer one.
+//! Support for systems that wrap another system with a different message type.
 
 use std::rc::Rc;
 
@@ -6,7 +6,8 @@ use super::Effects;
 use crate::effect::Effect;
 
 impl<M> Effects<M> {
-    /// An empty list over the same files, for the inner program. While it has its turn, nothing waits here.
+    /// Creates an empty queue over the same files, for a wrapped system with its own message type.
+    /// This queue must be empty whenever the wrapped system runs.
     #[must_use]
     pub fn inner<N>(&self) -> Effects<N> {
         let inner = Effects::new(Rc::clone(&self.shared.files));
@@ -14,12 +15,14 @@ impl<M> Effects<M> {
         inner
     }
 
-    /// Before a turn of the inner program: tells it whether a submission is under way.
+    /// Copies the submission state to a nested queue. Call this before each turn of the wrapped
+    /// system.
     pub fn lend_to<N>(&self, inner: &Effects<N>) {
         inner.set_submitting(self.shared.is_submitting.get());
     }
 
-    /// After a turn of the inner program: takes all that it asks for.
+    /// Moves all effects from a nested queue to this one, converting messages with `message`. Call
+    /// this after each turn of the wrapped system.
     pub fn take_from<N>(&self, inner: &Effects<N>, message: impl Fn(N) -> M) {
         if inner.shared.has_calls.take() {
             self.shared.has_calls.set(true);

@@ -1,12 +1,14 @@
-//! What a file will hold when the pending effects are performed.
+//! Overlays queued effects on the contents of a file.
 
 use std::collections::VecDeque;
 
 use crate::effect::Effect;
 use crate::files::FilePath;
 
-/// Under which name the file that will be `path` is now on the disk (`None`: it is not, it will be
-/// created), and the pending effects that change its content, first to last.
+/// Traces `path` backwards through the queued renames and removals.
+///
+/// Returns the path that the file currently has on disk (`None` if the queue removes it or renames
+/// it away) and the queued effects that modify its contents, oldest first.
 pub(super) fn history_of<'a, M>(
     pending: &'a VecDeque<Effect<M>>,
     path: &str,
@@ -39,7 +41,7 @@ pub(super) fn history_of<'a, M>(
     (exists_on_disk.then_some(name), changes)
 }
 
-/// Changes the content of a file as an effect will.
+/// Applies a write, append or truncation to an in-memory copy of a file.
 pub(super) fn apply<M>(effect: &Effect<M>, content: &mut Option<Vec<u8>>) {
     match effect {
         Effect::Append { data, .. } => content.get_or_insert_default().extend_from_slice(data),

@@ -1,4 +1,4 @@
-//! The list as systems and hosts use it.
+//! Tests for the effect queue.
 
 use super::*;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ impl crate::Files for Fixed {
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
         Ok(self.0.keys().filter(|k| directory(k) == dir).map(|&k| k.into()).collect())
     }
-    /// A medium that cannot be written.
+    /// Fails every write.
     fn call(&self, _: &FileEffect) -> crate::DiskAnswer {
         crate::DiskAnswer { number: 1, result: Err(DiskError::Io) }
     }

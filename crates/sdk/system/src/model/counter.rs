@@ -1,9 +1,9 @@
-//! A counter.
+//! The counter model.
 
 use super::{CallKind, Model};
 use crate::Random;
 
-/// A counter.
+/// A signed 64-bit counter. `add N` adds to it, and `next` increments it and returns the new value.
 pub(super) struct Counter;
 
 impl Model for Counter {
@@ -26,7 +26,7 @@ impl Model for Counter {
         (sum.clone(), sum)
     }
 
-    /// A counter that was never called is zero.
+    /// Treats the empty initial state as zero.
     fn accepts(&self, expected: &str, answer: &str) -> bool {
         let value = |text: &str| if text.is_empty() { "0".to_owned() } else { text.to_owned() };
         value(expected) == value(answer)

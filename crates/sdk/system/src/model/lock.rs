@@ -1,9 +1,10 @@
-//! A lock that knows its holder.
+//! The lock model.
 
 use super::{CallKind, Model};
 use crate::Random;
 
-/// A lock.
+/// A mutex whose state is the ID of its holder. `acquire ID` and `release ID` return whether they
+/// succeeded.
 pub(super) struct Lock;
 
 impl Model for Lock {

@@ -1,9 +1,9 @@
-//! A queue: first in, first out.
+//! The queue model.
 
 use super::{CallKind, Model, items};
 use crate::Random;
 
-/// A queue.
+/// A FIFO queue. `dequeue` returns an empty result if the queue is empty.
 pub(super) struct Queue;
 
 impl Model for Queue {

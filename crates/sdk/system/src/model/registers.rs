@@ -1,17 +1,17 @@
-//! Registers that are read and written together.
+//! The multi-register model.
 
 use std::collections::BTreeMap;
 
 use super::{CallKind, Model, items};
 use crate::Random;
 
-/// Some registers.
+/// A group of registers that are read and written in atomic transactions.
 pub(super) struct Registers;
 
-/// How many registers clients use.
+/// The number of registers that generated transactions use.
 const REGISTERS: u64 = 3;
 
-/// `x=1` as a name and a value; `x` has none.
+/// Splits `x=1` into a name and a value. The value is empty if there is no `=`.
 fn pair(item: &str) -> (&str, &str) {
     item.split_once('=').unwrap_or((item, ""))
 }
@@ -29,7 +29,8 @@ impl Model for Registers {
         const { &[CallKind::asks("txn")] }
     }
 
-    /// `txn x y=2` reads x, then writes y, and answers `x=1`.
+    /// Executes a transaction from left to right. For example, `txn x y=2` reads `x`, writes `y`,
+    /// and returns `x=1` if `x` was 1.
     fn step(&self, held: &str, _call: &str, argument: &str) -> (String, String) {
         let mut all: BTreeMap<&str, &str> = items(held).into_iter().map(pair).collect();
         let mut answer = Vec::new();

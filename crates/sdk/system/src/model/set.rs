@@ -1,12 +1,12 @@
-//! A set of words.
+//! The set model.
 
 use super::{CallKind, Model, items};
 use crate::Random;
 
-/// A set.
+/// A set of strings, stored in sorted order.
 pub(super) struct Set;
 
-/// How many elements clients add and remove.
+/// The number of distinct elements that generated operations use.
 const ELEMENTS: u64 = 8;
 
 impl Model for Set {
@@ -33,7 +33,7 @@ impl Model for Set {
         (items.join(" "), place.is_ok().to_string())
     }
 
-    /// Elements have no order.
+    /// Ignores the order of elements.
     fn accepts(&self, expected: &str, answer: &str) -> bool {
         let sorted = |text| {
             let mut items = items(text);

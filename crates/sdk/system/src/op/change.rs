@@ -1,20 +1,20 @@
-//! What an operation does to its key.
+//! The effect of an operation on a value.
 
 use super::Value;
 
-/// What an operation makes of the value of its key. `None` is the absent key.
+/// The change that an operation makes to its key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// The value stays.
+    /// Leaves the value unchanged.
     Keep,
-    /// The key holds this, whatever it held before.
+    /// Replaces the value, or removes the key if `None`.
     Set(Option<&'a Value>),
-    /// This follows what the key held.
+    /// Appends bytes to the value.
     Append(&'a Value),
 }
 
 impl Change<'_> {
-    /// What a key holds after the change, if it held `held`.
+    /// Applies the change to a value and returns the result. `None` represents an absent key.
     #[must_use]
     pub fn apply(self, held: Option<&Value>) -> Option<Value> {
         match self {

@@ -1,34 +1,35 @@
-//! The kinds of operation: their names, numbers and arguments.
+//! The kinds of operations, with their names and opcodes.
 
 use super::{Key, Op, Value};
 use crate::model::ModelBinding;
 
-/// The kinds of operation, without what they are about.
+/// The kind of an [`Op`], without its arguments.
 ///
-/// A number is the kind's first byte in an entry of the log, and its tag in the hash of a run, so
-/// it never changes. 4 is a cas that expects an absent key, and 6 opens a session.
+/// The discriminants are opcodes in log entries and are part of the trace hash, so they must not
+/// change. Opcode 4 is reserved for a compare-and-swap that expects an absent key, and 6 for
+/// opening a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OpKind {
-    /// Of [`Op::Get`].
+    /// The kind of [`Op::Get`].
     Get = 0,
-    /// Of [`Op::Put`].
+    /// The kind of [`Op::Put`].
     Put = 1,
-    /// Of [`Op::Delete`].
+    /// The kind of [`Op::Delete`].
     Delete = 2,
-    /// Of [`Op::Cas`].
+    /// The kind of [`Op::Cas`].
     Cas = 3,
-    /// Of [`Op::Append`].
+    /// The kind of [`Op::Append`].
     Append = 5,
-    /// Of [`Op::Call`].
+    /// The kind of [`Op::Call`].
     Call = 7,
 }
 
 impl OpKind {
-    /// All of them.
+    /// All kinds, in opcode order.
     pub const ALL: [OpKind; 6] =
         [OpKind::Get, OpKind::Put, OpKind::Delete, OpKind::Cas, OpKind::Append, OpKind::Call];
 
-    /// Their names.
+    /// The names of all kinds, in the same order as [`OpKind::ALL`].
     pub const NAMES: [&'static str; Self::ALL.len()] = {
         let mut names = [""; Self::ALL.len()];
         let mut place = 0;
@@ -39,7 +40,7 @@ impl OpKind {
         names
     };
 
-    /// The name in scenarios, traces and histories.
+    /// Returns the name used in scenarios, traces and histories.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -52,8 +53,8 @@ impl OpKind {
         }
     }
 
-    /// The HTTP method for an operation of this kind. Kinds that share one differ in whether they
-    /// take what the key must hold. `None`: objects are not called over HTTP.
+    /// Returns the HTTP method for this kind, or `None` for calls, which have no HTTP mapping. Put
+    /// and compare-and-swap share `PUT` and are distinguished by the presence of an expected value.
     #[must_use]
     pub fn method(self) -> Option<&'static str> {
         match self {
@@ -65,7 +66,7 @@ impl OpKind {
         }
     }
 
-    /// An operation of this kind. It ignores the arguments that it does not take.
+    /// Builds an operation of this kind, ignoring any arguments that it doesn't take.
     #[must_use]
     pub fn op(self, key: Key, expect: Option<Value>, value: Value) -> Op {
         match self {
@@ -78,19 +79,19 @@ impl OpKind {
         }
     }
 
-    /// The kind with this name.
+    /// Looks up a kind by name.
     #[must_use]
     pub fn named(name: &str) -> Option<OpKind> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// Whether an operation of this kind takes a value.
+    /// Returns whether operations of this kind have a value argument.
     #[must_use]
     pub fn takes_value(self) -> bool {
         !matches!(self, OpKind::Get | OpKind::Delete)
     }
 
-    /// Whether an operation of this kind takes what the key must hold.
+    /// Returns whether operations of this kind have an expected-value argument.
     #[must_use]
     pub fn takes_expect(self) -> bool {
         self == OpKind::Cas

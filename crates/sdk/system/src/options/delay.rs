@@ -1,37 +1,41 @@
-//! How long things take: distributions of durations, in integer arithmetic, one word per draw.
+//! Probability distributions of durations. Sampling uses only integer arithmetic and consumes one
+//! 64-bit random word.
 
 use crate::options::Nanos;
 
-/// A distribution of durations, in nanoseconds.
+/// A probability distribution of durations, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delay {
-    /// Always the same.
+    /// A constant duration.
     Fixed(Nanos),
-    /// Each duration in the range as likely as the others.
+    /// A uniform distribution over `min..=max`.
     Uniform {
-        /// The shortest.
+        /// The shortest duration.
         min: Nanos,
-        /// The longest; at least `min`.
+        /// The longest duration. Must be at least `min`.
         max: Nanos,
     },
-    /// Half of the draws lie within `min` and `median`, half of the rest within one more such
-    /// span, doubled, and so on up to `max`.
+    /// A heavy-tailed distribution made of consecutive buckets, each twice as wide and half as
+    /// likely as the previous one.
+    ///
+    /// The first bucket is `min..=median`. With `min` 100 and `median` 200, half of the samples are
+    /// in 100–200, a quarter in 200–400, an eighth in 400–800, and so on up to `max`.
     LongTail {
-        /// The shortest.
+        /// The shortest duration.
         min: Nanos,
-        /// The middle one; at least `min`.
+        /// The median duration. Must be at least `min`.
         median: Nanos,
-        /// The longest; at least `median`.
+        /// The longest duration. Must be at least `median`.
         max: Nanos,
     },
 }
 
 impl Delay {
-    /// The duration that belongs to 64 random bits.
+    /// Maps 64 uniformly random bits to a duration from this distribution.
     ///
     /// # Panics
     ///
-    /// If the bounds are not in order.
+    /// Panics if the distribution's parameters are not in ascending order.
     #[inline]
     #[must_use]
     pub fn draw(&self, random: u64) -> Nanos {
@@ -43,8 +47,9 @@ impl Delay {
     }
 }
 
-/// The number of leading zeros chooses the span of the draw, and the bits after them the place in it.
-/// The span that reaches `max` takes the share of all that would be after it.
+/// Samples [`Delay::LongTail`]. The number of leading zeros in `random` is geometrically
+/// distributed and selects the bucket. The bits after the first one select the position within it.
+/// The bucket that reaches `max` absorbs the remaining probability.
 fn long_tail(random: u64, min: Nanos, median: Nanos, max: Nanos) -> Nanos {
     assert!(min <= median && median <= max, "{min}, {median}, {max} are not in order");
     let zeros = random.leading_zeros().min(31);
@@ -64,24 +69,24 @@ fn long_tail(random: u64, min: Nanos, median: Nanos, max: Nanos) -> Nanos {
     delay
 }
 
-/// Maps 64 random bits to `0..bound`.
+/// Maps 64 random bits to an integer in `0..bound`.
 #[inline]
 #[must_use]
 pub fn scale(bits: u64, bound: u64) -> u64 {
     ((u128::from(bits) * u128::from(bound)) >> 64) as u64
 }
 
-/// Maps 64 random bits to `min..=max`.
+/// Maps 64 random bits to an integer in `min..=max`.
 ///
 /// # Panics
 ///
-/// If `min` is above `max`.
+/// Panics if `min` is greater than `max`.
 #[inline]
 #[must_use]
 pub fn between(bits: u64, min: u64, max: u64) -> u64 {
     assert!(min <= max, "{min} is above {max}");
     let count = u128::from(max - min) + 1;
-    // One more than u64::MAX choices: the bits themselves.
+    // `count` only overflows if the range covers every `u64`, and then `bits` is the answer.
     u64::try_from(count).map_or(bits, |count| min + scale(bits, count))
 }
 
@@ -89,7 +94,7 @@ pub fn between(bits: u64, min: u64, max: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// 10 000 draws from bits that are spread evenly.
+    /// Returns 10,000 sorted samples from evenly spaced random words.
     fn draws(delay: Delay) -> Vec<Nanos> {
         let mut draws: Vec<_> = (0..10_000).map(|n| delay.draw(n * (u64::MAX / 9_999))).collect();
         draws.sort_unstable();

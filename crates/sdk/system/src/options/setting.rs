@@ -1,51 +1,52 @@
-//! The values of options, whatever their Rust types are.
+//! Dynamically typed option values.
 
 use crate::options::{Delay, Kind};
 
-/// A value of an option.
+/// The dynamically typed value of an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Of [`Kind::Flag`].
+    /// The value of an [`OptionKind::Flag`].
     Flag(bool),
-    /// Of [`Kind::Int`], [`Kind::Chance`] and [`Kind::Duration`].
+    /// The value of an [`OptionKind::Int`], [`OptionKind::Probability`] or
+    /// [`OptionKind::Duration`].
     Int(u64),
-    /// Of [`Kind::Bound`].
+    /// The value of an [`OptionKind::Limit`]. `None` means unlimited.
     Bound(Option<u64>),
-    /// Of [`Kind::Delay`].
+    /// The value of an [`OptionKind::Delay`].
     Delay(Delay),
     /// The value of a system-specific [`Kind::Duration`] option, in nanoseconds. Such an option is
     /// parsed before its kind is known, so its value must carry the unit.
     Duration(u64),
 }
 
-/// The Rust types that an option can have.
+/// Identifies the Rust type of an option, for the compile-time check against its [`OptionKind`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Type {
-    /// `bool`
+    /// The type `bool`.
     Flag,
-    /// `u32`
+    /// The type `u32`.
     Short,
-    /// `u64`
+    /// The type `u64`.
     Long,
-    /// `Option<u64>`
+    /// The type `Option<u64>`.
     Bound,
-    /// [`Delay`]
+    /// The type [`Delay`].
     Delay,
-    /// [`Value`], which no option has: a table has it.
+    /// The type [`OptionValue`]. Used by field tables, but not valid as the type of an option.
     Value,
 }
 
-/// A type that an option can have.
+/// A Rust type that can be converted to and from an [`OptionValue`].
 pub trait Setting: Copy {
-    /// Which one.
+    /// The tag that identifies this type.
     const TYPE: Type;
-    /// This value.
+    /// Converts this value to an [`OptionValue`].
     fn value(self) -> Value;
-    /// The value of this type.
+    /// Converts an [`OptionValue`] to this type.
     ///
     /// # Panics
     ///
-    /// If the value is that of another kind.
+    /// Panics if `value` is the wrong variant or is out of range for this type.
     fn of(value: Value) -> Self;
 }
 
@@ -61,12 +62,12 @@ impl Kind {
         }
     }
 
-    /// This kind, for an option of type `T`.
+    /// Checks that `T` can represent every value of this kind, and returns the kind.
     ///
     /// # Panics
     ///
-    /// If the type cannot hold all values of the kind; in a declaration, this is an error of the
-    /// compiler.
+    /// Panics if it cannot. [`options!`](crate::options!) evaluates this in a constant, which turns
+    /// the panic into a compile error.
     #[must_use]
     pub const fn of<T: Setting>(self) -> Kind {
         let fits = match (self, T::TYPE) {
@@ -83,7 +84,7 @@ impl Kind {
     }
 }
 
-/// Implements [`Setting`] for a type that one variant holds.
+/// Implements [`OptionType`] for a type that maps to one variant of [`OptionValue`].
 macro_rules! setting {
     ($type:ty, $of:ident, $variant:ident, $value:ident => $into:expr, $back:expr) => {
         impl Setting for $type {

@@ -1,9 +1,9 @@
-//! `noraft`: a sans-IO Raft whose entries have no content. The adapter keeps the commands beside the
-//! library's log, and sends them with its messages.
+//! Adapter for `noraft`, a sans-I/O Raft library whose log entries have no payload. The adapter
+//! stores the commands separately and attaches them to the library's messages.
 //!
-//! Driven as its documentation says: what must be saved is durable before any message of the same call
-//! leaves. Promised: loss and reordering of messages, restarts. Not offered: reads without an entry of the
-//! log, pre-vote, transfer of leadership.
+//! As the library's documentation requires, state is made durable before the messages from the same
+//! call are sent. The library tolerates message loss, reordering and restarts. It has no ReadIndex,
+//! pre-vote or leadership transfer.
 
 use bytes::Bytes;
 use squall_kit::{RaftState, Replica, Snapshot};
@@ -19,21 +19,21 @@ use crate::config::{AdapterConfig, BASIC_RAFT, is_snapshot_due, random_election_
 
 const TIMEOUT: Timer = Timer("timeout");
 
-/// What one node sends to another.
+/// A message between two nodes.
 #[derive(Clone)]
 pub(crate) enum Packet {
-    /// A message, and the contents of the entries in it.
+    /// A library message, with the payloads of the entries that it carries.
     Message(Message, Vec<Bytes>),
     Snapshot(Snapshot),
 }
 
-/// A node of the library, and all around it.
+/// A `noraft` node and its adapter state.
 pub(crate) struct Node {
     raft: library::Node,
     replica: Replica,
     settings: PortableSettings,
     random: Box<dyn Random>,
-    /// The newest term of which it has heard the leader, and that leader.
+    /// The term and sender of the most recent AppendEntries call.
     heard: (u64, u64),
 }
 
@@ -64,7 +64,7 @@ impl System for Node {
                 let vote = (past.vote != 0).then_some(past.vote.into());
                 super::restart(id, boot.incarnation, past.term.into(), vote, stored::log(&past))
             }
-            // One node founds the cluster, and the others hear of it.
+            // The lowest voter creates the cluster, and the others learn the configuration from it.
             (None, Start::Found { voters, .. }) if voters.iter().next() == Some(boot.id) => {
                 let mut raft = library::Node::start(id);
                 let voters: Vec<_> = voters.iter().map(NodeId::new).collect();
@@ -150,7 +150,7 @@ impl System for Node {
 }
 
 impl Node {
-    /// Returns the index of the entry, and its content.
+    /// Proposes a request, and returns the new entry's index and payload.
     fn propose(&mut self, request: Request) -> Result<(u64, Bytes), Refusal> {
         if !self.raft.role().is_leader() {
             return Err(Refusal::NotLeader { hint: self.raft_state().leader });
@@ -162,17 +162,17 @@ impl Node {
         Ok((self.raft.propose_command().index.get(), command))
     }
 
-    /// Proposes other members, and returns the index of the entry.
+    /// Proposes a membership change, and returns the new entry's index.
     fn reconfigure(&mut self, admin: Admin) -> Result<u64, Refusal> {
         let Admin::Reconfigure { changes, .. } = admin else { return Err(Refusal::Unsupported) };
         let now = self.replica.members();
         let next = now.after(&changes)?;
         if self.replica.change_before(self.replica.last_index()) > self.replica.view().commit {
-            // The library would take it.
+            // The library would accept a second change before the first one commits.
             return Err(Refusal::ChangePending);
         }
         if !next.learners.intersection(now.voters).is_empty() {
-            // The library has no entry for it.
+            // The library can't demote a voter to a learner.
             return Err(Refusal::Unsupported);
         }
         let (voters, new_voters, non_voters) = (now.voters, next.voters, next.learners);
@@ -188,16 +188,16 @@ impl Node {
         Ok(index)
     }
 
-    /// Does what the library asks: first what must be durable, then the messages. `commands` are the
-    /// contents of the last entries, if these are new.
+    /// Performs the library's pending actions: persists state first, then sends messages.
+    /// `commands` holds the payloads of any newly appended entries.
     fn act(&mut self, commands: &[Bytes], effects: &Effects<Packet>) {
         let (mut entries, mut messages) = (Vec::new(), Vec::new());
-        // The library cuts its log without asking for anything.
+        // The library truncates its log without emitting an action for it.
         let mut kept = self.raft.log().last_position().index.get();
         while let Some(action) = self.raft.actions_mut().next() {
             match action {
                 Action::SetElectionTimeout => self.set_timeout(effects),
-                // The replica compares them itself.
+                // `Replica::save` detects term and vote changes by itself.
                 Action::SaveCurrentTerm | Action::SaveVotedFor => {}
                 Action::AppendLogEntries(new) => {
                     kept = new.prev_position().index.get();
@@ -214,7 +214,8 @@ impl Node {
         }
         let commit = self.raft.commit_index().get();
         if self.raft.role().is_leader() {
-            // What it proposes may follow from a commit.
+            // Report the commit first, because it may be what caused the leader to append a new
+            // entry.
             self.replica.commit(self.committed_before(commit), effects);
         }
         self.replica.save(self.raft_state(), kept, entries, effects);
@@ -233,8 +234,9 @@ impl Node {
         self.compact(effects);
     }
 
-    /// What a leader had committed before it appended in this call. If it has left a joint configuration as the only
-    /// voter, it has committed the rest alone.
+    /// Returns the index that a leader had committed before it appended entries in this call. If it
+    /// has just left a joint configuration as the only voter, it committed the later entries alone,
+    /// and they are reported afterwards.
     fn committed_before(&self, commit: u64) -> u64 {
         let View { term, last_index, outgoing, .. } = self.view();
         if commit <= last_index || outgoing.is_empty() {
@@ -244,7 +246,8 @@ impl Node {
         (self.replica.change_before(last_index)..=last_index).find(is_own).unwrap_or(0)
     }
 
-    /// Takes a snapshot if it is time, or if the library has dropped more of its log than the replica.
+    /// Takes a snapshot if one is due, or if the library has compacted its log further than the
+    /// replica.
     fn compact(&mut self, effects: &Effects<Packet>) {
         let (log, applied) = (self.raft.log(), self.view().applied);
         let last = self.replica.snapshot().index;
@@ -257,7 +260,8 @@ impl Node {
         }
     }
 
-    /// The library uses the members that its log names last, also before they are committed.
+    /// Reports the current membership. The library uses the latest configuration in its log, even
+    /// if it is uncommitted.
     fn enter(&mut self, effects: &Effects<Packet>) {
         let members = stored::members(self.raft.config());
         if !members.voters.is_empty() {
@@ -279,10 +283,10 @@ impl Node {
         let (role, leader) = match self.raft.role() {
             library::Role::Leader => (Role::Leader, vote),
             library::Role::Candidate => (Role::Candidate, 0),
-            // A follower votes for the leader that it hears from, or for a candidate that may become it.
+            // A follower's vote names either the current leader or a candidate that may become it.
             library::Role::Follower => (Role::Follower, vote),
         };
-        // Version 0.7 keeps the leader in place of the vote. That is no second vote.
+        // Version 0.7 overwrites the vote with the leader's ID. Don't report that as a second vote.
         let (term, before) = (self.raft.current_term().get(), self.view());
         let is_kept = (term, vote) == self.heard && before.term == term && before.vote != 0;
         RaftState { role, term, vote: if is_kept { before.vote } else { vote }, leader }

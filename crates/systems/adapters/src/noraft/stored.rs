@@ -1,4 +1,4 @@
-//! The library's log and members, and those of the replica.
+//! Conversions between `noraft`'s log and configuration types and their persisted forms.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use squall_system::{EntryKind, NodeSet};
 
 use super::library::{ClusterConfig, Log, LogEntries, LogEntry, LogPosition, NodeId};
 
-/// The log as the disk remembers it.
+/// Rebuilds the library's log from the recovered state.
 pub(super) fn log(past: &Recovered) -> Log {
     let entry = |entry: &Entry| match entry.kind {
         EntryKind::Empty => LogEntry::Term(entry.term.into()),
@@ -23,7 +23,8 @@ pub(super) fn position(snapshot: &Snapshot) -> LogPosition {
     LogPosition { term: snapshot.term.into(), index: snapshot.index.into() }
 }
 
-/// Entries of the library with their contents. `commands` end where they end.
+/// Pairs the library's entries with their payloads. The last element of `commands` belongs to the
+/// last entry.
 pub(super) fn entries(entries: &LogEntries, commands: &[Bytes]) -> Vec<Entry> {
     let last = entries.last_position().index.get() as usize;
     let entry = |(at, entry): (LogPosition, LogEntry)| {
@@ -50,7 +51,7 @@ pub(super) fn bytes(config: &ClusterConfig) -> Bytes {
     sets(config).into_iter().flat_map(|set| set.bits().to_le_bytes()).collect()
 }
 
-/// Reads what [`bytes`] wrote. No bytes are no members.
+/// Decodes a configuration. Empty input gives an empty configuration.
 pub(super) fn config(data: &[u8]) -> ClusterConfig {
     let bits = |at: usize| data.as_chunks().0.get(at).map_or(0, |bits| u64::from_le_bytes(*bits));
     let [voters, new_voters, non_voters] = [0, 1, 2].map(|at| ids(NodeSet::from_bits(bits(at))));

@@ -1,5 +1,5 @@
-//! What one instance of the library stores, and its records on the disk. It answers as the `MemoryStorage` of the
-//! library's authors does.
+//! Durable storage for one `omnipaxos` instance. It behaves like the library's own `MemoryStorage`,
+//! and encodes each batch of changes as one record.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -11,11 +11,12 @@ use serde::{Deserialize, Serialize};
 use squall_kit::codec::{Reader, put};
 
 thread_local! {
-    /// The library asks a type whether there are snapshots. All nodes of a run agree, and share a thread.
+    /// Whether snapshots are enabled. The library queries this through a static trait method, so it
+    /// can't be a field. All nodes in a run share one thread and one value.
     pub(super) static HAS_SNAPSHOTS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// What clients propose.
+/// An encoded client command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Proposal(pub(super) Vec<u8>);
 
@@ -23,7 +24,7 @@ impl Entry for Proposal {
     type Snapshot = Commands;
 }
 
-/// A snapshot holds its commands, so that one is noticed that the library leaves out or repeats.
+/// A snapshot that lists all of its commands, so that a lost or repeated command is detectable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Commands(pub(super) Vec<Proposal>);
 
@@ -41,20 +42,21 @@ impl Snapshot<Proposal> for Commands {
     }
 }
 
-/// What the library has stored, shared with it.
+/// A handle to the stored state, shared between the adapter and the library.
 #[derive(Clone, Default)]
 pub(super) struct Held(pub(super) Rc<RefCell<State>>);
 
 #[derive(Default)]
 pub(super) struct State {
-    /// The round that was promised, and that of the last entries.
+    /// The promised ballot and the accepted ballot.
     rounds: [Option<Ballot>; 2],
     decided: usize,
     trimmed: usize,
     snapshot: Option<Commands>,
     log: Vec<Proposal>,
     sign: Option<StopSign>,
-    /// The entries that the disk holds as they are; `None` if it holds everything.
+    /// The length of the log prefix that is unchanged since the last record, or `None` if nothing
+    /// has changed.
     kept: Option<usize>,
 }
 
@@ -83,7 +85,8 @@ impl State {
         Ok(())
     }
 
-    /// What has changed since the last record, if anything. One that keeps no entry has the snapshot.
+    /// Encodes the changes since the last record, or returns `None` if there are none. A record
+    /// that rewrites the whole log also includes the snapshot.
     pub(super) fn record(&mut self) -> Option<Bytes> {
         let (kept, mut out) = (self.kept.take()?, Vec::new());
         let snapshot = self.snapshot.as_ref().filter(|_| kept == 0);

@@ -1,8 +1,9 @@
-//! Terms, entries and members of the library as the checks and the disk know them.
+//! Conversions between `openraft`'s terms, entries and memberships and the forms used by the
+//! checkers and on disk.
 //!
-//! * Several nodes can lead one term of `openraft`, one after the other: what is unique and in order is the
-//!   pair of term and node. So the checks see both in one number: term 3 of n2 is 302.
-//! * The first entry has the index 0 there, and 1 here.
+//! * In `openraft`, several nodes can lead the same term in succession, and only the (term, node)
+//!   pair is unique. The adapter reports that pair as one number, so term 3 on n2 becomes 302.
+//! * `openraft` numbers entries from 0, and Squall numbers them from 1.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use squall_system::{EntryKind, NodeId, NodeSet};
 
 use super::Types;
 
-/// Nodes have ids up to 63.
+/// The multiplier for combining a term with a node ID, which is at most 63.
 const NODES: u64 = 100;
 
 pub(super) fn term(leader: &LeaderId<NodeId>) -> u64 {
@@ -25,22 +26,22 @@ pub(super) fn leader(term: u64) -> LeaderId<NodeId> {
     LeaderId::new(term / NODES, term % NODES)
 }
 
-/// The index of an entry; 0 for none.
+/// Returns the one-based index of a log ID, or 0 for `None`.
 pub(super) fn index(id: Option<LogId<NodeId>>) -> u64 {
     id.map_or(0, |id| id.index + 1)
 }
 
-/// The term of an entry; 0 for none.
+/// Returns the combined term of a log ID, or 0 for `None`.
 pub(super) fn log_term(id: Option<LogId<NodeId>>) -> u64 {
     id.map_or(0, |id| term(&id.leader_id))
 }
 
-/// The library's name of an entry; none for index 0.
+/// Converts a one-based index and a combined term to a log ID. Returns `None` for index 0.
 pub(super) fn log_id(index: u64, term: u64) -> Option<LogId<NodeId>> {
     Some(LogId::new(leader(term), index.checked_sub(1)?))
 }
 
-/// Its size, about.
+/// Returns the approximate size of an entry in bytes.
 pub(super) fn bytes(entry: &openraft::Entry<Types>) -> u32 {
     match &entry.payload {
         EntryPayload::Normal(command) => 16 + command.len() as u32,
@@ -48,7 +49,7 @@ pub(super) fn bytes(entry: &openraft::Entry<Types>) -> u32 {
     }
 }
 
-/// An entry as the disk has it.
+/// Converts an entry to its on-disk form.
 pub(super) fn stored(entry: &openraft::Entry<Types>) -> Entry {
     let (kind, data) = match &entry.payload {
         EntryPayload::Blank => (EntryKind::Empty, Bytes::new()),
@@ -62,7 +63,7 @@ pub(super) fn stored(entry: &openraft::Entry<Types>) -> Entry {
     Entry { term: term(&entry.log_id.leader_id), kind, data }
 }
 
-/// An entry as the library has it.
+/// Converts an on-disk entry to the library's form.
 pub(super) fn loaded(index: u64, entry: &Entry) -> openraft::Entry<Types> {
     let payload = match entry.kind {
         EntryKind::Empty => EntryPayload::Blank,
@@ -74,7 +75,7 @@ pub(super) fn loaded(index: u64, entry: &Entry) -> openraft::Entry<Types> {
     openraft::Entry { log_id: log_id(index, entry.term).expect("indexes begin at 1"), payload }
 }
 
-/// In a joint configuration the library lists the voters that are left first.
+/// Converts a membership. In a joint configuration, the library lists the outgoing voters first.
 pub(super) fn members(membership: &Membership<NodeId, ()>) -> Members {
     let mut halves = membership.get_joint_config().iter().rev();
     let mut half = || halves.next().into_iter().flatten().copied().collect();

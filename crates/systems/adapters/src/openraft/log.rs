@@ -1,4 +1,4 @@
-//! The log and the vote, as the library asks for them.
+//! Implements `openraft`'s log storage traits.
 
 use std::fmt::Debug;
 use std::ops::RangeBounds;
@@ -13,7 +13,7 @@ use super::store::{COMMITTED, Failure, GIVEN, Store};
 use super::{Message, Types, Workarounds};
 
 impl Store {
-    /// Writes to the log, and reports what is durable then.
+    /// Appends records to the WAL, fsyncs it, and reports the new durable state.
     async fn write(
         &self,
         push: impl FnOnce(&mut Journal, &Effects<Message>),
@@ -39,7 +39,7 @@ impl RaftLogReader<Types> for Store {
         range: R,
     ) -> Result<Vec<Entry<Types>>, Failure> {
         let state = self.state();
-        // The library counts from 0.
+        // The library's indexes start at 0.
         let entries = state.entries_after(0).filter(|(index, _)| range.contains(&(index - 1)));
         Ok(entries.map(|(index, entry)| loaded(index, entry)).collect())
     }
@@ -78,12 +78,12 @@ impl RaftLogStorage<Types> for Store {
         Ok((state.log.vote != 0).then(|| state.vote()))
     }
 
-    /// Optional in the library. Without it, or if it is not durable, a leader that starts again answers
-    /// reads from a state that lacks what was acknowledged.
+    /// The library treats this method as optional. But unless the commit index is durable, a
+    /// restarted leader serves reads that miss acknowledged writes.
     async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), Failure> {
         let index = index(committed);
         self.write(|journal, effects| journal.commit(index, effects)).await?;
-        // No client learns of it before.
+        // Report the commit only now, because no client can observe it earlier.
         self.state().log.commit = index;
         self.host.note(Note::Commit { index });
         self.show();

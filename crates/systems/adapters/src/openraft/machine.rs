@@ -1,4 +1,4 @@
-//! The state machine and its snapshots, as the library asks for them.
+//! Implements `openraft`'s state machine and snapshot traits.
 
 use std::io::Cursor;
 
@@ -11,7 +11,7 @@ use super::Types;
 use super::entry::{index, log_term, term};
 use super::store::{Failure, Members, Snapshot, Store, write_snapshot};
 
-/// The state at one moment.
+/// A copy of the state, from which a snapshot is built.
 pub(crate) struct Builder {
     store: Store,
     snapshot: Snapshot,
@@ -26,7 +26,7 @@ impl Snapshot {
 }
 
 impl Store {
-    /// Makes a snapshot durable, unless a later one is there.
+    /// Saves a snapshot durably. Returns `false` without saving if a newer one already exists.
     async fn keep(&self, snapshot: Snapshot) -> Result<bool, Failure> {
         let last = |of: &Snapshot| of.meta.last_log_id;
         if self.state().snapshot.as_ref().is_some_and(|held| last(held) > last(&snapshot)) {
@@ -55,7 +55,7 @@ impl Store {
         reply
     }
 
-    /// The state has changed: those who waited for it go on.
+    /// Wakes the tasks that are waiting for an index to be applied, and publishes the new status.
     fn has_applied(&self) {
         self.progress.notify_waiters();
         self.show();

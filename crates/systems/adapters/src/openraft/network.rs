@@ -1,4 +1,5 @@
-//! The library's network: each of its calls is a message, and its answer is another one.
+//! Implements `openraft`'s network traits. Each RPC is a request message followed by a response
+//! message.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -23,17 +24,18 @@ use super::{Raft, Types, Workarounds};
 
 type Answer<T, E = Infallible> = Result<T, RPCError<NodeId, (), RaftError<NodeId, E>>>;
 
-/// A call or its answer.
+/// An RPC request or response.
 #[derive(Clone)]
 pub(crate) struct Message {
-    /// The number of the call.
+    /// The ID that matches a response to its request.
     call: u64,
     pub(super) summary: Summary,
-    /// A value of the library, whose type follows from the kind in the summary. Not all can be cloned.
+    /// The library's request or response, whose type follows from the summary's kind. It is shared
+    /// because some of these types aren't `Clone`.
     body: Rc<Cell<Option<Box<dyn Any>>>>,
 }
 
-/// The calls of a node, and the peer that new ones go to.
+/// A client for one peer. All clones share the node's table of pending RPCs.
 #[derive(Clone)]
 pub(super) struct Network {
     store: Store,
@@ -42,7 +44,7 @@ pub(super) struct Network {
     callers: Rc<RefCell<Callers>>,
 }
 
-/// The tasks that wait for an answer, by peer and call.
+/// The response channels of the pending RPCs, keyed by peer and call ID.
 type Callers = BTreeMap<(NodeId, u64), oneshot::Sender<Message>>;
 
 impl Message {
@@ -58,17 +60,19 @@ impl Message {
 
 impl Network {
     pub(super) fn new(store: Store) -> Self {
-        // A late answer to a call from before a restart must fit no new call.
+        // Include the incarnation, so that a late response from before a restart can't match a new
+        // call.
         let next = Rc::new(Cell::new(store.host.incarnation() << 32));
         Network { store, peer: 0, next, callers: Rc::default() }
     }
 
-    /// The connection to a node broke, and with it all calls.
+    /// Fails all pending RPCs to a peer whose connection has broken.
     pub(super) fn disconnected(&self, peer: NodeId) {
         self.callers.borrow_mut().retain(|(id, _), _| *id != peer);
     }
 
-    /// Takes a message: an answer goes to the caller, and a call to the library.
+    /// Handles an incoming message: passes a request to the library, or a response to the waiting
+    /// caller.
     pub(super) async fn receive(self, from: NodeId, message: Message, raft: Raft) {
         let Message { call, summary: Summary { kind, term, .. }, .. } = message;
         let summary = |kind, is_ok: bool| Summary { reject: !is_ok, ..Summary::new(kind, term) };

@@ -1,4 +1,4 @@
-//! How writes, reads and changes of members become calls of the library.
+//! Translates client writes, reads and membership changes into `openraft` calls.
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use super::entry::{index, nodes};
 use super::store::Store;
 use super::{Raft, Workarounds};
 
-/// When a request is given up with [`Workarounds::Answers`].
+/// The request timeout that [`Workarounds::Answers`] enables.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A request that is served. In its methods an error is a reply that ends it early.
+/// Handles one client request. Its methods return `Err` with the reply when the request ends early.
 pub(super) struct Handler {
     pub(super) raft: Raft,
     pub(super) store: Store,
     pub(super) id: RequestId,
-    /// The last entry that the node found when it started.
+    /// The last log entry that the node recovered at startup.
     pub(super) recovered: Option<LogId<NodeId>>,
 }
 
@@ -63,7 +63,7 @@ impl Handler {
         Ok(written.map_err(|error| self.refusal(&error))?.data)
     }
 
-    /// Reads without an entry of the log: a quorum confirms that this node leads.
+    /// Serves a read with ReadIndex, so that no log entry is needed.
     async fn read(&self, key: &Key) -> Result<Reply, Reply> {
         let (read, _) = self.raft.get_read_log_id().await.map_err(|error| {
             let to = error.forward_to_leader::<()>();
@@ -78,7 +78,8 @@ impl Handler {
         Ok(Reply::Ok { response, index, path })
     }
 
-    /// Adds the new nodes as learners, changes the voters, and removes the learners that are to go.
+    /// Performs a membership change in three steps: adds the new nodes as learners, changes the
+    /// voters, and removes the departing nodes.
     async fn reconfigure(&self, changes: &[ConfChange]) -> Result<Reply, Reply> {
         let pending = |_| Reply::Failed(Refusal::ChangePending);
         let _alone = self.store.change.try_lock().map_err(pending)?;
@@ -122,7 +123,8 @@ impl Handler {
     }
 }
 
-/// Ends changes that were interrupted. The library documents that it stays in their joint configuration.
+/// Completes interrupted membership changes. As documented, the library otherwise stays in their
+/// joint configuration.
 pub(super) async fn leave_joint(raft: Raft, store: Store) {
     loop {
         sleep(Duration::from_millis(100)).await;

@@ -1,4 +1,5 @@
-//! The library's runtime, made of [`squall_kit::runtime`]: the node's time, tasks and random numbers.
+//! Implements `openraft`'s runtime trait with the simulated clock, tasks and RNG of
+//! [`squall_kit::runtime`].
 
 use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
@@ -10,15 +11,15 @@ use rand::RngCore;
 use squall_kit::runtime::{self, Aborted, Elapsed, JoinHandle, Sleep, Timeout};
 use tokio::sync::oneshot;
 
-/// A node's runtime. It starts no thread, and knows no other time than the node's.
+/// A single-threaded async runtime that uses simulated time.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
-/// A moment of the node's time.
+/// An instant on the node's simulated clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Instant(runtime::Instant);
 
-/// The node's random numbers.
+/// The node's seeded RNG.
 pub(crate) struct Random;
 
 impl AsyncRuntime for Runtime {
@@ -29,7 +30,7 @@ impl AsyncRuntime for Runtime {
     type TimeoutError = Elapsed;
     type Timeout<R, T: Future<Output = R>> = Timeout<T>;
     type ThreadLocalRng = Random;
-    // These channels need no runtime.
+    // Tokio's oneshot channels work without a tokio runtime.
     type OneshotSender<T> = TokioOneShotSender<T>;
     type OneshotReceiverError = oneshot::error::RecvError;
     type OneshotReceiver<T> = oneshot::Receiver<T>;
@@ -54,7 +55,7 @@ impl AsyncRuntime for Runtime {
         runtime::timeout(deadline.0 - runtime::Instant::now(), future)
     }
 
-    /// A panic ends the node, so nobody waits for a task that had one.
+    /// Always false, because a panic stops the whole node before any task can observe it.
     fn is_panic(_: &Aborted) -> bool {
         false
     }

@@ -1,7 +1,7 @@
-//! What a node holds: its log, its state machine and its snapshot, on the disk and in memory.
+//! The log, state machine and snapshot of an `openraft` node, in memory and on disk.
 //!
-//! [`super::log`] and [`super::machine`] are what the library sees of it. They write while other tasks go
-//! on, so that the log and the snapshot are durable at different times, and a crash may come between.
+//! Writes are asynchronous, so the log and the snapshot become durable at different times, and a
+//! crash can occur between them.
 
 use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
@@ -25,51 +25,53 @@ const SNAPSHOT: &str = "snap/now";
 const NEXT: &str = "snap/next";
 const PLACE: Position = Position { sequence: 1, offset: 0, watermark: 0, chain: 0 };
 
-/// Sessions that are remembered.
+/// The maximum number of client sessions in the state machine.
 const SESSIONS_MAX: u64 = 1_000;
 
-/// How a vote stands on the disk: given to a candidate, or known to be that of a leader.
+/// Values of the WAL's vote field: the vote was granted to a candidate, or is committed because
+/// that candidate won. The candidate's ID is part of the term.
 pub(super) const GIVEN: u64 = 1;
 pub(super) const COMMITTED: u64 = 2;
 
 pub(super) type Members = openraft::StoredMembership<NodeId, ()>;
 pub(super) type Failure = StorageError<NodeId>;
 
-/// A snapshot with its state.
+/// A snapshot's metadata and encoded state.
 #[derive(Clone)]
 pub(super) struct Snapshot {
     pub(super) meta: SnapshotMeta<NodeId, ()>,
     pub(super) data: Bytes,
 }
 
-/// Clones are the same store.
+/// A shared handle to a node's storage.
 #[derive(Clone)]
 pub(crate) struct Store {
     pub(super) host: Host<Message>,
     pub(super) workarounds: Workarounds,
-    /// Wakes the tasks that wait until an index is applied.
+    /// Notified whenever the applied index advances.
     pub(super) progress: Rc<Notify>,
-    /// Held during a change of members, which takes several calls.
+    /// Locked for the duration of a membership change, which takes several library calls.
     pub(super) change: Rc<Mutex<()>>,
     state: Rc<RefCell<State>>,
 }
 
 pub(super) struct State {
     pub(super) journal: Journal,
-    /// Term, vote and log. The snapshot in it says where the log begins, and holds no state.
+    /// The term, vote and log. Its snapshot field only marks where the log starts, and has no data.
     pub(super) log: Recovered,
     pub(super) machine: Machine,
     pub(super) applied: Option<LogId<NodeId>>,
     pub(super) members: Members,
     pub(super) snapshot: Option<Snapshot>,
-    /// The members that the library uses, committed or not, and the index of their entry.
+    /// The index and contents of the latest configuration, which the library uses even if it is
+    /// uncommitted.
     pub(super) in_force: (u64, squall_kit::Members),
-    /// A vote of the node for itself that it no longer uses, because it was removed.
+    /// The vote under which this node was leader until it was removed from the cluster.
     pub(super) given_up: Option<Vote<NodeId>>,
 }
 
 impl Store {
-    /// Reads the disk.
+    /// Recovers the store from disk.
     pub(super) fn open(host: &Host<Message>, workarounds: Workarounds) -> Result<Store, Halt> {
         let (journal, log) = Journal::open(host.effects())?;
         if log.is_none() && host.has_lived() {
@@ -102,7 +104,7 @@ impl Store {
         self.state.borrow_mut()
     }
 
-    /// Performs file operations while other tasks go on. The node ends if one fails.
+    /// Performs disk effects without blocking other tasks, and halts the node if one fails.
     pub(super) async fn save(&self, push: impl FnOnce(&Effects<Message>)) -> Result<(), Failure> {
         let saved = self.host.save(push).await;
         saved.map_err(|failure| {
@@ -113,14 +115,14 @@ impl Store {
         })
     }
 
-    /// Waits until the state holds the entry at `index`.
+    /// Waits until the entry at index `at` has been applied.
     pub(super) async fn applied(&self, at: u64) {
         while index(self.state().applied) < at {
             self.progress.notified().await;
         }
     }
 
-    /// Shows the node as it is now.
+    /// Publishes the node's current status to the simulator.
     pub(super) fn show(&self) {
         let view = self.state().view(self.host.id());
         self.host.set_view(view);
@@ -132,7 +134,7 @@ impl Store {
         self.show();
     }
 
-    /// Reports the entries after an index, and the members that they bring.
+    /// Reports the entries after index `after`, and any configurations among them.
     pub(super) fn note_entries(&self, after: u64) {
         for (index, entry) in self.state().entries_after(after) {
             let EntryMark { term, digest } = entry.mark();
@@ -141,7 +143,8 @@ impl Store {
         self.note_members(after);
     }
 
-    /// Reports the configurations after an index, from the applied one on. The library uses the last.
+    /// Reports the configurations after index `after`, starting with the applied one, and records
+    /// the last as current.
     pub(super) fn note_members(&self, after: u64) {
         let mut state = self.state();
         let mut all = vec![(index(*state.members.log_id()), members(state.members.membership()))];
@@ -159,7 +162,8 @@ impl Store {
     fn note_start(&self) {
         let state = self.state();
         let View { term, vote, commit, applied, digest, .. } = state.view(self.host.id());
-        // A snapshot that a leader sent takes the place of the whole log: the library cuts it next.
+        // A snapshot from the leader that is ahead of the log replaces the whole log, which the
+        // library purges next.
         let (base, base_term) = match applied > state.last_index() {
             true => (applied, log_term(state.applied)),
             false => (state.log.snapshot.index, state.log.snapshot.term),
@@ -253,7 +257,7 @@ fn read_snapshot(effects: &Effects<Message>) -> Result<Option<Snapshot>, Halt> {
     decode(&mut Reader::new(payload)).map(Some).ok_or_else(corrupt)
 }
 
-/// Pushes what puts a snapshot in the place of the one before.
+/// Queues the effects that atomically replace the snapshot file.
 pub(super) fn write_snapshot(snapshot: &Snapshot, effects: &Effects<Message>) {
     let Snapshot { meta, data } = snapshot;
     let mut file = frame::begin(data.len());

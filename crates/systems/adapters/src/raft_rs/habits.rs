@@ -1,33 +1,36 @@
-//! What a program does beside what the documentation and the examples of the library tell it to do. Each
-//! [`Care`] can be left out, so that a run shows what it is good for.
+//! The ways of driving raft-rs, and the workarounds that an application needs beyond the library's
+//! documentation. Each one can be disabled to show the failure that it prevents.
 
 use raft::{Config, ReadOnlyOption};
 use squall_system::{PortableSettings, Random};
 
-/// What the documentation or the examples leave out, or tell otherwise.
+/// A precaution that the raft-rs documentation and examples omit or contradict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Care {
-    /// Pre-vote and check-quorum are on. By default they are off.
+    /// Enable pre-vote and check-quorum, which are off by default.
     Quorum,
-    /// Changes of members are applied after `advance`. The documentation applies them before.
+    /// Apply membership changes after `advance`. The documentation applies them before.
     LateChanges,
-    /// A node that has no vote any more leads no longer, and one that was removed ends.
+    /// Step down after losing voter status, and shut down after being removed.
     Leave,
-    /// A change of members without data leaves a joint configuration. The documentation passes over entries
-    /// without data before it looks at their type.
+    /// Apply configuration entries that have no data, which is how a joint configuration is left.
+    /// The documentation skips all empty entries.
     EmptyChanges,
-    /// The library hears whether a snapshot arrived, and who cannot be reached. No example reports it.
+    /// Call `report_snapshot` and `report_unreachable`, which no example does.
     Reports,
-    /// A second change of members is refused. The library takes it, and makes it an entry that does nothing.
+    /// Reject a membership change while another is pending. The library accepts it and silently
+    /// turns it into a no-op.
     OneChange,
-    /// A read is refused until the leader has committed an entry of its term. The library drops it silently.
+    /// Reject reads until the leader has committed an entry in its term. The library silently drops
+    /// them.
     ReadTerm,
-    /// The commit of a change of members is made durable. The documentation says that this is not required.
+    /// Persist the commit index when it covers a membership change. The documentation says that
+    /// this is not required.
     SavedCommit,
 }
 
 impl Care {
-    /// Each with its name.
+    /// Every workaround, with the name used in `raft-0.7-no-NAME`.
     pub(crate) const ALL: [(Care, &str); 8] = [
         (Care::Quorum, "quorum"),
         (Care::LateChanges, "late-changes"),
@@ -40,24 +43,26 @@ impl Care {
     ];
 }
 
-/// How the library is driven.
+/// A way of configuring and driving raft-rs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Habits {
-    /// With every care.
+    /// Uses every workaround.
     Careful,
-    /// With every care but one.
+    /// Uses every workaround except one.
     Without(Care),
-    /// As documented: with none.
+    /// Follows the documentation, with no workarounds.
     Plain,
-    /// With every care, and each start draws options that are rarely used.
+    /// Uses every workaround, and picks random values for rarely used options at each start.
     Unusual,
-    /// With every care and `batch_append`.
+    /// Uses every workaround, and enables `batch_append`.
     Batches,
-    /// With every care, and reads rely on the leader's lease.
+    /// Uses every workaround, and serves reads from the leader's lease.
     Leases,
-    /// With every care, and the library goes on for a while before it hears that a `Ready` is durable.
+    /// Uses every workaround, and reports each `Ready` as persisted after a delay, through the
+    /// asynchronous API.
     Async,
-    /// With every care and group commit: two groups must hold an entry. There are three, by id.
+    /// Uses every workaround, and enables group commit with three groups, two of which must store
+    /// each entry.
     Groups,
 }
 
@@ -77,7 +82,7 @@ impl Habits {
         }
     }
 
-    /// The options of a start.
+    /// Builds the library's configuration for one incarnation of a node.
     pub(crate) fn config(
         self,
         settings: &PortableSettings,
@@ -85,8 +90,8 @@ impl Habits {
         applied: u64,
         random: &mut dyn Random,
     ) -> Config {
-        // The library draws from so many timeouts that it never draws the one that is set: so a new draw
-        // is seen, and replaced.
+        // With such a large range, the library's own random timeout practically never equals the
+        // adapter's, so the adapter can detect each new one and replace it.
         let max_election_tick = usize::MAX / 2;
         let usual = Config {
             id,

@@ -1,4 +1,4 @@
-//! The `Ready` cycle of the library, in the order of its documentation.
+//! Processes raft-rs `Ready` batches in the order that the library's documentation prescribes.
 
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
@@ -11,16 +11,16 @@ use super::{Node, stored};
 use crate::config::is_snapshot_due;
 
 pub(super) const SAVED: Timer = Timer("saved");
-/// With [`Habits::Async`], the library hears within this time that more is durable.
+/// In asynchronous mode, the maximum delay before a `Ready` is reported as persisted.
 const SAVING_NANOS_MAX: Nanos = 8_000_000;
 
 impl Node {
-    /// Does all that the library has ready.
+    /// Processes all pending `Ready` batches, and takes a snapshot if one is due.
     pub(super) fn proceed(&mut self, effects: &Effects<Message>) {
         while self.raft.has_ready() {
             self.ready(effects);
             if self.habits.has(Care::Leave) && self.leads() && !self.votes() {
-                // The library would go on, and panic at its next commit.
+                // Otherwise the library would remain leader and panic on its next commit.
                 let term = self.raft.raft.term;
                 self.raft.raft.become_follower(term, raft::INVALID_ID);
             }
@@ -35,13 +35,13 @@ impl Node {
         }
     }
 
-    /// One round.
+    /// Processes one `Ready`.
     fn ready(&mut self, effects: &Effects<Message>) {
         let mut ready = self.raft.ready();
         let mut messages = ready.take_messages();
         let View { role, term, .. } = self.replica.view();
         if (role, term) == (Role::Leader, self.raft.raft.term) {
-            // Others hear of a new leader when it is known to lead.
+            // Only send early if this node was already reported as the leader of this term.
             self.learn_commit(effects);
             self.send(std::mem::take(&mut messages), effects);
         }
@@ -82,7 +82,7 @@ impl Node {
         self.raft.advance_apply();
     }
 
-    /// Reports the oldest rounds as durable.
+    /// Reports a random number of the oldest pending `Ready` batches as persisted.
     pub(super) fn saved(&mut self, effects: &Effects<Message>) {
         let count = 1 + self.random.below(self.saving.len() as u64) as usize;
         for (number, messages) in self.saving.drain(..count).collect::<Vec<_>>() {
@@ -95,13 +95,14 @@ impl Node {
         }
     }
 
-    /// The library panics if it hears that a snapshot is applied before it has heard that it is durable.
+    /// Advances the applied index, but not past the persisted index. The library panics if a
+    /// snapshot is applied before it is persisted.
     fn advance_apply(&mut self) {
         let persisted = self.raft.raft.raft_log.persisted;
         self.raft.advance_apply_to(self.replica.view().applied.min(persisted));
     }
 
-    /// Makes durable what a round has changed.
+    /// Persists a `Ready`'s snapshot, entries and hard state.
     fn save(&mut self, ready: &Ready, effects: &Effects<Message>) {
         let storage = self.raft.store().clone();
         if !ready.snapshot().is_empty() {
@@ -122,7 +123,8 @@ impl Node {
         self.replica.save(self.raft_state(), kept, entries, effects);
     }
 
-    /// A node that forgets the commit of a change counts votes by members that are two changes old.
+    /// Records a new commit index, and persists it if it covers a membership change. Otherwise a
+    /// restarted node could count votes using a configuration that is two changes old.
     fn save_commit(&mut self, commit: u64, effects: &Effects<Message>) {
         let before = std::mem::replace(&mut self.raft.store().wl().mut_hard_state().commit, commit);
         if self.habits.has(Care::SavedCommit) && self.replica.change_before(commit) > before {
@@ -135,12 +137,14 @@ impl Node {
         self.replica.commit(committed.last().map_or(0, |entry| entry.index), effects);
     }
 
-    /// Entries may be committed some rounds before they are handed over.
+    /// Reports the library's commit index, which can be several batches ahead of the entries that
+    /// it has handed over.
     pub(super) fn learn_commit(&mut self, effects: &Effects<Message>) {
         self.replica.learn_commit(self.raft.raft.raft_log.committed, effects);
     }
 
-    /// Changes of members are in force from when they are applied.
+    /// Applies the membership changes among `committed`. In raft-rs, a change takes effect when it
+    /// is applied.
     fn change_members(&mut self, committed: &[Entry], effects: &Effects<Message>) {
         let has_empty = self.habits.has(Care::EmptyChanges);
         for entry in committed {
@@ -155,7 +159,7 @@ impl Node {
         }
     }
 
-    /// The members are those of the snapshot.
+    /// Reports the membership stored in the current snapshot.
     pub(super) fn enter_snapshot(&mut self, effects: &Effects<Message>) {
         let index = self.replica.snapshot().index;
         if index > 0 {
@@ -164,10 +168,10 @@ impl Node {
         }
     }
 
-    /// Sends messages, a snapshot with the state and the members of now: a node that joins ignores one that
-    /// does not name it.
+    /// Sends messages, filling each snapshot with the current state and configuration. A joining
+    /// node ignores a snapshot that doesn't list it.
     fn send(&self, mut messages: Vec<Message>, effects: &Effects<Message>) {
-        // The library's order is that of a map.
+        // Sort for determinism, because the library emits messages in hash map order.
         messages.sort_by_key(|message| message.to);
         for mut message in messages {
             let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;

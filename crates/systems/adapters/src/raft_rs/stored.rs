@@ -1,4 +1,4 @@
-//! The library's log, snapshots and members, and those of the replica.
+//! Conversions between the raft-rs log, snapshot and configuration types and their persisted forms.
 
 use bytes::Bytes;
 use protobuf::Message as _;
@@ -7,7 +7,7 @@ use raft::storage::MemStorage;
 use squall_kit::{Entry, Members, Recovered};
 use squall_system::EntryKind;
 
-/// The library's storage, with what the disk remembers.
+/// Rebuilds the library's storage from the recovered state.
 pub(super) fn storage(snapshot: &squall_kit::Snapshot, past: &Recovered) -> MemStorage {
     let storage = MemStorage::new();
     if snapshot.index > 0 {
@@ -29,7 +29,7 @@ pub(super) fn storage(snapshot: &squall_kit::Snapshot, past: &Recovered) -> MemS
     storage
 }
 
-/// A snapshot as the library sends it.
+/// Converts a snapshot to the library's protobuf form.
 pub(super) fn proto(snapshot: &squall_kit::Snapshot) -> Snapshot {
     let mut proto = Snapshot { data: snapshot.data.to_vec().into(), ..Snapshot::default() };
     let state = ConfState::parse_from_bytes(&snapshot.context).expect("it was written");
@@ -38,26 +38,27 @@ pub(super) fn proto(snapshot: &squall_kit::Snapshot) -> Snapshot {
     proto
 }
 
-/// A snapshot that the library received.
+/// Converts a snapshot from the library's protobuf form.
 pub(super) fn snapshot(proto: &Snapshot) -> squall_kit::Snapshot {
     let meta = proto.get_metadata();
     let (context, data) = (context(meta.get_conf_state()), proto.data.to_vec().into());
     squall_kit::Snapshot { index: meta.index, term: meta.term, context, data }
 }
 
-/// Members as a snapshot keeps them.
+/// Encodes a configuration for storage in a snapshot.
 pub(super) fn context(state: &ConfState) -> Bytes {
     state.write_to_bytes().expect("it fits in memory").into()
 }
 
-/// Members as the replica knows them.
+/// Converts a configuration to the replica's form.
 pub(super) fn members(state: &ConfState) -> Members {
     let [voters, outgoing, learners] = [&state.voters, &state.voters_outgoing, &state.learners]
         .map(|ids| ids.iter().copied().collect());
     Members { voters, outgoing, learners }
 }
 
-/// An entry as the replica keeps it. A change without data is one if `has_empty`.
+/// Converts an entry to its on-disk form. A configuration entry without data is treated as a no-op
+/// unless `has_empty` is set.
 pub(super) fn stored(entry: &eraftpb::Entry, has_empty: bool) -> Entry {
     let kind = match entry.get_entry_type() {
         EntryType::EntryNormal if !entry.data.is_empty() => EntryKind::Command,

@@ -1,4 +1,5 @@
-//! What storms found in the libraries is found again, by the program as people start it.
+//! End-to-end tests of the adapters binary: the saved library bugs still reproduce, and fixed
+//! adapter bugs stay fixed.
 
 #![allow(
     clippy::disallowed_methods,
@@ -11,7 +12,7 @@ use std::process::Command;
 
 const FOUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../traces/known-bugs/zoo");
 
-/// What the program prints; it must end with `code`.
+/// Runs the binary, asserts that it exits with `code`, and returns its stdout.
 pub(crate) fn zoo(code: i32, arguments: &[&str]) -> String {
     let mut zoo = Command::new(env!("CARGO_BIN_EXE_zoo"));
     let output = zoo.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).output();

@@ -1,4 +1,4 @@
-//! Integration tests of `squall-adapters`, linked as one binary to keep builds short.
+//! Integration tests of `squall-adapters`, linked as one binary to keep builds fast.
 
 mod alone;
 mod found;

@@ -1,14 +1,14 @@
-//! Operations of one's own: accounts, and money that moves between them.
+//! A custom model: bank accounts with transfers between them.
 
 use std::collections::BTreeMap;
 
 use squall::system::{CallKind, Model, Random};
 
-/// What an account holds at first.
+/// The opening balance of every account.
 const OPENING: i64 = 100;
 
-/// Three accounts. What the bank holds is the text `a=70 b=130`; accounts that were not touched are left
-/// out.
+/// A bank with three accounts. Its state is a string such as `a=70 b=130`, which omits accounts
+/// that haven't been used.
 pub(crate) struct Bank;
 
 impl Model for Bank {

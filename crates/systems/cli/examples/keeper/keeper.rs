@@ -1,4 +1,5 @@
-//! A system that is no Raft: node 1 keeps the store in memory, the others point to it.
+//! A minimal system under test without replication: node 1 holds the store in memory, and the other
+//! nodes redirect clients to it.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
@@ -9,12 +10,12 @@ use squall_system::{
     System, Timer, Value, View,
 };
 
-/// Mistakes that the keeper makes on request.
+/// Bugs that can be enabled for demonstration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Options {
-    /// The node lets the process's own randomness into its messages.
+    /// Include unseeded randomness in messages, which makes runs nondeterministic.
     pub(crate) leak: bool,
-    /// The node acknowledges what it does not keep.
+    /// Acknowledge writes without storing them.
     pub(crate) forget: bool,
 }
 

@@ -1,20 +1,20 @@
-//! Squall for systems of one's own, and for the store of this project beside them, in one program that has
-//! every command.
+//! A custom `squall` binary that includes several example systems alongside the reference node.
 //!
-//! `cargo run --example keeper -- run my-scenario.toml --seed 1`, and with `--sut NAME`:
+//! Run it with `cargo run --example keeper -- run my-scenario.toml --seed
+//! 1`, and select a system with `--sut NAME`:
 //!
-//! * `keeper`: a store in memory, which is no Raft. With `--set workload.model=bank` clients do not use a
-//!   store but the operations in `bank.rs`.
-//! * `quorum`: registers without a leader, written as async code.
-//! * `my-raft`: what `squall init --system` writes, as it is before anybody changed it.
-//! * `counters`: the node of this project with another state machine. The file is that of the server's example.
-//! * `raft-rs`: the store of this project.
+//! * `keeper`: an unreplicated in-memory store. With `--set workload.model=bank`, clients use the
+//!   custom bank model instead of key-value operations.
+//! * `quorum`: leaderless replicated registers, written as async code.
+//! * `my-raft`: the unmodified template from `squall init --system`.
+//! * `counters`: the reference node with a custom state machine.
+//! * `raft-rs`: the reference node.
 //!
-//! To see how mistakes are found, name some in `KEEPER`: `leak` (randomness that is not from the
-//! seed), `forget` (writes that are acknowledged and not kept), `once` (reads that ask a majority
-//! only once).
+//! To see how bugs are reported, list some in the `KEEPER` environment variable, separated by
+//! commas: `leak` (unseeded randomness), `forget` (acknowledged writes are lost) or `once` (reads
+//! skip the write-back phase).
 
-// The environment is read before anything runs.
+// The environment is read once, before any simulation starts.
 #![allow(clippy::disallowed_methods)]
 
 mod bank;

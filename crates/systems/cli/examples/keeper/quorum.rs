@@ -1,5 +1,7 @@
-//! Registers without a leader: each operation asks a majority what it holds, and then a majority to hold
-//! the newest (*Attiya, Bar-Noy and Dolev 1995*).
+//! Leaderless replicated registers, using the ABD algorithm (*Attiya, Bar-Noy and Dolev 1995*).
+//!
+//! Each operation has two phases. It first queries a majority for the newest value, and then stores
+//! a value on a majority: the new one for a write, or the one just read for a read.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,28 +20,29 @@ use squall_kit::{Entry, Journal};
 
 pub(crate) type Node = program::Node<Quorum>;
 
-/// Mistakes that the program makes on request.
+/// Bugs that can be enabled for demonstration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Options {
     pub(crate) asks_once: bool,
 }
 
-/// How long answers may take before the others are asked again.
+/// How long to wait for responses before resending a request.
 const PATIENCE: Duration = Duration::from_millis(60);
 
-/// Orders writes: how many came before, and who wrote it in which operation.
+/// A write's logical timestamp: a counter, with the writer and its operation number as
+/// tie-breakers.
 type Stamp = (u64, NodeId, u64);
 
-/// What a node holds under a key.
+/// A register's value and the timestamp of the write that stored it.
 type Held = (Stamp, Option<Value>);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
-    /// What do you hold?
+    /// Requests the recipient's current value.
     Ask { operation: u64, key: Key },
-    /// Hold this, if it is newer.
+    /// Requests that the recipient store a value, unless it has a newer one.
     Hold { operation: u64, key: Key, held: Held },
-    /// What the sender holds now.
+    /// The response to both requests: the sender's current value.
     Holds { operation: u64, held: Held },
 }
 
@@ -94,7 +97,7 @@ impl Program for Quorum {
     }
 }
 
-/// One member: what it holds, and the operations that it coordinates.
+/// One replica, with its registers and the operations that it is coordinating.
 struct Member {
     options: Options,
     host: Host<Message>,
@@ -129,7 +132,7 @@ impl Member {
             store: RefCell::new(store),
             journal: RefCell::new(journal),
             records: Cell::new(records),
-            // No operation of an earlier life has the same number.
+            // Include the incarnation, so that operation numbers stay unique across restarts.
             operations: Cell::new(host.incarnation() << 32),
             waits: RefCell::default(),
             host,
@@ -157,7 +160,7 @@ impl Member {
         self.host.send(from, Message::Holds { operation, held: self.held(&key) });
     }
 
-    /// Holds something if it is newer. It is durable then.
+    /// Stores a value if it is newer than the current one, and waits until it is durable.
     async fn hold(&self, key: &Key, held: Held) {
         if held.0 <= self.held(key).0 {
             return;
@@ -198,8 +201,8 @@ impl Member {
         if op.is_read() { Output::Value(held.1) } else { Output::Done }
     }
 
-    /// Sends a message to the others until a majority, with this member, has answered. Returns the newest
-    /// answer.
+    /// Sends `message` to the other replicas until a majority, including this one, has responded.
+    /// Returns the newest value among the responses.
     async fn majority(&self, operation: u64, key: &Key, message: Message) -> Held {
         let (sender, mut answers) = channel();
         self.waits.borrow_mut().insert(operation, sender);

@@ -1,10 +1,11 @@
-//! Bad input ends with code 2, says where it is bad, and leaves nothing behind.
+//! Tests that invalid input exits with code 2, reports the location of the error, and writes no
+//! files.
 
 use std::fs::{self, File};
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// What is written into a scenario, and what must be said of it.
+/// Invalid scenarios: a name, the file contents, and the strings that the error must contain.
 const MISTAKES: [(&str, &str, &[&str]); 6] = [
     (
         "misspelt signature",
@@ -22,7 +23,8 @@ const MISTAKES: [(&str, &str, &[&str]); 6] = [
     ("not TOML", "about = \"x\n", &[":1:"]),
 ];
 
-/// The command was refused, named all of `words`, and wrote nothing.
+/// Asserts that the command failed with code 2, that its error mentions all of `words`, and that
+/// the directory contains only `files`.
 fn refused(place: &TestDir, ran: &CompletedProcess, words: &[&str], files: &[&str]) {
     assert_eq!(ran.code, 2, "{ran:?}");
     assert_eq!(ran.stdout, "", "{ran:?}");
@@ -108,7 +110,7 @@ fn a_bare_timeout_names_the_clocks() {
     refused(&place, &ran, &["limits.storm", "limits.check-max"], &[]);
 }
 
-/// A whole trace of a short run.
+/// Records a short run and returns its trace.
 fn trace(place: &TestDir) -> Vec<u8> {
     let ran = place.run(&["run", "steady", "--seed", "1", "--trace", "good.jsonl"]);
     assert_eq!(ran.code, 0, "{ran:?}");

@@ -1,4 +1,4 @@
-//! Systems in other languages: a process for each node, stepped through pipes.
+//! Tests of subprocess adapters, where each node is a child process driven through pipes.
 
 use crate::test_dir::TestDir;
 
@@ -14,7 +14,7 @@ pace = { closed = { think = '20ms' } }
 storm = '1s'
 ";
 
-/// The smallest system behind pipes, which `cargo test` builds beside the program; with a mistake.
+/// Returns the `--sut` value for the `primary` example adapter, with an optional bug enabled.
 fn primary(mistake: &str) -> String {
     let path = crate::test_dir::example("primary-fixture");
     format!("exec:{} {mistake}", path.display())
@@ -32,7 +32,7 @@ fn a_process_is_run_and_judged_like_any_system() {
     let ran = run("stale");
     assert_eq!(ran.code, 100, "{ran:?}");
     assert!(ran.stdout.contains("  linearizable/") && ran.stdout.contains("same hash"), "{ran:?}");
-    // The trace knows the program, so it can be run again.
+    // The trace records the adapter's command line, so it can be replayed.
     assert_eq!(place.run(&["replay", "latest"]).code, 100);
 }
 

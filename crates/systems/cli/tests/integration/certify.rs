@@ -1,4 +1,4 @@
-//! `squall certify`: what it prints, keeps and refuses.
+//! Tests of `squall crash-test`.
 
 use std::fs;
 

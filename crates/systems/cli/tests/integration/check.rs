@@ -1,10 +1,10 @@
-//! `squall check` and `squall export`: histories from anywhere, judged without running anything.
+//! Tests of `squall check` and `squall export`.
 
 use std::fs;
 
 use crate::test_dir::TestDir;
 
-/// A write that is over before a read of the old value begins.
+/// A history with a stale read: a write completes, and a later read returns the previous value.
 const STALE: &str = r#"{"squall":"history","v":"1.0","initial":null}
 {"t":1,"k":"op.invoke","op":"c1.1","f":"put","key":"x","in":"1"}
 {"t":2,"k":"op.ok","op":"c1.1"}
@@ -14,7 +14,8 @@ const STALE: &str = r#"{"squall":"history","v":"1.0","initial":null}
 {"t":6,"k":"op.ok","op":"c2.1","out":"1"}
 "#;
 
-/// The traces of a run that passes and of one that fails.
+/// Creates a directory with the traces of a passing run (`good.jsonl`) and a failing run
+/// (`bad.jsonl`).
 fn two_traces(name: &str) -> TestDir {
     let place = TestDir::with_scenarios(name);
     for (scenario, trace, code) in [("steady", "good", 0), ("raftexample", "bad", 100)] {
@@ -54,7 +55,7 @@ fn a_trace_that_is_cut_is_refused_wherever_it_is_cut() {
             assert_eq!(ran.code, 2, "{part} of {name}: {ran:?}");
             assert_eq!(ran.stdout, "", "{part} of {name}: {ran:?}");
         }
-        // Without its last line it is cut, too.
+        // A trace that only lacks its footer is truncated too.
         if name == "whole.jsonl" {
             let text = String::from_utf8(whole).expect("text");
             let end = text.trim_end().rfind('\n').expect("many lines");
@@ -79,15 +80,15 @@ fn a_stale_read_in_a_history_is_named_with_its_operations() {
     let names: Vec<&str> =
         violation["ops"].as_array().expect("a list").iter().filter_map(|n| n.as_str()).collect();
     assert!(names.contains(&"c1.2") && names.contains(&"c2.1"), "{output}");
-    // The same history with the answer that is right.
+    // The same history passes if the read returns the latest value.
     place.write("fresh.jsonl", STALE.replace(r#""out":"1""#, r#""out":"2""#));
     let ran = place.run(&["check", "fresh.jsonl"]);
     assert_eq!(ran.code, 0, "{ran:?}");
 }
 
-/// Twenty times a lock is acquired and released, each time by somebody else, and each time a little
-/// before the last one learns that it was done; then it is acquired twice. Every release could be a
-/// little later, up to the first: all of them are needed to see that there is one too few.
+/// Builds a lock history with a long counterexample. Twenty clients acquire and release the lock in
+/// overlapping operations, and then two clients acquire it without a release in between. Any
+/// release could be linearized slightly later, so the proof needs all of them.
 fn long_lock() -> String {
     let mut lines = Vec::new();
     let steps = (0..20).flat_map(|turn| [(turn, "acquire"), (turn, "release")]);
@@ -172,7 +173,8 @@ fn a_model_that_others_have_is_named_with_those_that_there_are() {
     assert_eq!(place.run(&["check", "marked.jsonl"]).code, 100);
 }
 
-/// Appends of unknown outcome, then a read that saw `seen` of them.
+/// Writes a history with five identical appends of unknown outcome, followed by a read that sees
+/// `seen` of them.
 fn appends(place: &TestDir, name: &str, seen: usize) {
     let mut lines = "{\"squall\":\"history\",\"v\":\"1.0\",\"initial\":null}\n".to_owned();
     for t in 1..=5 {
@@ -210,8 +212,8 @@ fn what_needs_more_memory_than_there_is_is_unknown() {
     assert_eq!(ran.code, 0, "{ran:?}");
 }
 
-/// Jepsen's standard register: 500 operations of ten clients, five values, a tenth of them of
-/// unknown outcome.
+/// A history in the style of Jepsen's register test: 500 operations by ten clients on five values,
+/// 10 % with unknown outcome.
 const REGISTER: &str = include_str!("../histories/register-500.jsonl");
 
 #[test]

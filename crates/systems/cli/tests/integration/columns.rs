@@ -1,8 +1,10 @@
-//! Everything that is printed fits a terminal of 80 columns. Paths and commands may be longer: people copy them.
+//! Tests that all output fits an 80-column terminal, except for paths and commands, which must stay
+//! copyable.
 
 use crate::test_dir::TestDir;
 
-/// Commands that end well, and commands that do not. Each is run after those before it.
+/// Shell commands that cover both successful and failing output. They run in order in one
+/// directory.
 const LINES: &[&str] = &[
     "squall --version",
     "squall run swarm --seed 27 --flaw send-before-persist-votes",
@@ -54,12 +56,12 @@ const LINES: &[&str] = &[
     "for word in $(squall list situations | cut -d' ' -f1); do squall explain situation/$word; done",
 ];
 
-/// A text as one word of a shell.
+/// Quotes `text` as a single shell word.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// What a line shows: no colours, and no long paths.
+/// Removes color codes and long paths from a line.
 fn shown(line: &str) -> String {
     let plain: String =
         line.split('\x1b').enumerate().fold(String::new(), |text, (place, part)| {
@@ -92,7 +94,7 @@ fn a_terminal_of_80_columns_is_wide_enough() {
         lines.push(format!("squall {command} --help; squall {command} -h; squall {command} --no"));
     }
     lines.push("squall --help; squall corpus add --help; squall corpus verify --help".to_owned());
-    // One terminal for all: to end one takes two seconds.
+    // Use one terminal for all commands, because closing a terminal takes two seconds.
     let named = lines.iter().map(|line| format!("echo '$' {}\n{line}\n", quoted(line)));
     let screen = place.at_terminal(&named.collect::<String>(), "1\n\n").stdout;
     let (mut line, mut wide, mut run) = (String::new(), String::new(), 0);

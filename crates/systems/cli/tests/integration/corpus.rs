@@ -1,4 +1,4 @@
-//! `squall corpus`, and cases as targets of `run` and `replay`.
+//! Tests of `squall corpus`, and of case files as arguments to `run` and `replay`.
 
 use std::fs;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::path::Path;
 use crate::run::failing;
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// The corpus of this repository.
+/// Returns the path of this repository's corpus.
 fn kept() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces");
     path.to_string_lossy().into_owned()
 }
 
-/// A place with a failing run, and the path of the case that was made of it.
+/// Saves a failing run as a case, and returns the test directory and the case's path.
 fn with_case(name: &str) -> (TestDir, String) {
     let place = TestDir::with_scenarios(name);
     failing(&place, "raftexample");
@@ -44,7 +44,7 @@ fn what_this_repository_keeps_still_holds() {
 fn a_failure_becomes_a_case_that_needs_nothing_else() {
     let (place, path) = with_case("case");
     assert!(path.starts_with("traces/known-bugs/raftexample-"), "{path}");
-    // The case is a scenario of its own.
+    // The case is self-contained, so it works without the scenario and the trace.
     fs::remove_dir_all(place.path("scenarios")).expect("removed");
     fs::remove_dir_all(place.path(".squall")).expect("removed");
     let verified = place.run(&["corpus", "verify"]);
@@ -103,8 +103,8 @@ fn a_golden_trace_must_replay_event_by_event() {
     let place = TestDir::with_scenarios("golden");
     place.run(&["run", "steady", "--seed", "1", "--trace", "traces/golden/good.jsonl"]);
     assert_eq!(place.run(&["corpus", "verify"]).code, 0);
-    // Another build: the same header, other events. The last line sums the lines up, so what is
-    // forged is the seed, and with it the name of the run.
+    // Simulate a build that produces different events. The footer's hash protects the events, so
+    // change the seed instead, and update the run ID to match.
     let text = fs::read_to_string(place.path("traces/golden/good.jsonl")).expect("a trace");
     let other = text.replacen("\"seed\":1,", "\"seed\":2,", 1);
     place.write("traces/golden/good.jsonl", &other);

@@ -1,8 +1,8 @@
-//! `squall diff`: two runs, from the command line.
+//! Tests of `squall diff`, and of exporting trace events.
 
 use crate::test_dir::TestDir;
 
-/// Writes the trace of a short run.
+/// Records a short run to the file `name`, with extra arguments.
 fn trace(place: &TestDir, name: &str, more: &[&str]) {
     let run = ["run", "steady", "--seed", "1", "--set", "limits.storm=300ms", "--trace", name];
     let ran = place.run(&[&run[..], more].concat());

@@ -1,6 +1,5 @@
-//! The files for clusters and CI systems do what they say: their own commands are run here, once
-//! for each shard, and what they leave is merged. The Slurm script has a proof of its own,
-//! `cargo xtask slurm`.
+//! Tests of the cluster and CI templates. Each test runs a template's own commands once per shard
+//! and merges the results. The Slurm script is tested separately, on a real Slurm installation.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +9,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// Seeds of a night: a few for each of eight shards.
+/// The number of seeds per nightly run: a few for each of the eight shards.
 const SEEDS: u64 = 24;
 
 fn file(name: &str) -> Yaml {
@@ -24,13 +23,13 @@ fn texts(list: &Yaml) -> Vec<String> {
     list.iter().map(|item| item.as_str().expect("a text").to_owned()).collect()
 }
 
-/// The value behind a flag.
+/// Returns the argument that follows `flag`.
 fn behind<'a>(command: &'a [String], flag: &str) -> &'a str {
     let at = command.iter().position(|word| word == flag).expect(flag);
     &command[at + 1]
 }
 
-/// A place with a plan, and what one process makes of it.
+/// Creates a plan, and returns its directory and the summary from running it in a single process.
 fn planned(name: &str, seeds: &str, chunk: &str) -> (TestDir, String) {
     let place = TestDir::with_scenarios(name);
     let plan = ["plan", "steady", "--seeds", seeds, "--chunk", chunk, "--out", "plan.json"];
@@ -42,7 +41,7 @@ fn planned(name: &str, seeds: &str, chunk: &str) -> (TestDir, String) {
     (place, alone)
 }
 
-/// What the records of some directories merge to.
+/// Merges the given results directories and returns the JSON summary.
 fn merged(place: &TestDir, plan: &str, directories: &[&str]) -> String {
     let arguments = [&["merge", "--plan", plan, "--format", "json"], directories].concat();
     let ran = place.run(&arguments);
@@ -129,7 +128,7 @@ fn the_command_of_the_manifest_shares_the_sweep() {
     assert_eq!(run(completions).code, 2, "there is no such index");
 }
 
-/// Runs lines of a workflow as its runner does, with `squall` in place of what cargo would build.
+/// Runs a workflow's shell commands the way a CI runner would, with stub tools on the `PATH`.
 fn script(place: &TestDir, lines: &str, environment: &[(&str, &str)]) -> CompletedProcess {
     let path = format!("{}:{}", place.path("bin").display(), std::env::var("PATH").expect("PATH"));
     let mut bash = Command::new("bash");
@@ -139,7 +138,8 @@ fn script(place: &TestDir, lines: &str, environment: &[(&str, &str)]) -> Complet
     CompletedProcess::of(bash.output().expect("bash starts"))
 }
 
-/// A place with scenarios, a cargo that has built already, and an agent that has all files.
+/// Creates a fake CI workspace with the scenarios, a prebuilt binary, and no-op stubs for `cargo`
+/// and `buildkite-agent`.
 fn runner(name: &str) -> TestDir {
     let place = TestDir::with_scenarios(name);
     fs::create_dir_all(place.path("target/release")).expect("a directory");
@@ -153,7 +153,8 @@ fn runner(name: &str) -> TestDir {
     place
 }
 
-/// Plans, sweeps each of eight shards, and merges; then compares with a single process.
+/// Runs all eight shards of a nightly workflow and its merge step, and checks that the result
+/// matches a single-process sweep.
 fn night(
     place: &TestDir,
     plan: &CompletedProcess,
@@ -238,7 +239,7 @@ fn the_buildkite_pipeline_runs() {
         found.expect("a step")
     };
     assert_eq!(step("sweep")["parallelism"].as_i64(), Some(8));
-    // The agent makes one dollar of two when it uploads the pipeline.
+    // The Buildkite agent unescapes `$$` when it uploads the pipeline.
     let lines = |label: &str| texts(&step(label)["command"]).join("\n").replace("$$", "$");
     let place = runner("buildkite");
     let plan = script(&place, &lines("plan"), &[("BUILDKITE_BUILD_NUMBER", "7")]);

@@ -1,17 +1,16 @@
-//! `squall gauntlet`: flaws are hunted, and flaws that were missed or became harder to find are
-//! reported.
+//! Tests of `squall bench-detection`.
 
 use std::fs;
 
 use crate::test_dir::TestDir;
 
-/// The table that `--json` wrote.
+/// Reads the results written by `--json`.
 fn table(place: &TestDir, name: &str) -> serde_json::Value {
     let text = fs::read_to_string(place.path(name)).expect("the table");
     serde_json::from_str(&text).expect("it is JSON")
 }
 
-/// The table without times.
+/// Zeroes the CPU times, which vary between runs.
 fn without_times(mut table: serde_json::Value) -> serde_json::Value {
     for row in table["rows"].as_array_mut().expect("rows") {
         for hunt in row["hunts"].as_array_mut().expect("hunts") {
@@ -91,15 +90,15 @@ fn a_flaw_that_only_slows_is_found_by_how_long_recoveries_take() {
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stdout.contains("recovery/slow\n"), "as expected: {ran:?}");
     let table = table(&place, "t.json");
-    // It is not hunted in swarm, where nothing would show.
+    // The bug is not tried in `swarm`, which has no recovery bounds.
     assert_eq!(table["rows"].as_array().map(Vec::len), Some(1), "{table}");
     assert_eq!(table["rows"][0]["scenario"], "power-cuts");
     assert!(table["rows"][0]["hunts"][0]["seeds"].as_u64() > Some(1), "{table}");
-    // Where nothing bounds recovery, it cannot be seen.
+    // A scenario without recovery bounds can't detect the bug.
     let blind = place.run(&["gauntlet", flaw, "--scenario", "swarm"]);
     assert_eq!(blind.code, 2, "{blind:?}");
     assert!(blind.stderr.contains("no `[expect] recovery` in swarm"), "{blind:?}");
-    // And a bound that is broken anyway shows no flaw.
+    // A bound that is exceeded even without the bug doesn't count as a detection.
     let text = "about = 'x'\n[limits]\nstorm = '1s'\n[expect]\nrecovery = { max = '1ms' }\n";
     place.write("strict.toml", text);
     let sound = place.run(&["gauntlet", flaw, "--scenario", "strict.toml"]);

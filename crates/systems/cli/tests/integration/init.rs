@@ -1,4 +1,4 @@
-//! `squall init`: what it writes works, and it overwrites nothing.
+//! Tests that `squall init` generates working files and never overwrites existing ones.
 
 use std::fs;
 
@@ -26,7 +26,7 @@ fn what_is_written_runs_and_passes() {
     }
 }
 
-/// A repository with a commit, as an address.
+/// Creates a git repository with one commit and returns its URL.
 fn repository(place: &TestDir) -> String {
     let git = |arguments: &str| {
         let mut command = place.command("git");
@@ -40,7 +40,7 @@ fn repository(place: &TestDir) -> String {
     format!("file://{}", place.path("origin").display())
 }
 
-/// What a user's CI runs is in the program: its flags exist, and its actions are pinned.
+/// The generated workflow must use flags that exist, and pin squall and its actions to commits.
 #[test]
 fn the_workflow_installs_a_revision_that_exists() {
     let place = TestDir::empty("init-workflow");
@@ -78,7 +78,8 @@ fn the_workflow_installs_a_revision_that_exists() {
     }
 }
 
-/// Only a job that runs nothing of the repository may write, and what it writes is commands.
+/// Only the job that runs no repository code has write permission, and its comment contains only
+/// well-formed reproduce commands.
 #[test]
 fn the_workflow_comments_how_to_run_it_again() {
     let place = crate::sweep::place("comment");
@@ -152,7 +153,7 @@ fn the_workflow_of_a_system_finds_the_command_that_a_sweep_prints() {
     assert_eq!(ran.stdout, expected, "{ran:?}");
 }
 
-/// What the workflow does with histories is done here, with a good one and a bad one.
+/// Runs the generated workflow's check step on a valid history and then on an invalid one.
 #[test]
 fn histories_are_judged_by_their_workflow() {
     let place = TestDir::empty("init-histories");

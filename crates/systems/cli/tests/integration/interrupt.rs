@@ -1,4 +1,5 @@
-//! Real signals: no partial file is left, what there is is printed, and the exit code is a shell's.
+//! Tests that SIGINT and SIGTERM leave no partial files, print the progress so far, and produce the
+//! conventional exit code.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -8,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
-/// A run of a long storm, whose trace is written to `t.jsonl`.
+/// Arguments for a very long run that writes its trace to `t.jsonl`.
 const LONG: [&str; 8] =
     ["run", "steady", "--seed", "1", "--set", "limits.storm=500m", "--trace", "t.jsonl"];
 
-/// A case whose storm takes so long.
+/// Returns a case whose fault phase has the given duration.
 fn case(storm: &str) -> String {
     format!(
         "squall-case = '1.0'\ntitle = 'x'\nseed = 1\nname = 's'\nexpect = {{ verdict = 'pass' }}\n\
@@ -20,10 +21,11 @@ fn case(storm: &str) -> String {
     )
 }
 
-/// `squall` at work, and what it has printed so far.
+/// A running `squall` process whose output is captured in files.
 struct Running {
     child: Child,
-    /// Beside the place in which it works, so that this holds nothing but its own files.
+    /// Holds the captured output, so that the working directory contains only files written by
+    /// `squall`.
     printed: TestDir,
 }
 
@@ -40,14 +42,15 @@ impl Running {
         fs::read_to_string(self.printed.path(stream)).expect("UTF-8")
     }
 
-    /// Whether it has printed a text to stderr, and worked for a while since it started.
+    /// Returns whether the process has printed `text` to stderr and used at least 200 ms of CPU
+    /// time.
     fn works_on(&self, text: &str) -> bool {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id())).expect("Linux");
         let ticks = stat.rsplit(')').next().and_then(|rest| rest.split(' ').nth(12)?.parse().ok());
         self.read("stderr").contains(text) && ticks.is_some_and(|ticks: u64| ticks >= 20)
     }
 
-    /// Waits until `ready`, sends a signal, and waits for the end.
+    /// Waits until `ready` returns true, sends `signal`, and waits for the process to exit.
     fn interrupt(mut self, signal: &str, ready: impl Fn(&Self) -> bool) -> CompletedProcess {
         let until = Instant::now() + Duration::from_secs(60);
         while !ready(&self) {
@@ -71,7 +74,7 @@ impl Drop for Running {
     }
 }
 
-/// The first line of the file that is being written in a place, once it is whole.
+/// Returns the first line of the file being written in the directory, once that line is complete.
 fn first_line(place: &TestDir) -> Option<String> {
     let file = File::open(place.path(&place.entries().pop()?)).ok()?;
     let mut line = String::new();
@@ -79,7 +82,7 @@ fn first_line(place: &TestDir) -> Option<String> {
     line.strip_suffix('\n').map(str::to_owned)
 }
 
-/// The header of the trace of a long storm: all that a run depends on.
+/// Starts a very long run, interrupts it, and returns its trace header.
 fn header(name: &str) -> String {
     let place = TestDir::empty(name);
     let header = RefCell::new(None);
@@ -109,8 +112,8 @@ fn an_interrupted_run_leaves_no_partial_trace() {
 #[test]
 fn an_interrupted_check_says_how_far_it_was() {
     let place = TestDir::empty("interrupted-check");
-    // Sixty comparisons of unknown outcome, all open at once, and reads that need some of them: a
-    // search of many minutes.
+    // Sixty concurrent CAS operations with unknown outcome, and reads that depend on them, make the
+    // search take many minutes.
     let mut state: u64 = 1;
     let mut draw = || {
         state = (state * 1_103_515_245 + 12_345) % (1 << 31);
@@ -141,7 +144,8 @@ fn an_interrupted_replay_says_how_far_it_was() {
     place.write("long.case.toml", case("500m"));
     let short = ["run", "steady", "--seed", "1", "--set", "limits.storm=100ms", "--trace", "t"];
     assert_eq!(place.run(&short).code, 0);
-    // The header says what is run; the events are those of a short storm.
+    // Combine the header of a long run, which determines what is replayed, with the events of a
+    // short one.
     let trace = fs::read_to_string(place.path("t")).expect("a trace");
     let (_, events) = trace.split_once('\n').expect("a header");
     place.write("t.jsonl", format!("{}\n{events}", header("interrupted-header")));
@@ -165,7 +169,7 @@ fn an_interrupted_corpus_keeps_what_was_verified() {
     assert_eq!(ran.code, 130, "{ran:?}");
     assert!(ran.stdout.contains("held  traces/a.case.toml") && !ran.stdout.contains("b.case"));
     assert!(ran.stderr.contains(" stopped  by SIGINT, after 1 of 2 files"), "{ran:?}");
-    // What would be added is run first, and is not there before that.
+    // `corpus add` runs the case before saving it, so an interrupt leaves no file.
     let add = ["corpus", "add", "traces/b.case.toml", "--title", "y"];
     let running = Running::start(&place, "interrupted-corpus", &add);
     let ran = running.interrupt("-INT", |running| running.works_on(""));
@@ -203,7 +207,7 @@ fn an_interrupted_export_leaves_no_partial_file() {
     let place = TestDir::empty("interrupted-export");
     let export = ["export", "-", "--to", "jepsen-edn", "--out", "h.edn"];
     let mut running = Running::start(&place, "interrupted-export", &export);
-    // The file that is written is a pipe that is never read: it never becomes whole.
+    // Replace the temporary file with a pipe that is never drained, so that the write can't finish.
     let partial = place.path(&format!(".h.edn.{}.partial", running.child.id()));
     assert!(Command::new("mkfifo").arg(&partial).status().is_ok_and(|status| status.success()));
     let mut pipe = File::options().read(true).write(true).open(&partial).expect("a pipe");

@@ -1,6 +1,6 @@
-//! `squall` as its users meet it: started as a program, in a directory of its own.
+//! End-to-end tests that run the `squall` binary in temporary directories.
 
-// Tests of the command line start processes and look at files.
+// The determinism lints don't apply here, because these tests start processes and read files.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod bad_input;

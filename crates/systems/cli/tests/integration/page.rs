@@ -1,4 +1,4 @@
-//! The page of a run: written beside the trace of a failure, and when somebody asks for it.
+//! Tests of HTML reports, both those saved with a failure and those written by `squall report`.
 
 use crate::test_dir::TestDir;
 
@@ -11,7 +11,7 @@ fn a_failure_leaves_its_page_beside_its_trace() {
     let page = line.expect("a line names the page").trim();
     let text = std::fs::read_to_string(place.path(page)).expect("the page is there");
     assert!(text.starts_with("<!doctype html>") && text.len() < 400_000, "{}", text.len());
-    // The same trace gives the same page.
+    // The same trace always produces the same report.
     let again = place.run(&["report", "latest", "--output", "again.html"]);
     assert_eq!((again.code, &*again.stdout), (0, "again.html\n"), "{again:?}");
     assert_eq!(std::fs::read_to_string(place.path("again.html")).expect("a page"), text);

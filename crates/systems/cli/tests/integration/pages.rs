@@ -1,25 +1,24 @@
-//! What the README and the pages of the crates show is what the program prints. Each block of text that
-//! begins with a command is run, page by page in a directory with the stock scenarios, and compared.
+//! Checks that the shell examples in the documentation match the real output.
 //!
-//! Wall times and revisions may differ, `[...]` stands for any lines, and a block that is marked `no_run`
-//! takes too long or needs what a test has not. `SQUALL_RECORD=1` writes what is printed into the pages:
-//! this is how the references are made.
+//! Each code block that starts with a `$` command is run, in one directory per page, and compared
+//! with its output. Wall-clock times and revisions are ignored, `[...]` matches any lines, and
+//! blocks marked `no_run` are skipped. Set `SQUALL_RECORD=1` to update the pages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// How blocks begin that are run.
+/// The start of a code block that is run.
 const BLOCK: &str = "```text\n$ ";
 
-/// How people start `squall` who have not installed it.
+/// A command prefix that is treated as `squall`.
 const BY_CARGO: &str = "cargo run --bin squall -- ";
 
-/// Stands for any lines.
+/// A line that matches any number of output lines.
 const ANY: &str = "[...]";
 
-/// The README and all pages of the crates.
+/// Returns the paths of the Markdown pages to check.
 fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let mut pages = vec![root.join("README.md")];
@@ -33,7 +32,7 @@ fn pages() -> Vec<PathBuf> {
     pages
 }
 
-/// Runs the commands of a block, and returns it as it should be.
+/// Runs the commands in a block and returns the block with their actual output.
 fn run(place: &TestDir, block: &str) -> String {
     let mut text = String::new();
     for line in block.lines() {
@@ -46,7 +45,7 @@ fn run(place: &TestDir, block: &str) -> String {
     text
 }
 
-/// A line without what differs from run to run.
+/// Masks the wall-clock times and revisions in a line.
 fn lasting(line: &str) -> String {
     let mut words: Vec<&str> = line.split_whitespace().collect();
     for place in 0..words.len() {
@@ -60,7 +59,7 @@ fn lasting(line: &str) -> String {
     words.join(" ")
 }
 
-/// Whether a block shows what was printed.
+/// Returns whether the expected lines, which may contain `[...]`, match the printed ones.
 fn shows(block: &[&str], printed: &[&str]) -> bool {
     match block.split_first() {
         None => printed.is_empty(),
@@ -109,13 +108,13 @@ fn pages_show_what_is_printed() {
     assert!(is_recording || wrong.is_empty(), "these pages should show this:\n{wrong}");
 }
 
-/// The blocks of a page in a language.
+/// Returns the code blocks of a page that are in the given language.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let fence = format!("```{language}\n");
     page.split(&*fence).skip(1).filter_map(|part| Some(part.split_once("```")?.0)).collect()
 }
 
-/// A block is a part of a scenario, or has a fault in each line.
+/// Each TOML block must be a valid scenario fragment, or a list of faults with one per line.
 #[test]
 fn scenarios_on_pages_can_be_run() {
     let place = TestDir::empty("page-scenarios");
@@ -138,7 +137,7 @@ fn scenarios_on_pages_can_be_run() {
     assert!(faults > 7, "only {faults} were found");
 }
 
-/// The README shows what `squall init --system` writes.
+/// The README's Rust example must match the template of `squall init --system`.
 #[test]
 fn the_code_in_the_readme_is_that_of_the_template() {
     let readme = fs::read_to_string(&pages()[0]).expect("the README");

@@ -1,4 +1,4 @@
-//! `squall replay` and `squall inspect`: a trace is enough.
+//! Tests of `squall replay` and `squall inspect`, which need nothing but a trace.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use crate::test_dir::TestDir;
 fn a_failure_replays_from_its_trace_alone() {
     let place = TestDir::with_scenarios("replay");
     let (_, failed) = failing(&place, "raftexample");
-    // The trace holds its scenario: the files are not needed any more.
+    // The trace embeds its scenario, so the scenario files aren't needed.
     fs::remove_dir_all(place.path("scenarios")).expect("removed");
     let ran = place.run(&["replay", "latest"]);
     assert_eq!(ran.code, 100, "{ran:?}");
@@ -41,7 +41,8 @@ fn a_trace_of_a_pass_replays_compressed_or_not() {
     }
 }
 
-/// Replaces a part of a trace's first line, whose name for the run is then made to fit.
+/// Copies a trace to `forged.jsonl` with one replacement in its header, and updates the run ID to
+/// match.
 fn forge(place: &TestDir, trace: &str, from: &str, to: &str) {
     let text = fs::read_to_string(place.path(trace)).expect("a trace");
     assert!(text.contains(from), "{from}");
@@ -71,7 +72,7 @@ fn a_failure_that_is_gone_is_told_apart() {
     let (seed, _) = failing(&place, "raftexample");
     let seed = seed.to_string();
     place.run(&["run", "raftexample", "--seed", &seed, "--trace", "t.jsonl"]);
-    // The recorded plan is left as it was; only the nodes behave, as after a fix.
+    // Simulate a fix: keep the recorded plan, but switch the nodes to correct behavior.
     forge(&place, "t.jsonl", "\"profile\":\"raftexample\"", "\"profile\":\"correct\"");
     forge(&place, "forged.jsonl", "\"read\":\"local\"", "\"read\":\"read-index\"");
     let ran = place.run(&["replay", "forged.jsonl"]);
@@ -99,7 +100,7 @@ fn state_and_causes_are_told() {
     assert!(why.code == 0 && why.stdout.contains("c1"), "{why:?}");
     let elections = place.run(&["inspect", "t.jsonl", "k:raft.role"]);
     assert!(elections.stdout.contains("leader"), "{elections:?}");
-    // The example of its own help finds something.
+    // The example filter in `--help` must match some events.
     let help = place.run(&["inspect", "--help"]).stdout;
     let example = "k:raft node:n1 t:1s..2s";
     assert!(help.contains(example), "{help}");

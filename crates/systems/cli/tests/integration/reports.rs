@@ -1,4 +1,4 @@
-//! Reports of a sweep, and what it must have seen.
+//! Tests of sweep reports and coverage requirements.
 
 use std::fs;
 use std::io::Read;
@@ -6,7 +6,7 @@ use std::io::Read;
 use crate::sweep::{place, run, summary};
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// Requires what its seeds come into, and one thing that none does.
+/// A scenario that requires one coverage point that it reaches and one that it doesn't.
 const PICKY: &str = "about = 'picky'
 [cluster]
 nodes = 3
@@ -44,14 +44,14 @@ fn what_must_be_seen_and_was_not_is_exit_6() {
         markdown.contains("| **NOT REACHED** in picky: `all-down` | picky | 0 |"),
         "{markdown}"
     );
-    // Nothing is required, or something else too; what was stored is enough to tell.
+    // The requirements can be changed afterwards, without rerunning any seeds.
     assert_eq!(run(&place, &format!("{sweep} --no-require")).code, 0);
     assert_eq!(run(&place, "merge s --no-require").code, 0);
     assert_eq!(run(&place, "merge s").code, 6);
     let more = run(&place, "merge s --require quorum-down --format json");
     let require = &summary(&more)["scenarios"][0]["require"];
     assert_eq!(require.as_array().map(Vec::len), Some(3), "{require}");
-    // One of many leaves it to the merge.
+    // With `--worker`, the verdict is left to the merge step.
     assert_eq!(run(&place, &format!("{sweep} --worker")).code, 0);
 }
 
@@ -61,7 +61,7 @@ fn a_report_is_written_whole_and_a_link_stays_a_link() {
     place.write("junit.xml", "old");
     place.write("old.md", "old");
     std::os::unix::fs::symlink("old.md", place.path("s.md")).expect("linked");
-    // A process that reads the old report meanwhile reads all of it.
+    // A reader that already has the old report open still sees all of it.
     let mut reader = fs::File::open(place.path("junit.xml")).expect("it is there");
     let sweep = "sweep picky.toml --seeds 0..2 --out s --no-require";
     let ran = run(&place, &format!("{sweep} --junit junit.xml --summary-md s.md"));
@@ -116,7 +116,7 @@ fn github_is_told_where_it_reads_along() {
         let (ran, text) = sweep(name, value, &format!("{line}{more}"));
         assert!(!ran.stderr.contains("::error") && text.is_empty(), "{ran:?}");
     }
-    // A summary that cannot be written changes nothing.
+    // A report that can't be written doesn't change the exit code.
     let ran = run(&place, &format!("{line} --summary-md wrong.toml/no/file.md"));
     assert_eq!(ran.code, 100, "{ran:?}");
     assert!(ran.stderr.contains("warning: cannot write"), "{ran:?}");

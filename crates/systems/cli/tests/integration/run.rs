@@ -1,11 +1,11 @@
-//! `squall run`: verdicts, traces, and the block that a failure prints.
+//! Tests of `squall run`: verdicts, traces and failure output.
 
 use std::fs;
 use std::process::Stdio;
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// Runs seeds of a scenario that is expected to fail until one does.
+/// Runs seeds of a scenario until one fails, and returns that seed and its output.
 pub(crate) fn failing(place: &TestDir, scenario: &str) -> (u64, CompletedProcess) {
     for seed in 0..50 {
         let ran = place.run(&["run", scenario, "--seed", &seed.to_string()]);
@@ -46,12 +46,12 @@ fn a_scripted_fault_that_does_nothing_leaves_the_run_undecided() {
     let missed = &ran.json()["missed"][0];
     assert_eq!((&missed["id"], &missed["kind"]), (&"leap".into(), &"jump".into()), "{missed}");
     assert_eq!((&missed["optional"], &missed["t"]), (&false.into(), &1_000_000_000_u64.into()));
-    // A sweep reports it, too.
+    // A sweep reports the same problem.
     let ran = place.run(&["sweep", "missed.toml", "-n", "3", "--seed", "1", "--junit", "j.xml"]);
     assert_eq!(ran.code, 5, "{ran:?}");
     let junit = fs::read_to_string(place.path("j.xml")).expect("it was written");
     assert!(junit.contains(sentence), "{junit}");
-    // With `optional` it may do nothing.
+    // An optional fault is allowed to have no effect.
     let text = text.replace("[[fault]]", "[[fault]]\noptional = true");
     fs::write(place.path("missed.toml"), text).expect("it is written");
     let ran = place.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
@@ -166,7 +166,7 @@ fn a_dry_run_says_the_plan_and_runs_nothing() {
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stdout.contains("nothing was run") && ran.stdout.contains("crash"), "{ran:?}");
     assert_eq!(place.entries(), ["scenarios"]);
-    // What is announced for a client is what it then does.
+    // The planned operations must be the ones that the clients actually invoke.
     let planned = |ran: &CompletedProcess, id: &str| {
         let line = ran.stdout.lines().find(|line| line.trim_start().starts_with(id));
         line.expect(id).rsplit("  ").next().expect("an operation").trim().to_owned()
@@ -196,7 +196,7 @@ fn what_a_seed_draws_of_its_scenario_is_said_kept_and_overridden() {
         let header: serde_json::Value =
             serde_json::from_str(header.lines().next().expect("a header")).expect("JSON");
         let nodes = header["scenario"]["cluster"]["nodes"].as_u64().expect("a number");
-        // The trace holds the scenario as it was drawn, and nothing that is still to be drawn.
+        // The header contains the sampled values, not the `[[draw]]` tables.
         assert!(header["scenario"].get("draw").is_none());
         assert!(ran.stderr.contains(&format!("drawn  cluster.nodes={nodes}  ")), "{ran:?}");
         assert_eq!(place.run(&["replay", "t.jsonl"]).code, 0);
@@ -220,7 +220,7 @@ fn a_run_that_stops_at_its_violation_is_short_and_replays() {
     assert_eq!(stopped["violations"][0]["sig"], whole["violations"][0]["sig"]);
     let number =
         |output: &serde_json::Value, field: &str| output[field].as_u64().expect("a number");
-    // Its storm lasts 8 s; of what comes before the violation nothing has changed.
+    // The fault phase lasts 8 s, so the run must have stopped well before its end.
     assert!(number(&stopped, "t") < 8_000_000_000, "{stopped}");
     assert!(number(&stopped, "events") < number(&whole, "events") / 2, "{stopped}");
     let replayed = place.run(&["replay", "t.jsonl", "--format", "json"]);
@@ -247,7 +247,7 @@ fn a_trace_goes_through_links_and_pipes_and_leaves_them_what_they_are() {
     let run = |to: &str| place.run(&[&steady[..], &[to]].concat());
     assert_eq!(run("plain.jsonl").code, 0);
     let plain = fs::read(place.path("plain.jsonl")).expect("it was written");
-    // A link stays a link, and what it leads to becomes the trace, whether it was there or not.
+    // Writing through a symbolic link preserves the link, whether or not its target exists.
     std::fs::write(place.path("old.jsonl"), "old").expect("written");
     for (link, to) in [("one.jsonl", "old.jsonl"), ("two.jsonl", "new.jsonl")] {
         std::os::unix::fs::symlink(to, place.path(link)).expect("linked");
@@ -256,14 +256,14 @@ fn a_trace_goes_through_links_and_pipes_and_leaves_them_what_they_are() {
         assert!(kind.is_symlink(), "{link}");
         assert!(std::fs::read(place.path(to)).expect("written") == plain, "{to}");
     }
-    // A pipe takes what is written, and stays a pipe.
+    // Writing to a named pipe doesn't replace it with a file.
     let made = std::process::Command::new("mkfifo").arg(place.path("pipe")).status();
     assert!(made.is_ok_and(|status| status.success()));
     let pipe = place.path("pipe");
     let reader = std::thread::spawn(move || std::fs::read(pipe).expect("read"));
     let ran = run("pipe");
     if ran.code != 0 {
-        // Nobody wrote: the reader must not wait for ever.
+        // If squall never opened the pipe, unblock the reader.
         drop(fs::File::options().write(true).open(place.path("pipe")));
     }
     assert_eq!(ran.code, 0, "{ran:?}");

@@ -1,4 +1,4 @@
-//! What looks like a setting and is none.
+//! Tests of flags set through environment variables and `squall.toml`.
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
@@ -15,18 +15,18 @@ fn a_variable_that_is_no_setting_is_named() {
     assert!(slip.stderr.contains("did you mean SQUALL_SEED?"), "{slip:?}");
     let far = with("SQUALL_FAVOURITE_COLOUR_OF_THE_DAY");
     assert!(far.stderr.contains("--wall-limit is SQUALL_WALL_LIMIT"), "{far:?}");
-    // `cargo run` gives a program the last four: the first command of a newcomer must not warn of them.
+    // `cargo run` exports the last four from the build script, so they must not cause a warning.
     for known in ["SEED", "GIT", "LOCK", "RUSTC", "TARGET", "VERSION"] {
         assert_eq!(with(&format!("SQUALL_{known}")).stderr, "", "{known}");
     }
 }
 
-/// The seeds of a plan.
+/// Returns the JSON form of a plan's seed range.
 fn range(first: u64, end: u64) -> serde_json::Value {
     serde_json::json!({ "first": first, "end": end })
 }
 
-/// Runs with variables of the environment.
+/// Runs `squall` with extra environment variables.
 fn with(place: &TestDir, arguments: &[&str], variables: &[(&str, &str)]) -> CompletedProcess {
     let mut command = place.squall(arguments);
     CompletedProcess::of(command.envs(variables.iter().copied()).output().expect("squall starts"))
@@ -45,7 +45,7 @@ fn every_flag_can_be_a_variable_and_a_typed_one_goes_first() {
     assert_eq!(seed(&[], &[json, ("SQUALL_SEED", "7")]), 7);
     assert_eq!(seed(&["--seed", "8"], &[json, ("SQUALL_SEED", "7")]), 8);
     assert_eq!(seed(&["--seed=8"], &[json, ("SQUALL_SEED", "soon")]), 8, "it is not even read");
-    // A switch, and a variable that is there and says nothing.
+    // A boolean flag can be set too, and an empty variable counts as unset.
     let ran = with(
         &place,
         &["run", "steady", "--seed", "1"],
@@ -56,7 +56,7 @@ fn every_flag_can_be_a_variable_and_a_typed_one_goes_first() {
     assert!(ran.code == 2 && ran.stderr.contains("--seed is set by SQUALL_SEED"), "{ran:?}");
     let ran = with(&place, &run, &[("SQUALL_QUIET", "maybe")]);
     assert!(ran.code == 2 && ran.stderr.contains("SQUALL_QUIET: --quiet is on or off"), "{ran:?}");
-    // What a typed flag excludes is left out.
+    // A setting that conflicts with a command-line flag is ignored.
     let sweep = ["plan", "steady", "-n", "3"];
     let ran = with(&place, &sweep, &[("SQUALL_SEEDS", "0..9"), ("SQUALL_SEED", "4")]);
     assert_eq!(ran.json()["seeds"], range(4, 7), "{ran:?}");

@@ -1,4 +1,4 @@
-//! `squall shrink`: a failure becomes a case that fails in the same way and can be read.
+//! Tests of `squall shrink` and `squall explore`.
 
 use std::fs;
 
@@ -17,7 +17,7 @@ fn a_failing_run_becomes_a_short_case() {
     {
         assert!(ran.stdout.contains(word), "{word}: {ran:?}");
     }
-    // Its last line is the command that does it again.
+    // The last line of the output is a command that reproduces the shrunk failure.
     let command = ran.stdout.lines().last().expect("a line").replace("reproduce  squall ", "");
     let arguments: Vec<&str> = command.split_whitespace().collect();
     let again = place.run(&arguments);
@@ -27,7 +27,7 @@ fn a_failing_run_becomes_a_short_case() {
     assert!(text.lines().count() < 60 && text.contains("# What may vary"), "{text}");
 }
 
-/// What was not tried is not claimed.
+/// A search that runs out of time must not report ranges that it didn't test.
 #[test]
 fn a_search_that_is_stopped_says_only_what_it_knows() {
     let place = TestDir::with_scenarios("shrink-stopped");

@@ -1,4 +1,4 @@
-//! What the program carries: its scenarios, in any folder, and the revision of its source.
+//! Tests of the data embedded in the binary: the built-in scenarios and the source revision.
 
 use std::fs;
 use std::path::Path;
@@ -47,7 +47,7 @@ fn a_case_may_name_a_stock_scenario() {
     assert_eq!(ran.code, 0, "{ran:?}");
 }
 
-/// The first digits of the commit that is checked out; `None` outside a repository.
+/// Returns the abbreviated hash of `HEAD`, or `None` outside a git repository.
 fn head() -> Option<String> {
     let mut git = Command::new("git");
     git.current_dir(Path::new(env!("CARGO_MANIFEST_DIR"))).args(["rev-parse", "HEAD"]);
@@ -72,14 +72,14 @@ fn version_trace_and_plan_name_the_revision() {
     let header: serde_json::Value = serde_json::from_str(header).expect("JSON");
     assert!(header.to_string().contains(&format!("\"squall\":\"{version}\"")), "{header}");
     assert_eq!(place.run(&["plan", "steady", "-n", "1"]).json()["squall"], version);
-    // All that a build depends on is in both.
+    // Both `--version` and the trace header include the toolchain details.
     let whole = place.run(&["--version"]).stdout;
     for (key, before) in [("rustc", "rustc "), ("target", ", "), ("lock", "Cargo.lock ")] {
         let value = header["build"][key].as_str().filter(|value| value.len() > 4);
         let value = value.unwrap_or_else(|| panic!("no {key} in {header}"));
         assert!(whole.contains(&format!("{before}{value}")), "{whole}");
     }
-    // The header is not in the hash: another build replays the trace.
+    // The header isn't hashed, so a different build can replay the trace.
     place.write("other.jsonl", trace.replacen(version, "0.1.0+somebody-else", 1));
     assert_eq!(place.run(&["replay", "other.jsonl"]).code, 0);
 }

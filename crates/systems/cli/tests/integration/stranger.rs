@@ -1,4 +1,4 @@
-//! Squall in a binary of somebody else's: the example `keeper` tests a system that is no Raft.
+//! Tests of a third-party binary built on Squall, using the `keeper` example.
 
 use std::process::Command;
 
@@ -48,7 +48,7 @@ fn operations_of_ones_own_are_drawn_and_judged() {
     let ran = run(&place, "", &["check", "latest"]);
     assert!(ran.code == 100 && ran.stdout.contains("transfer"), "{ran:?}");
     assert_eq!(run(&place, "", &["run", "s.toml", "--dry-run"]).code, 0);
-    // Another program does not know the model.
+    // The standard binary doesn't know the custom model.
     let ran = place.run(&["run", "s.toml"]);
     assert_eq!((ran.code, ran.stderr.contains("unknown model `bank`")), (2, true), "{ran:?}");
 }
@@ -76,7 +76,8 @@ fn async_code_is_run_and_judged() {
     assert!(ran.stdout.contains("linearizable/"), "{ran:?}");
 }
 
-/// The checks of logs and elections have nothing to judge here, and are not called passed.
+/// This system has no log or elections, so those checks must be reported as not exercised rather
+/// than as passed.
 #[test]
 fn what_was_not_exercised_is_not_called_passed() {
     let place = TestDir::empty("idle");
@@ -105,7 +106,8 @@ fn what_was_not_exercised_is_not_called_passed() {
     assert!(junit.contains("<skipped message=\"not exercised: it has no leases\"/>"), "{junit}");
 }
 
-/// The example reads its mistakes from the environment; nothing else tells its two modes apart.
+/// The example reads its bugs from the environment, so only the system's options distinguish the
+/// two sweeps.
 #[test]
 fn results_of_one_mode_are_not_taken_for_those_of_another() {
     let place = TestDir::empty("modes");
@@ -115,7 +117,7 @@ fn results_of_one_mode_are_not_taken_for_those_of_another() {
     let ran = run(&place, "forget", &sweep);
     assert_eq!(ran.code, 100, "the results of the sound mode were reused: {ran:?}");
     assert_eq!(run(&place, "", &sweep).code, 0);
-    // A directory or a plan belongs to one mode.
+    // A results directory or plan can't be reused with different options.
     let out = [&sweep[..], &["--out", "out"]].concat();
     assert_eq!(run(&place, "", &out).code, 0);
     let ran = run(&place, "forget", &out);
@@ -143,7 +145,8 @@ fn a_failure_that_no_other_process_repeats_is_non_determinism() {
     place.write("s.toml", SCENARIO);
     let ran = run(&place, "forget,leak", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(ran.code, 8, "{ran:?}");
-    // The first event that differs is named: a message from node 1 with a random number in it.
+    // The output shows the first differing event, which is a message from n1 that contains a random
+    // number.
     assert!(ran.stdout.contains("diverged at event "), "{ran:?}");
     assert!(ran.stdout.contains("\"k\":\"msg.send\""), "{ran:?}");
 }
@@ -170,7 +173,7 @@ fn one_binary_tests_several_systems() {
     let ran = run(&place, "", &arguments);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stderr.contains("  raft-rs 0.7.0  "), "{ran:?}");
-    // The trace knows what it was made with, and so does the program that has only one of them.
+    // The trace names its system, so any binary that includes that system can replay it.
     assert_eq!(run(&place, "", &["replay", "t.jsonl"]).code, 0);
     assert_eq!(place.run(&["replay", "t.jsonl"]).code, 0);
     let ran = run(&place, "", &["sweep", "s.toml", "-n", "3", "--sut", "raft-rs"]);

@@ -1,5 +1,5 @@
-//! `squall sweep`: the same result however it is cut, shared out, interrupted and resumed; and how
-//! seeds are handled that end their process.
+//! Tests of `squall sweep`: results are independent of chunking, sharding and parallelism, and
+//! seeds that kill their worker are handled.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// A scenario of a few milliseconds, so that a sweep of it is one of tests.
+/// A passing scenario that runs in a few milliseconds.
 pub(crate) const SHORT: &str = "about = 'short'
 [cluster]
 nodes = 3
@@ -18,7 +18,7 @@ pace = { closed = { think = '20ms' } }
 storm = '500ms'
 ";
 
-/// The same without what makes it right: it fails in some seeds.
+/// A scenario with raftexample's bugs, which fails on some seeds.
 pub(crate) const WRONG: &str = "about = 'wrong'
 profile = 'raftexample'
 [workload]
@@ -34,7 +34,7 @@ partition = { on = 0.6, every = '500ms', for = ['200ms', '600ms'], shape = ['iso
 storm = '1s'
 ";
 
-/// A directory with both.
+/// Creates a directory with `short.toml` and `wrong.toml`.
 pub(crate) fn place(name: &str) -> TestDir {
     let place = TestDir::empty(&format!("sweep-{name}"));
     place.write("short.toml", SHORT);
@@ -42,18 +42,18 @@ pub(crate) fn place(name: &str) -> TestDir {
     place
 }
 
-/// Runs a command line, given as one text.
+/// Runs `squall` with a whitespace-separated argument string.
 pub(crate) fn run(place: &TestDir, line: &str) -> CompletedProcess {
     place.run(&line.split_whitespace().collect::<Vec<_>>())
 }
 
-/// The summary: the last line of JSON.
+/// Parses the JSON summary from the last line of stdout.
 pub(crate) fn summary(ran: &CompletedProcess) -> Value {
     let line = ran.stdout.lines().last().unwrap_or_else(|| panic!("nothing was said: {ran:?}"));
     serde_json::from_str(line).unwrap_or_else(|error| panic!("{error} in {ran:?}"))
 }
 
-/// Every chunk of a directory, by name.
+/// Returns the name and contents of every chunk file in a directory, sorted by name.
 pub(crate) fn chunks(place: &TestDir, directory: &str) -> Vec<(String, Vec<u8>)> {
     let entries = fs::read_dir(place.path(directory)).expect("a directory").flatten();
     let named = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry));
@@ -118,7 +118,7 @@ fn what_an_earlier_sweep_has_found_is_known() {
     assert_eq!(again.code, 0, "{again:?}");
     let [before, after] = [summary(&first), summary(&again)];
     assert_eq!((&after["fail"], &after["expected"]), (&0.into(), &before["fail"]));
-    // What is not in it is new.
+    // A signature that isn't in the baseline still fails the sweep.
     place.write("none.json", run(&place, "sweep short.toml --seeds 0..3 --format json").stdout);
     assert_eq!(run(&place, &format!("{line} --baseline none.json")).code, 100);
     let ran = run(&place, &format!("{line} --baseline short.toml"));
@@ -138,7 +138,7 @@ fn jobs_and_shards_change_no_byte() {
     assert!(results.windows(2).all(|pair| pair[0] == pair[1]), "results depend on -j");
     let plan = run(&place, &format!("plan {what} --out plan.json"));
     assert_eq!(plan.code, 0, "{plan:?}");
-    // Three shards, then a fourth attempt with another number of them and one after the end.
+    // Run three shards, then retry with different shard counts.
     for line in [
         "--out s1 --shard 1/3",
         "--out s2 --shard-index 1 --shards 3",
@@ -206,7 +206,7 @@ fn torn_and_altered_records_are_run_again_and_foreign_ones_refused() {
     let again = run(&place, line);
     assert_eq!((again.code, &again.stdout), (100, &first.stdout));
     assert_eq!(chunks(&place, "out"), before);
-    // Another plan in the same directory, and a record of it among ours.
+    // Try a different plan in the same directory, and then a stray record from a different plan.
     let other = run(&place, "sweep wrong.toml --seeds 0..13 --chunk 3 --out out");
     assert_eq!(other.code, 2, "{other:?}");
     assert!(other.stderr.contains("holds records of another plan"), "{other:?}");
@@ -245,7 +245,7 @@ fn a_seed_that_ends_its_process_is_a_finding_and_the_sweep_goes_on() {
     }
 }
 
-/// Who kills a process says nothing about the seed that it ran.
+/// An external SIGKILL is not evidence of a bug in the seed that was running.
 #[test]
 fn a_seed_whose_process_is_killed_each_time_is_no_finding() {
     let place = place("outside");
@@ -304,7 +304,7 @@ fn a_flaw_that_only_slows_turns_a_sweep_red_without_a_run_that_fails() {
 #[test]
 fn a_run_that_a_fresh_process_does_not_repeat_is_nondeterminism() {
     let place = place("differ");
-    // Seed 0 is the one of a hundred; seed 3 passes and is not.
+    // By default, seed 0 is sampled for verification and seed 3 is not.
     let ran = run(&place, "sweep short.toml --seeds 0..5 --worker-fault differ:0");
     assert_eq!(ran.code, 8, "{ran:?}");
     assert!(ran.stdout.contains("NONDET  short seed 0"), "{ran:?}");
@@ -321,7 +321,7 @@ fn two_records_of_one_chunk_that_differ_are_nondeterminism() {
     let plan = "plan short.toml --seeds 0..4 --chunk 4 --worker-fault differ:2 --out plan.json";
     assert_eq!(run(&place, plan).code, 0);
     assert_eq!(run(&place, "sweep --plan plan.json --out one --worker").code, 0);
-    // What a machine with bad memory would have written: another hash, and a checksum that fits.
+    // Simulate a machine with faulty memory: a different digest, but a valid checksum.
     let text = fs::read_to_string(place.path("one/chunk-000000.jsonl")).expect("a chunk");
     let plan = squall_sweep::SweepPlan::read(
         &fs::read_to_string(place.path("plan.json")).expect("a plan"),
@@ -363,7 +363,7 @@ fn a_sweep_ends_after_so_many_signatures_at_the_same_chunk_whatever_j() {
         .collect();
     assert_eq!(results[0], results[1]);
     assert!(results[0].contains("after 1 signature (--max-fail)"), "{results:?}");
-    // The best run of each signature is there to be looked at; a chunk may hold several.
+    // A trace is saved for each signature, and one chunk may contain several signatures.
     let files = fs::read_dir(place.path("x1/traces")).expect("traces").flatten();
     let mut traces =
         files.map(|file| file.path()).filter(|path| path.extension() == Some("zst".as_ref()));
@@ -419,7 +419,7 @@ fn shards_are_what_the_engine_says() {
     let output = auto(&kubernetes, &format!("{line} --shards 3"));
     assert_eq!(output.code, 0, "{output:?}");
     assert!(output.stderr.contains("shard 3/3 (Kubernetes Indexed Job"), "{output:?}");
-    // Chunks 2 of 0..=4; the canary is chunk 4, and somebody else's.
+    // Of chunks 0 to 4, this shard owns only chunk 2. The canary is chunk 4.
     let names: Vec<String> = chunks(&place, "auto").into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["chunk-000002.jsonl"]);
     assert_eq!(auto(&[], line).code, 2, "nobody says anything");

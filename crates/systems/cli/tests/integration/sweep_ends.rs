@@ -1,5 +1,5 @@
-//! A sweep that is interrupted: killed at any moment, asked to stop, or out of room. What is
-//! stored is whole, and the same command goes on where it was.
+//! Tests of interrupted sweeps. After a kill, a signal or a full disk, the saved chunks must be
+//! intact and the same command must resume the sweep.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -9,12 +9,12 @@ use std::time::Duration;
 use crate::sweep::{chunks, place, run, summary};
 use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
-/// How often the sweep is killed; `SQUALL_KILLS` says otherwise.
+/// The default number of times to kill the sweep. Override it with `SQUALL_KILLS`.
 const KILLS: u64 = 5;
 
 const WHAT: &str = "wrong.toml short.toml --seeds 0..40 --chunk 3 --max-fail 0 -j 2";
 
-/// Seeds of each scenario for each time that a sweep is killed, so that it is not over before.
+/// Seeds per scenario for each kill, chosen so that the sweep doesn't finish too early.
 const SEEDS_PER_KILL: u64 = 20;
 
 fn start(place: &TestDir, line: &str) -> Child {
@@ -22,13 +22,13 @@ fn start(place: &TestDir, line: &str) -> Child {
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("squall starts")
 }
 
-/// Sends a signal to a process.
+/// Sends a signal such as `-TERM` to a child process.
 fn signal(child: &Child, name: &str) {
     let status = kill_command().args([name, &child.id().to_string()]).status();
     assert!(status.expect("kill is there").success());
 }
 
-/// Waits until some chunks are stored.
+/// Waits until `directory` contains at least `count` chunks.
 fn until_chunks(place: &TestDir, directory: &str, count: usize) {
     for _ in 0..2000 {
         if place.path(directory).is_dir() && chunks(place, directory).len() >= count {
@@ -49,7 +49,7 @@ fn a_sweep_that_is_killed_again_and_again_comes_to_the_same_result() {
     let whole = run(&place, &format!("sweep {what} --out whole"));
     assert_eq!(whole.code, 100, "{whole:?}");
     let (mut resumed, mut early) = (0, 0);
-    // Moments that no sweep is in step with, and not the same in each round of tests.
+    // Kill at pseudorandom times that differ between test runs.
     let mut luck = u64::from(std::process::id());
     for _ in 0..kills {
         luck = luck.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -72,7 +72,7 @@ fn a_sweep_that_is_killed_again_and_again_comes_to_the_same_result() {
 fn a_chunk_that_ends_everything_is_run_one_seed_at_a_time_and_a_seed_that_does_is_left_open() {
     let place = place("inflight");
     let whole = run(&place, &format!("sweep {WHAT} --out whole"));
-    // What incarnations leave that died, each with chunk 2 under way, and then with seed 7.
+    // Fake the crash record of earlier attempts that died in chunk 2, and later in seed 7.
     let line = format!("sweep {WHAT} --out out");
     let plan = run(
         &place,
@@ -89,7 +89,7 @@ fn a_chunk_that_ends_everything_is_run_one_seed_at_a_time_and_a_seed_that_does_i
     place.write("out/inflight-0-1", "{\"2\":7,\"2/7\":5}");
     let named = run(&place, &format!("{line} --format json"));
     let found = summary(&named);
-    // Somebody ended all of it: that is no finding against the seed.
+    // An external kill is not reported as a failure of the seed.
     assert!(!named.stdout.contains("sut/aborted"), "{named:?}");
     let open = &found["unknowns"][0];
     assert_eq!((&open["seeds"], &open["examples"][0]["seed"]), (&1.into(), &7.into()));
@@ -125,7 +125,7 @@ fn a_signal_ends_a_sweep_in_good_order() {
     }
 }
 
-/// A process that this one has started.
+/// Returns the PID of any child of the process `parent`.
 #[cfg(target_os = "linux")]
 fn child_of(parent: &str) -> Option<String> {
     let line = format!("\nPPid:\t{parent}\n");
@@ -164,7 +164,8 @@ fn a_full_disk_is_said_and_leaves_nothing_torn() {
     let place = place("full");
     let whole = run(&place, "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out whole");
     let largest = chunks(&place, "whole").iter().map(|(_, bytes)| bytes.len()).max();
-    // Room for a small file and not for a large one, in blocks of 1024 or 512 bytes.
+    // Choose a file size limit below the largest chunk, whether `ulimit` counts blocks of 512 or
+    // 1024 bytes.
     let blocks = largest.expect("there are chunks") / 1024 - 1;
     let line = "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out out";
     let mut limited = Command::new("bash");
@@ -194,7 +195,8 @@ fn a_reader_that_goes_away_is_no_error_of_a_sweep() {
     assert!(!ran.stderr.contains("panicked"), "{ran:?}");
 }
 
-/// Runs a sweep on a file system of this many bytes, then once more when it has grown.
+/// A shell script that runs a sweep on a tmpfs of `$1` bytes, enlarges the tmpfs, and runs the
+/// sweep again.
 #[cfg(target_os = "linux")]
 const SMALL_DISK: &str = r#"
 mkdir out && mount -t tmpfs -o size="$1" tmpfs out && touch mounted || exit 1
@@ -247,11 +249,11 @@ fn a_file_system_without_room_is_said_and_the_sweep_goes_on_when_there_is_room()
 fn two_that_write_the_same_chunk_at_once_do_no_harm() {
     use std::os::unix::fs::MetadataExt;
     let place = place("twins");
-    // All seeds are in one chunk, so two that are at work are at work on the same.
+    // With a single chunk, both processes must work on the same one.
     let line = "sweep wrong.toml --seeds 0..60 --chunk 60 --max-fail 0 --shard 1/1";
     let whole = run(&place, &format!("{line} --out whole"));
     let number_of = |path: &str| fs::metadata(place.path(path)).ok().map(|file| file.ino());
-    // It takes luck to see one file and then the other; five times none is not luck.
+    // Observing the file between the two renames depends on timing, so allow five attempts.
     let twice = (0..5).any(|attempt| {
         let out = format!("out-{attempt}");
         let twins = [0, 1].map(|_| start(&place, &format!("{line} --out {out}")));

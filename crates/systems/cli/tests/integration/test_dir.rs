@@ -1,20 +1,20 @@
-//! A directory for one test, and the program in it.
+//! Helpers for running `squall` in a temporary directory.
 
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-/// The repository's scenarios.
+/// Returns the path of this repository's scenarios.
 pub(crate) fn scenarios() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios")
 }
 
-/// A directory that is removed at the end.
+/// A temporary directory that is deleted on drop.
 pub(crate) struct TestDir(PathBuf);
 
 impl TestDir {
-    /// An empty directory.
+    /// Creates an empty directory. `name` must be unique among concurrent tests.
     pub(crate) fn empty(name: &str) -> Self {
         let path = std::env::temp_dir().join(format!("squall-cli-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
@@ -22,7 +22,7 @@ impl TestDir {
         TestDir(path)
     }
 
-    /// A directory with a copy of the scenarios that are shipped.
+    /// Creates a directory with a copy of the built-in scenarios.
     pub(crate) fn with_scenarios(name: &str) -> Self {
         let place = TestDir::empty(name);
         fs::create_dir(place.path("scenarios")).expect("a directory");
@@ -35,17 +35,17 @@ impl TestDir {
         place
     }
 
-    /// A path in the directory.
+    /// Returns the path of `name` inside the directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
-    /// Writes a file into the directory.
+    /// Writes a file inside the directory.
     pub(crate) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::write(self.path(name), bytes).expect("written");
     }
 
-    /// What lies in the directory, by name.
+    /// Returns the sorted names of the directory's entries.
     pub(crate) fn entries(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.0).expect("the directory").flatten();
         let mut names: Vec<String> =
@@ -54,14 +54,15 @@ impl TestDir {
         names
     }
 
-    /// `squall`, to be started in the directory.
+    /// Builds a command that runs `squall` in the directory.
     pub(crate) fn squall(&self, arguments: &[&str]) -> Command {
         let mut command = self.command(env!("CARGO_BIN_EXE_squall"));
         command.args(arguments);
         command
     }
 
-    /// A program, to be started in the directory, without a trace of our own environment.
+    /// Builds a command that runs in the directory, without any inherited color, CI or `SQUALL_*`
+    /// variables.
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.current_dir(&self.0);
@@ -86,7 +87,7 @@ impl TestDir {
         command
     }
 
-    /// A line for a shell that knows `squall`.
+    /// Builds a command that runs a shell line with `squall` on the `PATH`.
     pub(crate) fn shell(&self, line: &str) -> Command {
         let program = Path::new(env!("CARGO_BIN_EXE_squall")).parent().expect("a directory");
         let path = std::env::var("PATH").unwrap_or_default();
@@ -95,8 +96,8 @@ impl TestDir {
         shell
     }
 
-    /// Runs a line of a shell at a terminal of 80 columns, where somebody types an answer to each question.
-    /// What is shown is all in `stdout`.
+    /// Runs a shell line in an 80-column pseudoterminal, with `typed` as keyboard input. Both
+    /// output streams are returned in `stdout`.
     #[cfg(target_os = "linux")]
     pub(crate) fn at_terminal(&self, line: &str, typed: &str) -> CompletedProcess {
         let mut terminal = self.shell("exec script --quiet --return --command \"$LINE\" /dev/null");
@@ -109,12 +110,12 @@ impl TestDir {
             .expect("`script` makes a terminal");
         let mut keyboard = terminal.stdin.take().expect("a pipe");
         keyboard.write_all(typed.as_bytes()).expect("it is typed");
-        // A question without an answer must not wait for one.
+        // Close the input, so that an unexpected prompt can't block forever.
         drop(keyboard);
         CompletedProcess::of(terminal.wait_with_output().expect("it ends"))
     }
 
-    /// Runs `squall` to its end.
+    /// Runs `squall` to completion and captures its output.
     pub(crate) fn run(&self, arguments: &[&str]) -> CompletedProcess {
         CompletedProcess::of(self.squall(arguments).output().expect("squall starts"))
     }
@@ -126,19 +127,16 @@ impl Drop for TestDir {
     }
 }
 
-/// The result of a command.
+/// The exit code and captured output of a finished process.
 #[derive(Debug)]
 pub(crate) struct CompletedProcess {
-    /// The exit code.
     pub(crate) code: i32,
-    /// Its result.
     pub(crate) stdout: String,
-    /// Everything else it said.
     pub(crate) stderr: String,
 }
 
 impl CompletedProcess {
-    /// Reads what a process left.
+    /// Converts the output of a process that exited normally.
     pub(crate) fn of(output: Output) -> Self {
         CompletedProcess {
             code: output.status.code().expect("no signal"),
@@ -147,13 +145,14 @@ impl CompletedProcess {
         }
     }
 
-    /// The result as JSON.
+    /// Parses stdout as one JSON value.
     pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error} in {self:?}"))
     }
 }
 
-/// The shell's own `kill`: a small system has no program of this name.
+/// Builds a command that runs the shell's built-in `kill`, because minimal systems have no `kill`
+/// executable.
 pub(crate) fn kill_command() -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", "kill \"$@\"", "kill"]);

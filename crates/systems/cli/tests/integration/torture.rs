@@ -1,4 +1,4 @@
-//! `squall torture`: the plan, what is wrong with the flags, and short storms on real processes.
+//! Tests of `squall torture`: planning, argument errors, and short runs against real processes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use crate::test_dir::{CompletedProcess, TestDir, example, kill_command};
 
-/// `raftkv` of the same build as `squall`.
+/// Returns the path of a `raftkv` binary from the same build as `squall`.
 fn raftkv() -> &'static str {
     static PATH: OnceLock<String> = OnceLock::new();
     PATH.get_or_init(|| example("raftkv-fixture").display().to_string())
 }
 
-/// Processes whose command line names a path.
+/// Returns the `/proc` entries of the raftkv processes whose command line contains `path`.
 fn processes(path: &Path) -> Vec<PathBuf> {
     let path = path.to_str().expect("a plain path");
     let entries = fs::read_dir("/proc").expect("Linux").flatten().map(|entry| entry.path());
@@ -66,7 +66,8 @@ fn what_is_wrong_is_said_before_anything_starts() {
 #[test]
 fn real_processes_bear_kills_cuts_and_stops() {
     let place = TestDir::empty("torture-passes");
-    // Members come and go in longer runs; here each fault falls several times.
+    // Six seconds is enough for each fault to fire several times, although not for membership
+    // changes.
     let ran =
         torture(&place, &["--seed", "2", "--time", "6s", "--keep", "kept", "--format", "json"]);
     assert_eq!(ran.code, 0, "{ran:?}");
@@ -86,7 +87,8 @@ fn real_processes_bear_kills_cuts_and_stops() {
     assert_eq!(processes(&place.path("kept")), Vec::<PathBuf>::new());
 }
 
-/// A wipe is left out until the disks are known, and after the only spare is used.
+/// A scenario that wipes disks. Exactly one wipe fires, because later ones are skipped once the
+/// only spare is in use.
 const WIPES: &str = "about = 'x'
 cluster = { nodes = 3, spares = 1 }
 budget = { data-loss = 1 }
@@ -119,7 +121,7 @@ fn the_semantics_of_raftexample_are_found_wanting() {
     assert_eq!(place.run(&["check", history]).code, 100);
 }
 
-/// `raftkv` as any other store: this is all that is known of it.
+/// An `--interface` file that describes raftkv as if it were a third-party store.
 const STORE: &str = r#"
 command = ["--id", "{id}", "--cluster", "{cluster}", "--port", "{port}", "--data-dir", "{data}", "--stop-with-stdin"]
 put = { method = "PUT", path = "/v1/kv/{key}", body = "{value}", done = [204] }

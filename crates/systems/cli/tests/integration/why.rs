@@ -1,4 +1,4 @@
-//! What a person does after a failure: the line of the failure block, and then what it names.
+//! Tests of the debugging workflow: following the `inspect` command that a failure prints.
 
 use crate::test_dir::TestDir;
 
@@ -12,7 +12,7 @@ fn the_failure_block_leads_to_the_cause() {
     let why = dir.run(&words[2..]);
     let sentence = why.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(why.code == 0 && sentence.contains("without asking whether"), "{why:?}");
-    // Everything that the tree names can be asked for.
+    // Every kind of reference in the explanation is a valid `--why` target.
     let seq = why.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
     for target in [seq.expect("an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {
         let asked = dir.run(&["inspect", "t.jsonl", "--why", target]);

@@ -1,4 +1,4 @@
-//! Help, lists, schemas and colours.
+//! Tests of `--help`, `list`, `explain`, `schema`, completions and color output.
 
 use squall_history::linearizability::Kind;
 use squall_history::violation::ViolationKind;
@@ -76,7 +76,7 @@ fn what_there_is_can_be_listed() {
     assert!(unknown.stderr.contains("`snapshot-installed`"), "{unknown:?}");
     assert!(place.run(&["explain", "check/durability"]).stdout.contains("acknowledged"));
     assert_eq!(place.run(&["explain", "check/taste"]).code, 2);
-    // What "not exercised" means, of a check and of one of its signatures.
+    // Both a check and its signatures explain when the check is not exercised.
     for word in ["vote-kept", "vote-kept/forgotten"] {
         let explained = place.run(&["explain", word]).stdout;
         let needs =
@@ -107,7 +107,7 @@ fn keys_and_events_are_explained() {
     }
 }
 
-/// Each shell gets a script, and each command that people type a page.
+/// Completions and man pages cover the visible commands and omit the hidden ones.
 #[test]
 fn shells_and_manuals_know_the_commands() {
     let place = TestDir::empty("completions");

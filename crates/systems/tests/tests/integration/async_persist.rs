@@ -1,5 +1,4 @@
-//! The node that goes on while it saves, under everything that a disk and a crash can do to what it has
-//! submitted. Of nodes that do not wait for the end, see the flaw `send-before-completion`.
+//! Tests the reference node with asynchronous persistence under crashes and disk faults.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,7 +37,7 @@ fn no_storm_finds_a_broken_promise_and_crashes_strike_submitted_effects() {
     }
 }
 
-/// Three nodes, the disk of one of which fails for a second.
+/// Returns a three-node scenario in which one disk is faulty for one second.
 fn with_fault(target: &str, what: &str, is_async: bool) -> Scenario {
     let text = format!(
         r#"
@@ -74,7 +73,8 @@ fn a_submission_that_fails_ends_the_node_as_any_other_effect_does() {
 
 #[test]
 fn a_slow_disk_keeps_a_leader_from_nothing_but_its_own_vote_for_an_entry() {
-    // With a stall of a second, a leader that waits is deposed; one that goes on commits by the others.
+    // During a one-second disk stall, a synchronous leader is deposed. An asynchronous one keeps
+    // committing through its followers.
     let leads_on = [false, true].map(|is_async| {
         let plan = squall_testbed::plan(&with_fault("target = \"leader\"", "stall", is_async), 1);
         let mut elections = 0;

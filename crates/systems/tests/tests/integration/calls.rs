@@ -1,6 +1,5 @@
-//! A store that works on its disk by calls, as programs do: an append, a sync, ranged reads, and errors
-//! that come back from the call. It is struck by every fault of a disk and by crashes at its calls, and
-//! must not lose or invent anything.
+//! Tests the synchronous disk API with a small log-structured store, which must neither lose nor
+//! invent data under any disk fault or crash.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +7,14 @@ use super::shelf::{Engine, Trouble, corrupt, disk_failed};
 use squall_system::{Digest, DiskError, DiskHandle, Halt, Key, Value};
 
 const LOG: &str = "data/log";
-/// The log as it is written anew at each start.
+/// The temporary file to which the log is rewritten on startup.
 const NEXT: &str = "data/next";
-/// Before each record: a hash of the rest, the lengths of key and value.
+/// The size of a record header: a checksum, the key length and the value length.
 const HEAD: usize = 16;
-/// Stands for the length of an absent value.
+/// The value length that marks a deletion.
 const ABSENT: u32 = u32::MAX;
 
-/// A log of changes, and where in it the value of each key is.
+/// An append-only log with an in-memory index of each key's latest record.
 struct Log {
     disk: DiskHandle,
     places: BTreeMap<Key, (u64, usize)>,
@@ -23,8 +22,8 @@ struct Log {
 }
 
 impl Engine for Log {
-    /// Writes all that is there into a new log. So nothing rests on what an earlier sync may have
-    /// lost, and a record that was cut off is gone.
+    /// Rewrites all valid records into a new log. This drops a torn tail, and avoids relying on
+    /// data that a failed sync may have discarded.
     fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt> {
         let old = disk.read(LOG).map_err(disk_failed)?;
         if old.is_none() && has_lived {
@@ -36,7 +35,7 @@ impl Engine for Log {
             store.insert(key, value);
             rest = after;
         }
-        // The last record may be cut off, for it was not synced. Nothing can be behind it.
+        // An unsynced last record may be torn, but a valid record after it indicates corruption.
         if (1..rest.len()).any(|from| record(&rest[from..]).is_some()) {
             return Err(corrupt("a record is damaged"));
         }
@@ -61,7 +60,7 @@ impl Engine for Log {
     fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble> {
         let bytes = encoded(key, value);
         if self.disk.append(LOG, &bytes).is_err() {
-            // What is there of it is taken back, so it has not happened.
+            // Truncate the partial record, so that the write definitely had no effect.
             let undone = self.disk.truncate(LOG, self.len);
             return Err(
                 undone.map_or_else(|e| Trouble::Broken(disk_failed(e)), |()| Trouble::Refused)
@@ -101,7 +100,8 @@ fn encoded(key: &Key, value: Option<&Value>) -> Vec<u8> {
     bytes
 }
 
-/// The first record, and what comes after it; `None` if it is not whole.
+/// Decodes the first record and returns it with the remaining bytes. Returns `None` if it is
+/// incomplete or corrupt.
 fn record(bytes: &[u8]) -> Option<(Key, Option<Value>, &[u8])> {
     let (head, rest) = bytes.split_at_checked(HEAD)?;
     let number = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("four bytes"));

@@ -1,5 +1,5 @@
-//! A short run is crashed at each of its effects: a sound node passes everywhere, and a mistake that needs
-//! one crash at one moment is found without luck.
+//! Tests the exhaustive crash test: a correct node passes at every crash point, and crash-timing
+//! bugs are found deterministically.
 #![allow(clippy::disallowed_methods, reason = "this test reads a scenario")]
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::path::Path;
 use squall_scenario::Plan;
 use squall_testbed::certify::{Certificate, Extent, Unfit, certify, script};
 
-/// The short run of `scenarios/crash-points.toml`, with these overrides.
+/// Builds a short plan from the `crash-points` scenario with the given overrides.
 fn short(operations: usize, overrides: &[(&str, &str)]) -> Result<Plan, Unfit> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     let text = std::fs::read_to_string(root.join("crash-points.toml")).expect("it is there");
@@ -37,7 +37,8 @@ fn a_sound_node_passes_wherever_it_crashes() {
     assert_eq!(kinds, expected);
 }
 
-/// A crash of the scenario's own is not taken for the one that is tried, which would never end.
+/// If the scenario's own crash were mistaken for the injected one, the search would never
+/// terminate.
 #[test]
 fn a_scenario_may_crash_nodes_itself() {
     let own =
@@ -63,7 +64,7 @@ fn parts_cover_the_whole() {
     assert!(whole.effects.iter().all(|(node, all)| effects(*node) == Some(*all)));
 }
 
-/// Each flaw does harm only if a node crashes at the right moment.
+/// Each of these bugs only causes damage if a node crashes at a specific point.
 #[test]
 fn mistakes_that_one_crash_reveals_are_found_without_luck() {
     let no_leader = "vote-kept/forgotten";
@@ -78,7 +79,7 @@ fn mistakes_that_one_crash_reveals_are_found_without_luck() {
     ] {
         let plan = short(24, &[("flaw", id)]).unwrap_or_else(|unfit| panic!("{id}: {unfit:?}"));
         let mut found = BTreeSet::new();
-        // The first failure is enough.
+        // Stop at the first shard that finds the bug.
         for part in 1..=16 {
             let part = covered(&plan, Extent { outcomes: 2, part: (part, 16), ..EXTENT });
             found.extend(part.failures.into_keys());

@@ -1,8 +1,8 @@
-//! A world does nothing that a system's contract rules out, and a system that declares less is never
-//! convicted for it.
+//! Checks that the simulator respects a system's contract, and that declaring fewer capabilities
+//! never causes a false alarm.
 //!
-//! The system is the node of this project under other declarations than its own, and a guard watches
-//! whether the world keeps to them. So each run shows two things at once.
+//! The tests run the reference node under various weaker contracts, while a monitor watches the
+//! events for anything that the contract excludes.
 
 mod guard;
 
@@ -12,7 +12,7 @@ use squall_system::{Calls, Capabilities, Contract, LinkContract, RestartContract
 use squall_testbed::Report;
 use squall_trace::Verdict;
 
-/// All but what is named.
+/// The full set of capabilities.
 const ALL: Capabilities = Capabilities {
     delete: true,
     cas: true,
@@ -36,7 +36,7 @@ const WHOLE: Contract = Contract {
     ..Contract::LEAST
 };
 
-/// Five declarations, each of which takes something back.
+/// Five contracts that are each weaker than the full one.
 const DECLARATIONS: [(&str, Contract); 5] = [
     ("streams", Contract { link: LinkContract::STREAMS, ..WHOLE }),
     ("volatile", Contract { restart: RestartContract::Volatile, ..WHOLE }),
@@ -86,7 +86,8 @@ fn stock() -> Vec<Scenario> {
     paths.iter().map(read).collect()
 }
 
-/// A run of the node as if it were declared like this, and what the guard saw of `promised`.
+/// Runs the reference node under `contract`. Returns the report, and the first event that breaches
+/// `promised`.
 fn run(
     scenario: &Scenario,
     contract: Contract,
@@ -96,7 +97,7 @@ fn run(
 ) -> (Report, Option<String>) {
     let plan = squall_testbed::plan(scenario, seed);
     let mut node = squall_node::Config::from_settings(&plan.scenario.node_settings());
-    // Without sessions nobody can tell a forwarded write from its double.
+    // Without sessions, a duplicated forwarded write would be applied twice.
     node.forward &= contract.capabilities.sessions;
     let declared = Declared { node, contract, notes };
     let mut guard = Guard::new(promised);
@@ -105,18 +106,18 @@ fn run(
     (report, guard.breach)
 }
 
-/// Runs seeds of each stock scenario under each declaration, with all notes and with none. Returns what
-/// did not pass, and what the world did although it is ruled out.
+/// Runs every built-in scenario under every contract, with and without Raft events. Returns all
+/// failures and contract breaches.
 fn convicted(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
     let mut convicted = Vec::new();
     for mut scenario in stock() {
-        // Some scenarios go beyond every contract, and must fail.
+        // Skip scenarios that are expected to fail.
         if scenario.expect != Expect::Pass {
             continue;
         }
         if let Some(storm) = storm {
             scenario.limits.storm = storm;
-            // What others wait for may not come in so short a time.
+            // Triggers may not fire in the shortened run.
             scenario.faults.retain(|fault| fault.at < storm && fault.when.is_none());
         }
         for (name, contract) in DECLARATIONS {
@@ -133,7 +134,8 @@ fn convicted(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
     convicted
 }
 
-/// A seed of each storm's beginning; with `SEEDS=A..B`, these seeds of whole storms.
+/// By default, runs one seed with a shortened fault phase. Set `SEEDS=A..B` to run those seeds in
+/// full.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "how many seeds is asked from outside")]
 fn a_system_that_declares_less_is_not_convicted_for_it() {
@@ -148,7 +150,7 @@ fn a_system_that_declares_less_is_not_convicted_for_it() {
     assert!(convicted.is_empty(), "{}: {convicted:#?}", convicted.len());
 }
 
-/// In this seed n3 is removed, and still runs when another member is to be replaced.
+/// With this seed, n3 has been removed but is still running when another member is to be replaced.
 #[test]
 fn a_node_that_cannot_restart_is_not_added_again() {
     let swarm = stock().into_iter().find(|scenario| scenario.name == "swarm").expect("swarm");
@@ -174,12 +176,13 @@ fn what_is_left_out_is_said() {
     assert!(sentence.ends_with(why), "{sentence}");
     let left_out = report.left_out.iter().map(|(left, times)| (left.what.as_ref(), *times));
     assert_eq!(left_out.collect::<Vec<_>>(), [("reconfigure", 6), ("transfer", 1)]);
-    // The whole contract leaves nothing out.
+    // Nothing is skipped under the full contract.
     let (report, _) = run(&membership(), WHOLE, WHOLE, true, 1);
     assert!(report.left_out.is_empty() && report.counters.outside == 0);
 }
 
-/// Each declaration is broken by a world that does not know of it.
+/// Validates the monitor: it must report a breach if the simulator is given the full contract
+/// instead.
 #[test]
 fn the_guard_sees_what_it_is_there_for() {
     for (name, promised) in DECLARATIONS {

@@ -1,5 +1,5 @@
-//! Disks that fail: every fault strikes, the budget is kept, and a node does what is right. Of
-//! nodes that do not, see `flaws.rs`.
+//! Tests that every disk fault takes effect, that the data-loss budget holds, and that the
+//! reference node reacts correctly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +16,7 @@ fn scenario(name: &str) -> Scenario {
         .unwrap_or_else(|p| panic!("{}", p.render(false)))
 }
 
-/// A quiet world but for one fault of the disk of `n2`, and a crash of that node behind it.
+/// Returns a scenario with one disk fault on n2, followed by a crash of that node.
 fn with_fault(fault: &str) -> Scenario {
     let text = format!(
         r#"
@@ -42,7 +42,7 @@ fn run(scenario: &Scenario, seed: u64) -> (squall_testbed::Report, Vec<Event>) {
     (report, events)
 }
 
-/// How the life of `n2` went: its starts, and why it ended itself.
+/// Returns the sequence of n2's starts, crashes and exit reasons.
 fn life_of_n2(events: &[Event]) -> Vec<&'static str> {
     let of_n2 = |event: &Event| match &event.kind {
         Kind::Start { node: 2, .. } => Some("start"),
@@ -62,7 +62,7 @@ fn the_disk_of_a_node_that_is_down_is_damaged() {
     ] {
         let mut one = with_fault(&format!("for = \"50ms\", {fault}"));
         one.budget.silent_loss = 1;
-        // The crash comes first, and the fault before the restart.
+        // Inject the disk fault between the crash and the restart.
         one.faults[0].at = 2_050_000_000;
         let (_, events) = run(&one, 1);
         let struck = events.iter().filter(|event| match &event.kind {
@@ -112,7 +112,7 @@ fn a_sync_takes_as_long_as_a_fault_says() {
     );
 }
 
-/// The last index that `n2` had in its log when it crashed, and when it started again.
+/// Returns n2's last log index before its crash and after its recovery.
 fn logs_of_n2(events: &[Event]) -> (u64, u64) {
     let crash = events.iter().position(|event| matches!(event.kind, Kind::Crash { node: 2, .. }));
     let (before, after) = events.split_at(crash.expect("it crashes"));
@@ -137,7 +137,7 @@ fn a_backup_brings_an_earlier_log_back() {
         one.faults.truncate(1);
         run(&one, 1)
     };
-    // Nobody knows what it forgot.
+    // The node cannot detect the rollback, so the simulator keeps it down.
     let (report, events) = restored(0, "age = \"500ms\"");
     assert_eq!(report.verdict, Verdict::Pass);
     assert_eq!((report.counters.disks_restored, report.counters.kept_out), (1, 1));
@@ -294,7 +294,7 @@ fn a_node_that_does_not_know_what_it_lost_is_kept_out() {
 
 #[test]
 fn a_cluster_that_has_shrunk_loses_no_disk_that_it_needs() {
-    // The change is asked for before the disk breaks, or only behind it.
+    // The membership change is requested either before or after the disk is wiped.
     let wiped = |change_at: &str, budget: u64| {
         let text = format!(
             r#"
@@ -318,8 +318,8 @@ fn a_cluster_that_has_shrunk_loses_no_disk_that_it_needs() {
     };
     assert_eq!(wiped("500ms", 1), (true, 0));
     assert_eq!(wiped("1999ms", 1), (true, 0));
-    // What is written in the scenario is asked for, wise or not.
+    // A scripted change is always requested, even if it depends on a wiped node.
     assert_eq!(wiped("3s", 1), (false, 1));
-    // A scenario that may lose a majority means it.
+    // A budget that covers a majority disables the protection.
     assert_eq!(wiped("500ms", 2), (false, 1));
 }

@@ -1,5 +1,5 @@
-//! redb, a storage engine that nobody here wrote, on the simulated disk: [`squall_kit::fs`] takes the place of
-//! [`std::fs`] under it, and the engine itself is as it comes from the registry.
+//! Runs the unmodified redb storage engine on the simulated disk, with a backend built on
+//! [`squall_kit::fs`].
 
 use std::io;
 
@@ -15,7 +15,7 @@ use super::shelf::{Engine, Trouble, corrupt, disk_failed, storm, storms};
 
 const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
 
-/// The file of a database, as the engine's own backend for [`std::fs::File`] does it.
+/// A redb storage backend that mirrors the standard one, but uses a simulated file.
 #[derive(Debug)]
 struct Backend(File);
 
@@ -41,7 +41,7 @@ impl StorageBackend for Backend {
     }
 }
 
-/// A store in a database.
+/// A key-value store backed by redb.
 struct Redb {
     disk: Disk,
     database: Database,
@@ -108,19 +108,19 @@ impl Engine for Redb {
     }
 }
 
-/// What it does not bear is outside of what it assumes of a disk ("Assumptions about underlying media" in its
-/// `docs/design.md`):
+/// The faults that redb doesn't tolerate are outside its documented assumptions about the storage
+/// medium:
 ///
-/// * After a sync that failed and dropped pages, a new start finds them in the cache and builds on them. A
-///   loss of power then takes every root.
-/// * A read checks no checksum, so a flipped bit, or a page that was written elsewhere, is an answer.
+/// * After a failed sync has dropped dirty pages, a restart finds them in the page cache and builds
+///   on them. A later power failure then destroys every root.
+/// * Reads don't verify checksums, so bit rot and misdirected writes return wrong data.
 #[test]
 fn an_engine_runs_unmodified_and_is_struck_by_every_fault() {
     let not_borne = [DiskFaultKind::SyncDrops, DiskFaultKind::BitRot, DiskFaultKind::Misdirect];
     storms::<Redb>(0..20, (64, 12_000), &not_borne);
 }
 
-/// Its file grows in large steps, so a full disk is rarely noticed unless there are many keys.
+/// redb grows its file in large steps, so many keys are needed to hit a full disk.
 #[test]
 fn a_full_disk_loses_nothing() {
     let outcome = storm::<Redb>(DiskFaultKind::Full, 0..20, (400, 12_000));

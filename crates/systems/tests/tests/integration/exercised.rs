@@ -1,11 +1,12 @@
-//! Which checks had something to judge: of the ordinary node, and of one that says nothing.
+//! Tests the tracking of which checks a run exercised, both for the reference node and for one that
+//! reports almost nothing.
 
 use squall_bugs::{Effect, Plant};
 use squall_scenario::Scenario;
 use squall_system::Note;
 use squall_trace::Verdict;
 
-/// The node notes nothing but its role.
+/// Suppresses all Raft events except role changes.
 const NO_NOTES: Plant = Plant::Effects(|_, effects| {
     effects.retain(|effect| match effect {
         Effect::Note(note) => matches!(note, Note::Role { .. }),
@@ -49,7 +50,7 @@ fn liveness_is_not_exercised_if_nothing_was_demanded() {
     let is_idle =
         |limits: &str| idle(&report(&format!("[limits]\n{limits}"), None)).contains(&"liveness");
     assert!(!is_idle("storm = \"1s\""));
-    // The run is cut off before all is healed.
+    // The run hits its event limit before healing.
     assert!(is_idle("storm = \"1s\"\nevents-max = 500"));
 }
 

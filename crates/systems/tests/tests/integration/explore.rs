@@ -1,10 +1,11 @@
-//! Branches of a failing run: they share its beginning, and say when it was decided.
+//! Tests that branches share a prefix with the original run, and that `explore` finds when a
+//! failure was decided.
 
 use squall_scenario::{Plan, RandomSource, Reseed, parse_scenario};
 use squall_testbed::explore::explore;
 
-/// A follower answers a read from its own map before it has applied the write: a failure that hangs on
-/// the delay of one message.
+/// A follower serves a local read before it has applied a write. The failure depends on the delay
+/// of one message.
 const STALE_READ: &str = r#"
     name = "stale"
     about = "x"
@@ -36,12 +37,12 @@ fn a_branch_is_the_same_run_up_to_its_moment() {
     for only in sources.into_iter().chain([None]) {
         let branch = events(&Plan { reseed: Some(Reseed { at, seed: 99, only }), ..plan.clone() });
         let first = run.iter().zip(&branch).position(|(a, b)| a != b);
-        // No fault may have anything left to draw.
+        // The remaining faults may not involve any random choices.
         let may_be_equal = only == Some(RandomSource::Nemesis);
         assert!(first.is_some() || may_be_equal, "{only:?} changes nothing");
         assert!(first.is_none_or(|first| run[first].0 >= at), "{only:?} differs too early");
     }
-    // The same seed again is the same luck, but for streams that begin anew.
+    // The original plan is unaffected by its branches.
     assert_eq!(run, events(&plan));
 }
 
@@ -60,7 +61,8 @@ fn a_failure_becomes_certain() {
     let [first, last] = [found.moments[0].1, found.moments[found.moments.len() - 1].1];
     assert!(first.percent() < 90 && last.percent() == 100, "{found:?}");
     assert!(found.moments.is_sorted_by_key(|(at, _)| *at), "{found:?}");
-    // No disk, client or fault decides it: there is nothing to draw.
+    // The operations are scripted and there are no faults, so reseeding clients or the nemesis
+    // changes nothing.
     let part = |name| found.parts.iter().find(|(part, _)| *part == name).expect("a part").1;
     assert_eq!([part("clients").percent(), part("nemesis").percent()], [100, 100], "{found:?}");
     assert!(part("links").percent() < 100, "{found:?}");

@@ -1,10 +1,9 @@
-//! A node that goes round in circles without letting time pass is a finding; a run that is merely
-//! longer than its limits is not (`runs.rs`).
+//! Tests that a node that keeps working without advancing time is reported as a livelock.
 
 use super::keeper::{Keeper, Options};
 use squall_system::{Boot, Contract, Effects, Halt, Input, Nanos, Summary, System, Timer, View};
 
-/// A keeper whose second node, after half a second, sets a timer of no time again and again.
+/// A system whose second node starts resetting a zero-length timer forever after 500 ms.
 struct Spinner {
     keeper: Keeper,
     id: u64,

@@ -1,5 +1,5 @@
-//! Liveness: what is demanded of a cluster in the storm and behind it, by nodes that do not live
-//! up to it, and by those that do.
+//! Tests the liveness checks, during and after the fault phase, against correct nodes and nodes
+//! that drop selected messages.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use squall_scenario::Scenario;
 use squall_system::{MessageKind, NodeSet, ReadPath, Refusal, Reply, Response, System};
 use squall_trace::{Event, Kind, Verdict};
 
-/// Messages of this kind never leave.
+/// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<Effect>, kind: MessageKind) {
     effects.retain(|effect| match effect {
         Effect::Send { message, .. } => RaftNode::summary(message).kind != kind,
@@ -18,12 +18,12 @@ fn drop_messages(effects: &mut Vec<Effect>, kind: MessageKind) {
     });
 }
 
-/// Replies like this never leave.
+/// Drops the replies that match the predicate.
 fn drop_replies(effects: &mut Vec<Effect>, is_like_this: impl Fn(&Reply) -> bool) {
     effects.retain(|effect| !matches!(effect, Effect::Reply { reply, .. } if is_like_this(reply)));
 }
 
-/// Outputs that were found in one of these ways never reach a client.
+/// Drops successful replies that were served through one of `paths`.
 fn drop_outputs(effects: &mut Vec<Effect>, paths: &[ReadPath]) {
     drop_replies(effects, |reply| match reply {
         Reply::Ok { response: Response::Output(_), path, .. } => paths.contains(path),
@@ -31,29 +31,29 @@ fn drop_outputs(effects: &mut Vec<Effect>, paths: &[ReadPath]) {
     });
 }
 
-/// No candidate hears that it has a vote.
+/// Drops vote responses.
 const NO_VOTES: Option<Plant> =
     Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::VoteResponse)));
 
-/// No leader hears that an entry was appended.
+/// Drops append responses.
 const NO_ACKNOWLEDGEMENTS: Option<Plant> =
     Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::AppendResponse)));
 
-/// No node hears that it is to take over.
+/// Drops the message that completes a leadership transfer.
 const NO_TRANSFERS: Option<Plant> =
     Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::TimeoutNow)));
 
-/// Writes are never answered, reads are.
+/// Drops replies to writes.
 const NO_WRITES: Option<Plant> = Some(Plant::Effects(|_, effects| {
     drop_outputs(effects, &[ReadPath::Log, ReadPath::Session]);
 }));
 
-/// Reads are never answered, writes are.
+/// Drops replies to reads.
 const NO_READS: Option<Plant> = Some(Plant::Effects(|_, effects| {
     drop_outputs(effects, &[ReadPath::ReadIndex, ReadPath::FollowerReadIndex]);
 }));
 
-/// Changes of the cluster are never answered.
+/// Drops replies to membership changes.
 const NO_CHANGES: Option<Plant> = Some(Plant::Effects(|_, effects| {
     drop_replies(effects, |reply| {
         matches!(
@@ -64,12 +64,12 @@ const NO_CHANGES: Option<Plant> = Some(Plant::Effects(|_, effects| {
     });
 }));
 
-/// A node that does not lead never says so.
+/// Drops "not leader" replies.
 const NO_HINTS: Option<Plant> = Some(Plant::Effects(|_, effects| {
     drop_replies(effects, |reply| matches!(reply, Reply::Failed(Refusal::NotLeader { .. })));
 }));
 
-/// Node n3 is sent no entry after the 20th, and no snapshot; it still hears its leader.
+/// Withholds snapshots and all entries after index 20 from n3, but still sends it heartbeats.
 const STARVED_N3: Option<Plant> = Some(Plant::Effects(|_, effects| {
     effects.retain_mut(|effect| {
         let Effect::Send { message, .. } = effect else { return true };
@@ -81,7 +81,7 @@ const STARVED_N3: Option<Plant> = Some(Plant::Effects(|_, effects| {
     });
 }));
 
-/// The ordinary node.
+/// Leaves the node unmodified.
 const NOTHING: Option<Plant> = None;
 
 fn scenario(text: &str) -> Scenario {
@@ -108,7 +108,7 @@ fn verdict(plant: Option<Plant>, scenario: &Scenario, seed: u64) -> Verdict {
     run(plant, scenario, seed, &mut |_| {})
 }
 
-/// The only violation, as signature and message.
+/// Returns the signature and message of the verdict's only violation.
 fn found(verdict: Verdict) -> (String, String) {
     match verdict {
         Verdict::Fail(found) if found.len() == 1 => {
@@ -138,7 +138,8 @@ fn a_quorum_that_commits_nothing_is_found_in_the_storm() {
 
 #[test]
 fn each_kind_of_operation_must_make_progress() {
-    // An answer of the other kind is no answer, nor do hints that are not followed excuse anybody.
+    // Responses to the other class of operation must not mask the stall, with or without
+    // forwarding.
     for forward in ["true", "false"] {
         let quiet = scenario(&format!(
             "[cluster]\nclients = 8\n[node]\nforward = {forward}\n[limits]\nstorm = \"8s\""
@@ -173,7 +174,7 @@ fn a_change_of_the_cluster_that_is_never_done_is_found() {
     let (signature, message) = found(verdict(NO_TRANSFERS, &transfer, 1));
     assert_eq!(signature, "liveness/no-transfer");
     assert!(message.contains("the last answer was transfer-failed"), "{message}");
-    // One who is away cannot be demanded to take over.
+    // A transfer to a node that is down is not required to complete.
     let away = "transfer = { at = \"1s\", for = \"7s\", to = \"n2\" }\n\
                 [[fault]]\ncrash = { at = \"900ms\", for = \"8s\", node = \"n2\" }";
     assert_eq!(verdict(NO_TRANSFERS, &with(away), 1).name(), "unknown");
@@ -181,7 +182,7 @@ fn a_change_of_the_cluster_that_is_never_done_is_found() {
 
 #[test]
 fn every_client_completes_a_write_when_all_is_healed() {
-    // In the storm nothing is demanded.
+    // Disable the liveness check during the fault phase.
     let text = "[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
     let silent = scenario(text);
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
@@ -189,7 +190,7 @@ fn every_client_completes_a_write_when_all_is_healed() {
     assert_eq!(signature, "liveness/no-write");
     assert!(message.starts_with("c1 has completed no write (c1."), "{message}");
     assert!(message.ends_with("after all was healed"), "{message}");
-    // Whose workload has no writes writes nothing.
+    // A read-only workload has no final writes.
     let readers = scenario(&format!("[workload]\nmix = {{ get = 1 }}\n{text}"));
     assert_eq!(verdict(NO_WRITES, &readers, 1), Verdict::Pass);
 }
@@ -223,7 +224,7 @@ fn a_violation_points_to_the_moment_from_which_nothing_moved() {
     assert_eq!(found[0].nodes, [3]);
 }
 
-/// Checks that a run fails with one violation of liveness, and that an event proves it.
+/// Asserts that the run has a liveness violation that cites exactly one event, and returns it.
 fn proven(plant: Option<Plant>, text: &str) -> Violation {
     let Verdict::Fail(found) = verdict(plant, &scenario(text), 1) else { panic!("{text}") };
     let found = found.into_iter().find(|found| found.check == "liveness").expect("not live");
@@ -246,7 +247,7 @@ fn a_node_that_stands_still_is_named_with_the_moment_from_which_it_does() {
     let quiet = scenario("[limits]\nstorm = \"4s\"");
     let (signature, message) = found(verdict(STARVED_N3, &quiet, 1));
     assert_eq!(signature, "liveness/not-converged");
-    // It makes no progress long before the end of the storm.
+    // The node stalls long before the fault phase ends.
     assert!(message.starts_with("n3 has applied 20 of "), "{message}");
     assert!(message.contains(", no more since 0."), "{message}");
 }
@@ -257,7 +258,7 @@ fn nothing_is_demanded_of_half_a_cluster() {
         let fault = format!("partition = {{ at = \"0s\", for = \"8s\", groups = {groups} }}");
         scenario(&format!("[cluster]\nnodes = 4\n[[fault]]\n{fault}\n[limits]\nstorm = \"8s\"\n"))
     };
-    // Nobody has a quorum until the end of the storm; then all is well.
+    // Neither half has a quorum until the partition heals.
     let halves = with("[[\"n1\", \"n2\"], [\"n3\", \"n4\"]]");
     assert_eq!(verdict(NOTHING, &halves, 1), Verdict::Pass);
     let three = with("[[\"n1\", \"n2\", \"n3\"], [\"n4\"]]");
@@ -340,10 +341,10 @@ fn recoveries_are_measured() {
     for seed in 0..5 {
         all.join(&squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries);
     }
-    // The start, and each time that the lights went on again.
+    // There is one recovery at startup and one after each cluster-wide crash.
     assert!(all.count() > 20, "{} recoveries", all.count());
     let median = all.at_most(500).expect("there are some");
-    // No faster than an election timeout, no slower than a few.
+    // A recovery takes between one and a few election timeouts.
     assert!((100_000_000..2_000_000_000).contains(&median), "the median takes {median} ns");
 }
 
@@ -359,7 +360,7 @@ fn a_leader_that_takes_more_than_it_was_told_to_is_found() {
     assert!(message.contains("bytes of open proposals, and it declares at most 2048"), "{message}");
 }
 
-/// Members of this test leave their fate to two nodes, one of which has lost its disk before.
+/// Shrinks the cluster to two voters, one of which has already lost its disk.
 const STRANDED: &str = "[budget]\nunavailable = 5\ndata-loss = 1\n\
                         [[fault]]\ndisk = { at = \"1s\", for = \"50ms\", node = \"n3\", what = \"wipe\" }\n\
                         [[fault]]\nreconfigure = { at = \"2s\", for = \"2s\", remove = [\"n1\"] }\n\
@@ -372,7 +373,7 @@ fn nothing_is_demanded_of_members_that_cannot_decide() {
     for seed in 0..5 {
         assert_eq!(verdict(NOTHING, &stranded, seed), Verdict::Pass, "seed {seed}");
     }
-    // The same nodes, all on their disks, must decide.
+    // With intact disks, the same two voters must make progress.
     let sound = scenario(&STRANDED.replace("what = \"wipe\"", "what = \"stall\""));
     assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
     let (signature, _) = found(verdict(NO_ACKNOWLEDGEMENTS, &sound, 1));

@@ -1,4 +1,4 @@
-//! A long run drops what is decided, and has the verdict of a judge that keeps everything.
+//! Tests that pruning bounds the memory of a long run without changing its verdict.
 
 use std::cell::Cell;
 
@@ -30,7 +30,7 @@ fn plan() -> Plan {
     squall_testbed::plan(&squall_scenario::parse_scenario("long.toml", SCENARIO, &[]).unwrap(), 1)
 }
 
-/// Changes the effects of a node for some seconds, long after the first fold and long before the last.
+/// Rewrites a node's effects between 90 s and 110 s, well after pruning has started.
 struct Late(fn(&mut Vec<Effect>), Nanos);
 
 impl Filter for Late {
@@ -46,7 +46,7 @@ impl Filter for Late {
     }
 }
 
-/// The report of a run, and the verdict of a judge that keeps all that the observer sees.
+/// Returns the run's report, and the verdict of a separate checker that never prunes.
 fn run(filter: fn() -> Box<dyn Filter>) -> (Report, Verdict) {
     let mut judge = Judge::new(Founding { voters: NodeSet::first(3), learners: NodeSet::EMPTY });
     let (mut history, mut hash, mut events) = (HistoryBuilder::new(), RunHash::new(), 0);

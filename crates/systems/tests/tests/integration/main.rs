@@ -1,4 +1,4 @@
-//! Whole runs in the simulation. They are one program, because linking one takes longer than running most
+//! Tests of complete simulation runs. They form one binary, because linking takes longer than most
 //! of them.
 
 mod async_persist;

@@ -1,4 +1,5 @@
-//! Scripted faults that do nothing: each is reported with its reason, and the run is inconclusive.
+//! Tests that a scripted fault without effect is reported with its reason and makes the run
+//! inconclusive.
 
 use squall_scenario::Scenario;
 use squall_testbed::{MissedFault, Report};
@@ -17,7 +18,7 @@ fn run(scenario: &Scenario) -> Report {
     squall_bugs::run(&squall_testbed::plan(scenario, 1), &mut |_| {})
 }
 
-/// The last of the faults does nothing, the others do; says why.
+/// Asserts that only the last fault has no effect, and returns the reason.
 fn why(faults: &[&str], more: &str) -> String {
     let report = run(&scenario(faults, &format!("[limits]\nstorm = \"4s\"\n{more}")));
     let [MissedFault { id, why, optional: false, .. }] = &report.missed[..] else {

@@ -1,5 +1,5 @@
-//! The judge's picture of each node is the node's own: over whole runs, after all effects of each
-//! turn of a node, what its notes tell is compared with what the node holds.
+//! Tests that the checker's model of each node, which is built from events alone, matches the
+//! node's real state whenever no effects are pending.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -17,16 +17,17 @@ type Message = <RaftNode as System>::Message;
 type Effects = squall_system::Effects<Message>;
 type Input = squall_system::Input<Message>;
 
-/// Entries at the end of a log that are compared when it has only grown.
+/// The number of trailing log entries to compare when a log has only been appended to.
 const TAIL: u64 = 8;
 
-/// The judge, what was compared with its pictures, and what was not the same.
+/// A checker and the results of comparing its model with the real nodes.
 struct Pictures {
     judge: Judge,
-    /// The nodes whose logs were cut, compacted, replaced or read since they were compared.
+    /// The nodes whose whole log has to be compared, because it changed other than by appending.
     changed: NodeSet,
     compared: u64,
-    /// Snapshots installed, truncations, recoveries, compactions, configurations.
+    /// The counts of snapshot installations, truncations, recoveries, compactions and configuration
+    /// changes.
     seen: [u64; 5],
     wrong: Option<String>,
 }
@@ -75,7 +76,7 @@ impl Pictures {
             first = first.max(view.last_index.saturating_sub(TAIL));
         }
         self.changed.remove(id);
-        // What is in front of the log, and what is after it, is in neither.
+        // Also check one index on either side of the log, which must be absent from both.
         for index in (first - 1..=view.last_index + 1).filter(|index| *index > 0) {
             let (judged, held) = (self.judge.entry(id, index), node.entry(index));
             let is_outside = index < view.first_index || index > view.last_index;
@@ -93,12 +94,12 @@ struct Mirror {
     pictures: Rc<RefCell<Pictures>>,
 }
 
-/// A node whose picture is looked at whenever none of its effects is under way.
+/// A node that compares itself with the checker's model before each batch of inputs.
 struct Mirrored {
     id: NodeId,
     node: RaftNode,
     pictures: Rc<RefCell<Pictures>>,
-    /// Whether the node took an input of which the effects are not performed yet.
+    /// Whether the node is in the middle of a batch, with effects that have not been performed.
     is_under_way: bool,
 }
 
@@ -121,7 +122,7 @@ impl System for Mirrored {
     }
 
     fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
-        // What followed a file effect that failed was not performed, and the node ends.
+        // After a disk failure, queued events were dropped and the node is about to exit.
         let is_end = matches!(input, Input::DiskFailed(_));
         if !self.is_under_way && !is_end {
             self.pictures.borrow_mut().compare(self.id, &self.node);
@@ -146,7 +147,8 @@ fn stock(name: &str) -> Scenario {
     scenario.unwrap_or_else(|problems| panic!("{}", problems.render(false)))
 }
 
-/// Runs seeds of a scenario, and says what was seen of replaced logs.
+/// Runs the seeds with continuous comparison, and returns how often each kind of log change
+/// occurred.
 fn mirror(scenario: &Scenario, seeds: impl IntoIterator<Item = u64>) -> [u64; 5] {
     let name = &scenario.name;
     let mut seen = [0; 5];
@@ -186,15 +188,15 @@ fn the_pictures_of_logs_are_the_logs_themselves() {
             *sum += count;
         }
     }
-    // Each way in which a log is replaced was seen.
+    // Make sure that every kind of log change was exercised.
     assert!(seen.iter().all(|&count| count >= 5), "{seen:?}");
 }
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
 fn a_change_that_a_snapshot_replaced_is_not_under_way() {
-    // n3 appends a change at 745, a snapshot at 716 replaces its log, and it leads and appends
-    // another change at 750.
+    // n3 appends a membership change at index 745, a snapshot at 716 replaces its log, and it then
+    // becomes leader and appends another change at 750.
     let name = "swarm-pass-1a53c2.case.toml";
     let path = format!("{}/../../../traces/regressions/{name}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read(path).expect("a kept run");

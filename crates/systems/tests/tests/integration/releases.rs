@@ -1,5 +1,4 @@
-//! Two releases in one cluster: an upgrade, node by node, is harmless if they understand each other, and
-//! found out if they do not.
+//! Tests rolling upgrades: compatible releases pass, and incompatible ones are detected.
 
 use squall_kit::releases::{ReleaseConfig, Releases};
 use squall_node::RaftNode;
@@ -9,7 +8,7 @@ use squall_system::{
 use squall_testbed::Report;
 use squall_trace::{Event, Kind, Verdict};
 
-/// The node with another wire form: each byte is inverted.
+/// The reference node with an incompatible wire format, in which every byte is inverted.
 struct Other(RaftNode);
 
 type Message = <RaftNode as System>::Message;
@@ -65,7 +64,7 @@ impl System for Other {
     }
 }
 
-/// Nodes get the new release one after the other, and `n1` goes back to the old one.
+/// Upgrades the nodes one by one, then downgrades n1.
 fn upgraded<N: System<Config = squall_node::Config>>() -> (Report, Vec<Event>) {
     let restart = |at: &str, node: &str, release: u64| {
         format!(

@@ -1,5 +1,7 @@
-//! What people met in public reports, as scenarios. Each file in `reported/` says in its first lines what
-//! its run must show, and what it must not, as filters of events.
+//! Checks that the scenario language can reproduce the conditions of publicly reported incidents.
+//!
+//! Each scenario file starts with `# shows:` and `# never:` comments, which hold event filters that
+//! its run must and must not match.
 #![allow(clippy::disallowed_methods, reason = "this test reads scenarios")]
 
 use std::fs;
@@ -8,7 +10,7 @@ use std::path::Path;
 use squall_scenario::parse_scenario;
 use squall_trace::{Query, text};
 
-/// The filters behind `# shows:` or `# never:`.
+/// Parses the event filters on the lines that start with `mark`.
 fn filters(file: &str, mark: &str) -> Vec<Query> {
     let lines = file.lines().filter_map(|line| line.strip_prefix(mark));
     lines
@@ -16,7 +18,7 @@ fn filters(file: &str, mark: &str) -> Vec<Query> {
         .collect()
 }
 
-/// What a scenario did not do.
+/// Runs a scenario and returns its unmet expectations.
 fn problems(name: &str, file: &str) -> Vec<String> {
     let scenario = match parse_scenario(name, file, &[]) {
         Ok(scenario) => scenario,

@@ -1,5 +1,5 @@
-//! Whole runs of our own node: every scenario ends as it expects, twice with the same bytes, and
-//! the world is not a quiet one.
+//! Runs every built-in scenario on the reference node, and checks the verdict, determinism and
+//! fault activity.
 
 use std::path::Path;
 
@@ -42,7 +42,7 @@ fn every_scenario_ends_as_it_expects() {
     }
 }
 
-/// Each expected signature appears within so many seeds.
+/// Asserts that each signature appears within the first `within` seeds.
 fn fails(scenario: &Scenario, signatures: &[String], within: u64) {
     let mut missing: Vec<&String> = signatures.iter().collect();
     for seed in 0..within {
@@ -93,7 +93,7 @@ fn chaos_is_not_a_quiet_world() {
         ok.push(report.counters.ok);
         elections.push(report.counters.elections);
     }
-    // Failing disks have scenarios of their own.
+    // Disk faults are covered by other scenarios.
     reached.retain(|(name, _)| !name.starts_with("disk-"));
     let never: Vec<_> = reached.iter().filter(|(_, total)| *total == 0).collect();
     let rare_by_nature = ["ops-failed", "halts"];

@@ -1,16 +1,17 @@
-//! Failures get small: planted flaws of several families, from a storm to a few lines.
+//! Tests that the shrinker reduces failures caused by various injected bugs to a few faults and
+//! operations.
 
 use squall_scenario::{Plan, Scenario, parse_scenario};
 use squall_testbed::shrink::{Progress, Shrunk, shrink};
 
-/// The storm that every flaw is looked for in: the stock scenario.
+/// Returns the built-in `swarm` scenario with the given bug injected.
 fn swarm(flaw: &str) -> Scenario {
     let text = include_str!("../../../../../scenarios/swarm.toml");
     let flaw = ("flaw".to_owned(), flaw.to_owned());
     parse_scenario("swarm.toml", text, &[flaw]).expect("a stock scenario")
 }
 
-/// The first seed that fails, and how.
+/// Returns the plan and signature of the first failing seed.
 fn failing(scenario: &Scenario) -> (Plan, String) {
     let fails = |seed| {
         let plan = squall_testbed::plan(scenario, seed);
@@ -26,7 +27,7 @@ fn shrunk(plan: &Plan, signature: &str, go_on: &mut dyn FnMut(&Progress<'_>) -> 
 
 #[test]
 fn a_storm_becomes_a_few_lines() {
-    // Flaw, and the most faults, operations, nodes and events that are left.
+    // Each bug, with the maximum numbers of faults, operations, nodes and events after shrinking.
     let cases = [
         ("send-before-persist", [0, 1, 2, 150]),
         ("blank-disk-accepted", [3, 2, 3, 300]),
@@ -40,7 +41,7 @@ fn a_storm_becomes_a_few_lines() {
         let size = small.size[1];
         assert!(size.faults <= faults && size.operations <= operations, "{flaw}: {size:?}");
         assert!(size.nodes <= nodes && size.events <= events, "{flaw}: {size:?}");
-        // It fails in the same way again. Without any one fault it does not, or takes longer.
+        // The result reproduces the failure. Removing any one fault loses the failure or delays it.
         let run = |scenario: &Scenario| {
             let report =
                 squall_bugs::run(&squall_testbed::plan(scenario, small.best.seed), &mut |_| {});
@@ -55,7 +56,8 @@ fn a_storm_becomes_a_few_lines() {
     }
 }
 
-/// Runs with less of a cluster or of a network than any Raft needs are neither results nor side findings.
+/// The shrinker must not weaken the cluster or the network to the point where a correct system
+/// fails.
 #[test]
 fn what_is_found_does_not_fail_without_the_flaw() {
     let (plan, signature) = failing(&swarm("read-never-retried"));

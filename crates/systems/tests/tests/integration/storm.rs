@@ -1,4 +1,4 @@
-//! What each fault of network, process and clock does, seen on messages and nodes.
+//! Tests the observable effect of each network, process, clock and client fault.
 
 mod clients;
 mod nodes;

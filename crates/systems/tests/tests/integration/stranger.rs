@@ -1,5 +1,5 @@
-//! The seam needs no Raft library, a run is a function of its plan, and the double run catches a
-//! system that is not. The system is that of the example of `cli`.
+//! Tests a system that uses no Raft library: it runs and is checked like any other, and a double
+//! run detects its nondeterminism.
 
 use super::keeper::{Keeper, Options};
 use squall_scenario::{Pace, Scenario};

@@ -1,5 +1,5 @@
-//! walogs, a write-ahead log that nobody here wrote and that calls [`std::fs`] itself. Its source is as it comes
-//! from the registry, but for that import: see `tests/walogs/build.rs`.
+//! Runs walogs, a third-party write-ahead log, on the simulated disk. Its source is unmodified
+//! except for the `std::fs` imports, which a build script redirects.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,8 +15,8 @@ use super::shelf::{Engine, Load, Outcome, Trouble, corrupt, disk_failed, storm, 
 
 const LOG: &str = "data/log";
 
-/// A store whose changes are the entries of a log. `SYNCS`: whether it syncs the files of a log that was opened,
-/// because the log itself does not.
+/// A key-value store on top of walogs. With `SYNCS`, it syncs the log's files after opening them,
+/// which walogs itself doesn't do.
 struct Logged<const SYNCS: bool> {
     disk: Disk,
     log: Wal,
@@ -78,7 +78,7 @@ fn sync_files() -> io::Result<()> {
     File::open(LOG)?.sync_all()
 }
 
-/// The length of the key, the key, whether there is a value, the value.
+/// Encodes an entry as the key length, the key, a presence flag and the value.
 fn encoded(key: &Key, value: Option<&Value>) -> Vec<u8> {
     let len = u8::try_from(key.len()).expect("keys are short");
     let value = value.map(|value| [&[1], &value[..]].concat());
@@ -91,20 +91,21 @@ fn decoded(entry: &[u8]) -> (Key, Option<Value>) {
     (Key::copy_from_slice(key), value)
 }
 
-/// What it does not bear:
+/// walogs doesn't tolerate two kinds of fault:
 ///
-/// * After a sync that failed and dropped pages, a new start finds them in the cache and builds on them.
-/// * Damage in its last file counts as a write that was cut off, and what comes after it is gone.
+/// * After a failed sync has dropped dirty pages, a restart finds them in the page cache and builds
+///   on them.
+/// * Corruption in the last segment is treated as a torn write, which discards all later entries.
 #[test]
 fn an_engine_with_other_imports_is_struck_by_every_fault() {
     let not_borne = [DiskFaultKind::SyncDrops, DiskFaultKind::BitRot];
     storms::<Logged<true>>(0..60, (4, 700), &not_borne);
 }
 
-/// A mistake of walogs 0.1.0, which promises that every entry before the last one survives a crash. A process
-/// is killed after it has made a file or written an entry, and before the sync. `Wal::open` then finds both in
-/// the cache of the operating system and goes on with them, but syncs neither (steps 3 to 7 in its
-/// `src/wal.rs`). The next loss of power takes the new file with all entries that were acknowledged since.
+/// Reproduces a durability bug in walogs 0.1.0. A process is killed after creating a segment or
+/// writing an entry, but before the sync. `Wal::open` finds the data in the page cache and
+/// continues without syncing it. The next power failure then loses the new segment, including all
+/// entries acknowledged since.
 #[test]
 fn a_log_that_was_opened_after_a_crash_loses_acknowledged_entries() {
     let failures = |storm: Storm| storm(DiskFaultKind::Slow, 0..400, (4, 700)).failures;

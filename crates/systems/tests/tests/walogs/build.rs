@@ -1,11 +1,10 @@
-//! Takes the source of walogs as it was published, and changes nothing but an import: [`std::fs`] becomes
-//! `squall_kit::fs`.
+//! Copies the published source of walogs, replacing `std::fs` with `squall_kit::fs`.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
-/// From here. Its lock file chooses what is built.
+/// The workspace manifest, whose lock file selects the version of walogs.
 const WORKSPACE: &str = "../../../../../Cargo.toml";
 
 fn main() {
@@ -15,7 +14,7 @@ fn main() {
     for entry in fs::read_dir(sources).expect("a crate has sources") {
         let path = entry.expect("an entry").path();
         let text = fs::read_to_string(&path).expect("a source is text");
-        // `include!` accepts no docs of the file itself.
+        // `include!` rejects inner doc comments.
         let lines = text.lines().filter(|line| !line.starts_with("//!"));
         let text: String =
             lines.map(|line| line.replace("std::fs", "squall_kit::fs") + "\n").collect();
@@ -23,7 +22,7 @@ fn main() {
     }
 }
 
-/// The manifest of walogs, where cargo has put it.
+/// Returns the path of the walogs manifest in cargo's registry cache.
 fn published() -> PathBuf {
     let mut cargo = Command::new(env::var_os("CARGO").expect("cargo sets it"));
     cargo.args(["metadata", "--format-version", "1", "--manifest-path", WORKSPACE]);

@@ -1,3 +1,3 @@
-//! walogs, a write-ahead log that nobody here wrote, on the simulated disk: see `build.rs`.
+//! The third-party write-ahead log walogs, built against the simulated file system.
 
 include!(concat!(env!("OUT_DIR"), "/lib.rs"));

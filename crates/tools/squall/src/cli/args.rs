@@ -1,4 +1,4 @@
-//! Flags that several commands have, each declared once.
+//! Command-line flags shared by several subcommands.
 
 use std::time::Duration;
 
@@ -8,57 +8,59 @@ use crate::cli::find;
 use crate::cli::output::Format;
 use crate::cli::seed::{self, Seed};
 
-/// How the result is written.
+/// The `--format` flag.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct FormatArgs {
-    /// How the result is written: for people (human) or as JSON, one object per line (json).
+    /// Output format: human, or json (one object per line).
     #[arg(long, default_value = "human")]
     #[arg(hide_possible_values = true)]
     pub(crate) format: Format,
 }
 
-/// What is written, and how.
+/// Flags that control a command's output.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct OutputArgs {
     #[command(flatten)]
     pub(crate) result: FormatArgs,
-    /// Print nothing but the result.
+    /// Print only the result.
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }
 
-/// The seed of a run, or the first one of many.
+/// The `--seed` flag.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct SeedArgs {
-    /// A number, 0x..., a git hash, or `git` for HEAD; random if not given, and always printed.
+    /// The seed: a decimal or 0x-prefixed number, a git hash, or `git` for the hash of HEAD.
+    /// Defaults to a random seed, which is printed.
     #[arg(long, value_parser = seed::parse, allow_negative_numbers = true)]
     pub(crate) seed: Option<Seed>,
 }
 
-/// Keys of the scenario that the command line changes.
+/// The `--set` flag.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct SetArgs {
-    /// Override a key of the scenario, such as limits.storm=20s; may be repeated.
+    /// Override a scenario key, such as limits.duration=20s. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = find::parse_override)]
     pub(crate) set: Vec<(String, String)>,
 }
 
-/// What the command line changes in the scenario.
+/// Flags that override parts of the scenario.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct OverrideArgs {
     #[command(flatten)]
     keys: SetArgs,
-    /// Plant a flaw in every node, one of `squall list flaws`; short for --set flaw=ID.
+    /// Inject a bug into every node (see `squall list bugs`). Short for --set inject-bug=ID.
     #[arg(long, value_name = "ID")]
     flaw: Option<String>,
-    /// The system under test: one of `squall list systems`, or 'exec:PATH ARGUMENTS' for a program behind pipes;
-    /// short for --set sut=NAME.
+    /// The system under test: a name from `squall list systems`, or 'exec:PATH ARGUMENTS' to run a
+    /// subprocess adapter. Short for --set sut=NAME.
     #[arg(long, value_name = "NAME")]
     sut: Option<String>,
 }
 
 impl OverrideArgs {
-    /// All overrides, as keys and values.
+    /// Returns the `--set` overrides as key-value pairs, followed by those implied by the shorthand
+    /// flags.
     pub(crate) fn all(&self) -> Vec<(String, String)> {
         let named = [("flaw", &self.flaw), ("sut", &self.sut)];
         let named = named.into_iter().filter_map(|(key, name)| Some((key.into(), name.clone()?)));
@@ -66,7 +68,7 @@ impl OverrideArgs {
     }
 }
 
-/// Reads `500ms`, `90s`, `3m`, `2h`.
+/// Parses a duration with a unit, such as `500ms`, `90s`, `3m` or `2h`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let hours = text.strip_suffix('h').and_then(|hours| hours.parse::<u64>().ok());
     let seconds = hours.and_then(|hours| hours.checked_mul(3600)).map(Duration::from_secs);
@@ -79,10 +81,10 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// A flag that people expect and that does not exist.
+/// A hidden `--timeout` flag that always fails with an error listing the limits to use instead.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TimeoutArgs {
-    /// Names the flags that do exist.
+    /// Not supported, because it could mean simulated time or wall-clock time.
     #[arg(long, hide = true, value_parser = no_timeout)]
     timeout: Option<String>,
 }

@@ -1,4 +1,6 @@
-//! Cases on the command line: read from a file, run, and compared with what they expect.
+//! Loads case files, runs them, and compares each verdict with the one that the case expects.
+//!
+//! A case is a self-contained scenario plus a seed and an expected verdict.
 
 use std::path::Path;
 
@@ -11,23 +13,23 @@ use crate::cli::output::{Color, CommandError};
 use crate::cli::{exit, find, fresh, program, record};
 use crate::lookup;
 
-/// The result of a case.
+/// How the run of a case compares with its expected verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CaseOutcome {
-    /// It ended as it expects.
+    /// The verdict is the expected one.
     Held,
-    /// It should have failed, and passed or failed in another way.
+    /// The case should have failed, but it passed or failed with a different signature.
     Gone,
-    /// It should have passed, and failed.
+    /// The case should have passed, but it failed.
     Failed,
-    /// The verdict is unknown.
+    /// The run was inconclusive.
     Unknown,
-    /// Two processes ran different events.
+    /// A second process produced a different trace hash.
     Differs,
 }
 
 impl CaseOutcome {
-    /// The exit code of a command that verifies.
+    /// Returns the exit code that `corpus verify` uses for this outcome.
     pub(crate) fn exit(self) -> u8 {
         match self {
             CaseOutcome::Held => exit::PASS,
@@ -38,7 +40,7 @@ impl CaseOutcome {
         }
     }
 
-    /// A word for JSON.
+    /// Returns the name used in JSON output.
     pub(crate) fn name(self) -> &'static str {
         match self {
             CaseOutcome::Held => "held",
@@ -50,8 +52,7 @@ impl CaseOutcome {
     }
 }
 
-/// Reads a case file.
-/// Fails if it cannot be read, or is wrong; says where, and what was expected.
+/// Reads and validates a case file, applying `overrides` to its scenario.
 pub(crate) fn load(
     path: &Path,
     overrides: &[(String, String)],
@@ -60,8 +61,7 @@ pub(crate) fn load(
     parse(&path.display().to_string(), &lookup::read(path)?, overrides, color)
 }
 
-/// Checks a case, given its bytes.
-/// Fails if it is wrong.
+/// Parses and validates a case. `file` is the name to use in error messages.
 pub(crate) fn parse(
     file: &str,
     bytes: &[u8],
@@ -78,7 +78,8 @@ pub(crate) fn parse(
     Ok(case)
 }
 
-/// Runs a case here and in a fresh process, and compares with what it expects.
+/// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
+/// the expected one.
 pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, Report), CommandError> {
     let plan = squall_testbed::plan(&case.scenario, case.seed);
     let report = program::run(&plan, &mut |_| {});
@@ -89,8 +90,8 @@ pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, Report), CommandError> {
     Ok((outcome, report))
 }
 
-/// Compares a verdict with what was expected. One run may break several promises; the one that is
-/// meant need not be the first.
+/// Compares a verdict with the expected one. A run can have several violations, and any of them may
+/// match the expected signature.
 pub(crate) fn judge(expect: &CaseExpect, verdict: &Verdict) -> CaseOutcome {
     match (expect, verdict) {
         (_, Verdict::Unknown(_)) => CaseOutcome::Unknown,
@@ -104,7 +105,7 @@ pub(crate) fn judge(expect: &CaseExpect, verdict: &Verdict) -> CaseOutcome {
     }
 }
 
-/// `fail linearizable/stale-read`, or `pass`.
+/// Formats an expected verdict, such as `pass` or `fail linearizable/stale-read`.
 pub(crate) fn expectation(expect: &CaseExpect) -> String {
     match expect {
         CaseExpect::Pass { .. } => "pass".to_owned(),
@@ -112,12 +113,13 @@ pub(crate) fn expectation(expect: &CaseExpect) -> String {
     }
 }
 
-/// The signature of a run, or `pass` or `unknown`.
+/// Returns the signature of a failed run, and `pass` or `unknown` otherwise.
 pub(crate) fn ending(report: &Report) -> String {
     report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned())
 }
 
-/// If the run has other events than the one that was recorded: a note in parentheses.
+/// Returns a parenthesized remark if the trace hash differs from the one stored in the case, and an
+/// empty string otherwise.
 pub(crate) fn moved(case: &Case, report: &Report) -> String {
     let now = squall_trace::hash_text(report.hash);
     match &case.recorded {

@@ -1,4 +1,4 @@
-//! What there is: scenarios, checks, faults, file formats, error codes.
+//! The `squall list` and `squall schema` commands.
 
 use std::collections::BTreeMap;
 
@@ -9,47 +9,47 @@ use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{exit, find, keys, program, settings, stock, words};
 use crate::lookup;
 
-/// What `squall list` lists.
+/// The topics of `squall list`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Listing {
-    /// Scenarios in ./scenarios and ./scenarios/known, and those that are built in.
+    /// Built-in scenarios, and those in ./scenarios and ./scenarios/known.
     Scenarios,
-    /// The keys of a scenario, with defaults and ranges.
+    /// Scenario keys, with their defaults and ranges.
     Keys,
-    /// The checks of a run.
+    /// The checks applied to every run.
     Checks,
-    /// The faults that a scenario can have.
+    /// The faults that a scenario can inject.
     Faults,
-    /// Rare situations that a good sweep reaches.
+    /// Coverage points: rare cluster states that a thorough sweep should reach.
     Situations,
-    /// Known mistakes that can be planted in the nodes.
+    /// Known bugs that can be injected with --inject-bug.
     Flaws,
-    /// Kinds of event in a trace, for `inspect 'k:KIND'`.
+    /// Trace event kinds, for filters such as `inspect TRACE 'k:KIND'`.
     Events,
-    /// What an adapter may report of a system, and which checks it feeds.
+    /// The Raft events that an adapter can report, and the checks that use each one.
     Notes,
-    /// Objects that clients can call instead of a store: `workload.model`, `check --model`.
+    /// Data types that clients can operate on, for `workload.model` and `check --model`.
     Models,
-    /// The systems under test.
+    /// The systems under test that this binary includes.
     Systems,
-    /// Flags that are set by the environment or by squall.toml.
+    /// Flags currently set by environment variables or squall.toml.
     Settings,
 }
 
-/// What `squall schema` describes.
+/// The file formats that `squall schema` can describe.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum SchemaOf {
     /// A scenario file.
     Scenario,
     /// A case file.
     Case,
-    /// A line of a trace.
+    /// One line of a trace.
     Trace,
-    /// The summary of a sweep.
+    /// The JSON summary of a sweep.
     Summary,
 }
 
-/// Prints a list, one thing per line.
+/// Runs `squall list`.
 pub(crate) fn list(what: Listing, color: Color) -> Result<u8, CommandError> {
     let mut text = String::new();
     match what {
@@ -108,7 +108,8 @@ pub(crate) fn list(what: Listing, color: Color) -> Result<u8, CommandError> {
     Ok(exit::PASS)
 }
 
-/// Each kind of note with the checks that it feeds, what is judged without any, and the order.
+/// Lists each Raft event with the checks that use it, then the checks that need no Raft events, and
+/// the order in which a node must report events within one step.
 fn notes() -> String {
     let about: BTreeMap<&str, String> = Kind::all().collect();
     let fed: Vec<(&str, Vec<&str>)> = squall_checker::fed_by_notes().collect();
@@ -128,8 +129,8 @@ fn notes() -> String {
     text
 }
 
-/// The scenarios here, then those that the program carries. A stock scenario is left out if the file
-/// here that goes first has the same text, as in a checkout of this repository.
+/// Lists the local scenarios, then the built-in ones. A built-in scenario is omitted if an
+/// identical local file shadows it, as in a checkout of Squall itself.
 fn scenarios(color: Color) -> String {
     let mut text = String::new();
     let local = lookup::local();
@@ -156,7 +157,7 @@ fn scenarios(color: Color) -> String {
     text
 }
 
-/// Prints a JSON schema.
+/// Runs `squall schema`.
 pub(crate) fn schema(what: SchemaOf) -> Result<u8, CommandError> {
     let schema = match what {
         SchemaOf::Scenario => squall_scenario::scenario_schema(program::declared_options()),

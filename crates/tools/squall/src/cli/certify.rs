@@ -1,7 +1,8 @@
-//! `squall certify`: a short run, crashed at each of its effects.
+//! The `squall crash-test` command, which reruns a short workload with a crash at every possible
+//! point.
 //!
-//! `squall_testbed::certify` decides what is covered. This file decides what is printed and kept: the first run of
-//! each failure becomes a trace, so that `replay`, `shrink` and `report` take it from there.
+//! The testbed enumerates the crash points. This module prints the result and saves a trace of the
+//! first run of each failure signature, for use with `replay`, `shrink` and `report`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,33 +20,33 @@ use crate::cli::seed::Seed;
 use crate::cli::sweep::Signals;
 use crate::cli::{exit, find, program, record, runs, words};
 
-/// What is to be certified, and how much of it.
+/// Arguments of `squall crash-test`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CertifyArgs {
-    /// A scenario file, or the name of a scenario in ./scenarios or built in. Its faults happen, too.
+    /// A scenario name or file. The scenario's own faults are injected as well.
     #[arg(value_name = "SCENARIO")]
     scenario: String,
     #[command(flatten)]
     seed: SeedArgs,
     #[command(flatten)]
     overrides: OverrideArgs,
-    /// Operations of the run: the first ones of the scenario.
+    /// Limit the workload to the scenario's first N client operations.
     #[arg(long, value_name = "N", default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     operations: u64,
-    /// Outcomes of each loss of power. What was not synced can end in 2 ways per write, or in 4; of more
-    /// outcomes than N, so many are taken at equal distances.
+    /// Maximum number of disk states to try for each power failure. Each unsynced write can end up
+    /// in 2 or 4 states; if there are more than N combinations, N evenly spaced ones are tested.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     outcomes: u64,
-    /// Runs in which two nodes crash, at effects that are drawn.
+    /// Number of additional runs in which two nodes crash at random points.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pairs: u64,
-    /// How long a node stays down.
+    /// How long a crashed node stays down, in simulated time.
     #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = duration)]
     down: Duration,
-    /// Cover only this part of the effects, such as 2/8, so that machines can share the work.
+    /// Test only part I of N of the crash points, such as 2/8, to split the work across machines.
     #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = part)]
     part: (u64, u64),
-    /// Write the certificate as JSON to this file, too.
+    /// Also write the result to this file as JSON.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -58,7 +59,7 @@ fn part(text: &str) -> Result<(u64, u64), String> {
     parts.filter(is_one).ok_or_else(|| format!("`{text}` is not a part: expected M/N, such as 1/8"))
 }
 
-/// The first run that failed in some way.
+/// A failure signature, with the saved trace of the first run that produced it.
 struct Kept {
     signature: String,
     count: u64,
@@ -66,7 +67,7 @@ struct Kept {
     trace: PathBuf,
 }
 
-/// Certifies, reports, and returns the exit code.
+/// Runs `squall crash-test` and returns its exit code.
 pub(crate) fn certify(args: &CertifyArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let overrides = args.overrides.all();
@@ -108,7 +109,7 @@ pub(crate) fn certify(args: &CertifyArgs, color: Color) -> Result<u8, CommandErr
     Ok(signals.exit().unwrap_or_else(|| code(&found)))
 }
 
-/// A run that fails anyway needs no crash points.
+/// Builds the error for a scenario that can't be crash-tested.
 fn stop(unfit: Unfit, scenario: &str, seed: u64, overrides: &[(String, String)]) -> CommandError {
     match unfit {
         Unfit::Fails(signature) => {
@@ -146,7 +147,7 @@ fn about(plan: &Plan) -> String {
     )
 }
 
-/// Keeps the trace of a run that failed.
+/// Reruns a failing plan to save its trace.
 fn keep(signature: &str, count: u64, plan: &Plan) -> Result<Kept, CommandError> {
     let header = record::header(plan, &[]);
     let hash = program::run(plan, &mut |_| {}).hash;
@@ -158,7 +159,7 @@ fn keep(signature: &str, count: u64, plan: &Plan) -> Result<Kept, CommandError> 
     Ok(Kept { signature: signature.to_owned(), count, crash: crashes.join("; "), trace })
 }
 
-/// `n1 loses power inside its effect 15, outcome 1`.
+/// Describes a crash, such as `n1 loses power inside effect 15, disk state 1`.
 fn in_words(fault: &Fault) -> String {
     let Fault::Crash(Crash { target: Target::Node(node), how, point }) = fault else {
         return fault.kind().to_owned();

@@ -1,5 +1,8 @@
-//! `squall check`: judges what was recorded, here or elsewhere, without running anything. And
-//! `squall export`: the same history for others.
+//! The `squall check` and `squall export` commands.
+//!
+//! `check` tests a recorded history or trace for linearizability without running a simulation; for
+//! a trace it also rechecks the Raft invariants. `export` converts a history or trace to another
+//! tool's format.
 
 mod args;
 mod result;
@@ -24,7 +27,7 @@ use squall_trace::{Event, Verdict};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::{exit, inspect, program, progress, record, runs, words};
 
-/// Checks, prints the result, and returns the exit code.
+/// Runs `squall check` and returns its exit code.
 pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
     let (path, bytes) = read(&args.target)?;
     let found = parse(&path, &bytes, &args.hints())?;
@@ -47,7 +50,7 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
     Ok(result.exit())
 }
 
-/// Writes a history in another format.
+/// Runs `squall export`.
 pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError> {
     match args.to {
         ExportFormat::JepsenEdn => export_history(args, foreign::write_jepsen_edn, color),
@@ -59,7 +62,7 @@ pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError
     }
 }
 
-/// Writes all operations of a trace or a history.
+/// Exports the client operations of a trace or history.
 fn export_history(
     args: &ExportArgs,
     write: fn(&History, &mut dyn Write) -> io::Result<()>,
@@ -71,7 +74,7 @@ fn export_history(
     written(args, &count, &|out| write(&found.history, out), color)
 }
 
-/// Writes the events of a trace.
+/// Exports the events of a trace.
 fn export_events(
     args: &ExportArgs,
     write: fn(&[Event], &mut dyn Write) -> io::Result<()>,
@@ -104,7 +107,8 @@ fn written(
     Ok(exit::PASS)
 }
 
-/// The file that is meant, and what it holds. `-` is stdin.
+/// Resolves `target` to a file (`-` means stdin) and returns its path and contents, without any
+/// byte order mark.
 pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
     let mut bytes = Vec::new();
     let path = if target == "-" { PathBuf::from("-") } else { runs::trace_of(target)? };
@@ -129,7 +133,7 @@ pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
     Ok((path, bytes))
 }
 
-/// The history that a file holds.
+/// Parses a history in any supported format. `path` is only used in error messages.
 pub(crate) fn parse(
     path: &Path,
     bytes: &[u8],
@@ -147,12 +151,13 @@ pub(crate) fn parse(
         .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))
 }
 
-/// Decides within a time and so much memory.
+/// Checks a history for linearizability, within the given time and memory limits.
 pub(crate) fn decide(found: &Foreign, effort: Effort) -> Explained {
     decide_unless(&AtomicBool::new(false), found, effort)
 }
 
-/// As [`decide`], but gives up when `stop` becomes true.
+/// Checks a history for linearizability, and gives up when a limit is reached or `stop` becomes
+/// true.
 pub(crate) fn decide_unless(stop: &AtomicBool, found: &Foreign, effort: Effort) -> Explained {
     let history = &found.history;
     if !history.operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { .. })) {
@@ -166,7 +171,7 @@ pub(crate) fn decide_unless(stop: &AtomicBool, found: &Foreign, effort: Effort) 
     })
 }
 
-/// The violations of invariants in a trace.
+/// Runs the invariant checks over a trace and returns their violations, excluding linearizability.
 fn invariants(path: &Path, bytes: &[u8]) -> Result<Vec<squall_history::Violation>, CommandError> {
     let reader = squall_trace::reader(bytes).map_err(CommandError::bad_input)?;
     let cluster = record::plan(path, reader.header())?.scenario.cluster;

@@ -1,4 +1,4 @@
-//! What a shell and `man` know of the command line. Both are made from the declarations of the flags.
+//! Generates shell completions and man pages from the clap definitions.
 
 use std::path::Path;
 
@@ -8,13 +8,13 @@ use clap_complete::Shell;
 use crate::cli::output::{self, CommandError, Style};
 use crate::cli::{exit, program};
 
-/// The command line without what only other processes type.
+/// Returns a copy of the command without its hidden subcommands.
 fn visible(squall: &Command) -> Command {
     let commands = squall.get_subcommands().filter(|command| !command.is_hide_set());
     Command::new("squall").args(squall.get_arguments()).subcommands(commands)
 }
 
-/// `squall completions`: the script of a shell, for the program by the name that it was started with.
+/// Runs `squall completions`. The script is generated for the name that this binary was invoked as.
 pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandError> {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut visible(squall), program::command(), &mut text);
@@ -22,7 +22,7 @@ pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandE
     Ok(exit::PASS)
 }
 
-/// `squall man`: a page for each command.
+/// Runs `squall man`, which writes one man page per subcommand.
 pub(crate) fn man(squall: Command, directory: &Path) -> Result<u8, CommandError> {
     let written = std::fs::create_dir_all(directory)
         .and_then(|()| clap_mangen::generate_to(squall, directory));

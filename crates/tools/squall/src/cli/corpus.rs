@@ -1,13 +1,14 @@
-//! `squall corpus`: runs that are kept, as files that are committed.
+//! The `squall corpus` command, which manages a directory of saved runs under version control.
 //!
-//! | folder | holds | guards |
+//! | Subdirectory | Contents | Purpose |
 //! |---|---|---|
-//! | `regressions` | cases that must pass | what was fixed stays fixed |
-//! | `known-bugs` | cases that must fail, with their signature | the testbed still finds it |
-//! | `golden` | traces that must replay event by event | runs and file format stay the same |
+//! | `regressions` | cases that must pass | fixed bugs stay fixed |
+//! | `known-bugs` | cases that must fail with a given signature | Squall still detects the bug |
+//! | `golden` | traces that must replay event for event | runs and the trace format are stable |
 //!
-//! Each file has its own expectation; the folders are for people. A folder with a file `.corpus` is a corpus of its
-//! own, such as that of another program: it is read only if `--dir` names it.
+//! The layout is only a convention, since each file states its own expectation. A subdirectory that
+//! contains a `.corpus` file is a separate corpus, for example for another binary, and is skipped
+//! unless `--dir` names it.
 
 mod add;
 mod list;
@@ -26,42 +27,41 @@ use verify::CorpusVerifyArgs;
 use crate::cli::case;
 use crate::cli::output::{Color, CommandError};
 
-/// What is kept, and where.
+/// Arguments of `squall corpus`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusArgs {
-    /// What to do.
+    /// The corpus operation to perform.
     #[command(subcommand)]
     pub(crate) command: CorpusCommand,
-    /// The directory of the corpus. Folders in it that have a file `.corpus` are left out.
+    /// The corpus directory. Subdirectories that contain a `.corpus` file are skipped.
     #[arg(long, global = true, value_name = "DIR", default_value = "traces")]
     pub(crate) dir: PathBuf,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CorpusCommand {
-    /// Make a case from a trace, or change what a case expects
+    /// Save a run as a case, or change the expected verdict of a case
     Add(CorpusAddArgs),
-    /// List every case and golden trace
+    /// List all cases and golden traces
     List(CorpusListArgs),
-    /// Run every case and replay every golden trace
+    /// Run all cases and replay all golden traces
     Verify(CorpusVerifyArgs),
-    /// List the cases that others make superfluous; with --yes, remove them
+    /// List redundant cases, and delete them if --yes is given
     Prune(CorpusPruneArgs),
 }
 
-/// Where cases that must pass lie.
+/// The subdirectory for cases that must pass.
 const REGRESSIONS: &str = "regressions";
 
-/// Where cases that must fail lie.
+/// The subdirectory for cases that must fail.
 const KNOWN_BUGS: &str = "known-bugs";
 
-/// Marks a folder that is no part of the corpus around it.
+/// The marker file that excludes a subdirectory from the enclosing corpus.
 const OWN_CORPUS: &str = ".corpus";
 
-/// How the file of a case ends.
 const ENDING: &str = ".case.toml";
 
-/// Does what was asked.
+/// Runs `squall corpus` and returns its exit code.
 pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError> {
     match &args.command {
         CorpusCommand::Add(what) => add::add(what, &args.dir, color),
@@ -71,11 +71,9 @@ pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError
     }
 }
 
-/// A file of a corpus.
+/// A file in a corpus.
 enum Entry {
-    /// A case.
     Case(PathBuf),
-    /// A trace.
     Trace(PathBuf),
 }
 
@@ -87,8 +85,7 @@ impl Entry {
     }
 }
 
-/// The files of a corpus, by name, those in its folders included.
-/// Fails if there is no such directory.
+/// Finds all cases and traces under `directory`, recursively, sorted by path.
 fn entries(directory: &Path) -> Result<Vec<Entry>, CommandError> {
     let mut found = Vec::new();
     let mut open = vec![directory.to_owned()];
@@ -114,8 +111,7 @@ fn entries(directory: &Path) -> Result<Vec<Entry>, CommandError> {
     Ok(found)
 }
 
-/// The cases of a corpus, by name.
-/// Fails if one of them cannot be read or is wrong.
+/// Loads all cases under `directory`, sorted by path. Fails on the first invalid one.
 fn cases(directory: &Path, color: Color) -> Result<Vec<(PathBuf, Case)>, CommandError> {
     let mut cases = Vec::new();
     for entry in entries(directory)? {

@@ -1,7 +1,9 @@
-//! `squall diff`: the first difference of two runs, and what follows from it.
+//! The `squall diff` command, which shows where two runs first diverge and how they differ
+//! afterwards.
 //!
-//! Each run is a trace, or a case, which is run. So the same seed with another build, a flaw planted and
-//! not, a case and its shrunk form, or two seeds can be compared.
+//! Each argument is a trace, or a case that is run to produce one. Typical uses are comparing one
+//! seed across two builds, a run with and without an injected bug, or a case and its shrunk
+//! version.
 
 use std::path::PathBuf;
 
@@ -13,29 +15,29 @@ use crate::cli::args::FormatArgs;
 use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{exit, inspect, page, runs};
 
-/// Two runs.
+/// Arguments of `squall diff`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct DiffArgs {
-    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file, which is run.
+    /// The first run: a trace or case file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "A")]
     pub(crate) first: String,
-    /// The other one.
+    /// The second run.
     #[arg(value_name = "B")]
     pub(crate) second: String,
     #[command(flatten)]
     pub(crate) result: FormatArgs,
-    /// Lines at most for what follows from the first difference.
+    /// Maximum number of lines that describe differences after the first one.
     #[arg(long, value_name = "N", default_value_t = 12)]
     pub(crate) limit: usize,
-    /// Also write a page with both runs, one below the other.
+    /// Also write an HTML report that shows both runs.
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
-    /// Print nothing: the exit code is 0 for equal runs and 100 for different ones.
+    /// Print nothing. The exit code is 0 if the runs are identical and 100 if they differ.
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }
 
-/// Compares, reports, and returns the exit code.
+/// Runs `squall diff` and returns its exit code.
 pub(crate) fn diff(args: &DiffArgs, color: Color) -> Result<u8, CommandError> {
     let [first, second] = [runs::trace_of(&args.first)?, runs::trace_of(&args.second)?];
     let [a, b] = [inspect::read(&first, color)?, inspect::read(&second, color)?];

@@ -1,4 +1,4 @@
-//! Which subcommand was asked for, and which module answers. Each owns its flags.
+//! Declares the subcommands and dispatches to the modules that implement them.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -25,16 +25,17 @@ use crate::cli::sweep::{self, MergeArgs, PlanArgs, StatusArgs, SweepArgs};
 use crate::cli::torture::{self, TortureArgs};
 use crate::cli::{completions, exit, explain, interrupt, progress, settings};
 
-/// Deterministic simulation testing for Raft: one scenario, one seed, the same run, byte for byte.
+/// Deterministic simulation testing for Raft. The same scenario and seed always produce the same
+/// run.
 #[derive(Debug, Parser)]
 #[command(name = "squall", version = crate::VERSION, long_version = crate::cli::BUILD)]
 #[command(after_help = exit::help())]
 #[command(propagate_version = false, disable_help_subcommand = true)]
 pub(crate) struct Args {
-    /// What to do.
+    /// The corpus operation to perform.
     #[command(subcommand)]
     command: Command,
-    /// When to use colour: auto, always or never.
+    /// When to use color: auto, always or never.
     #[arg(
         long,
         global = true,
@@ -44,90 +45,91 @@ pub(crate) struct Args {
         hide_possible_values = true
     )]
     color: Color,
-    /// Also use the flags of [profile.NAME] in squall.toml.
+    /// Apply the flags in the [profile.NAME] table of squall.toml.
     #[arg(long, global = true, display_order = 901, value_name = "NAME")]
     profile: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run one seed of a scenario; keep the trace if it fails
+    /// Run one seed of a scenario, and save its trace if it fails
     Run(RunArgs),
-    /// Run a trace or a case again, and compare
+    /// Rerun a trace or case and compare it with the recording
     Replay(ReplayArgs),
-    /// Make a failing run smaller, until nothing more can be removed
+    /// Minimize a failing run to a small case with the same failure
     Shrink(ShrinkArgs),
-    /// Show the first difference of two runs, and what follows from it
+    /// Show where two runs diverge
     Diff(DiffArgs),
-    /// Show when a failure became inevitable, and which random numbers decide it
+    /// Find out when a failure became inevitable
     Explore(ExploreArgs),
-    /// Search a trace: its events, the state at a time, what led to an operation
+    /// Query a trace for events, cluster state or the cause of a failure
     Inspect(InspectArgs),
-    /// Write a run or a history as one page: the picture, the state, the reason
+    /// Write an interactive HTML report for a run or history
     Report(ReportArgs),
-    /// Keep runs as cases: add, list, verify, prune
+    /// Manage saved cases and regression tests
     Corpus(CorpusArgs),
-    /// Run many seeds and group their failures; can be resumed and shared by machines
+    /// Run many seeds in parallel and group the failures
     Sweep(Box<SweepArgs>),
-    /// Write the plan of a sweep that several machines share
+    /// Write a sweep plan that several machines can share
     Plan(PlanArgs),
-    /// Sum up the results of all machines of a plan
+    /// Combine the results of a sharded sweep into one verdict
     Merge(MergeArgs),
-    /// Show how much of a sweep is done
+    /// Show the progress of a sweep
     Status(StatusArgs),
-    /// Crash a short run at each of its effects, and judge each time
+    /// Rerun a short workload with a crash at every possible point
     Certify(CertifyArgs),
-    /// Plant each known flaw, and measure how long it takes to find it
+    /// Measure how quickly each injected bug is detected
     Gauntlet(Box<GauntletArgs>),
-    /// Run a scenario on real processes, and check what their clients saw
+    /// Run a scenario against real processes and check the history
     Torture(Box<TortureArgs>),
-    /// Write a first scenario and a CI workflow, or the adapter of a Raft of your own
+    /// Set up a project with a scenario, a CI workflow or an adapter
     Init(InitArgs),
-    /// Check a history or a trace, from here or from another tool
+    /// Check a recorded history for linearizability
     Check(CheckArgs),
-    /// Write a history in the format of another tool
+    /// Convert a trace or history to another tool's format
     Export(ExportArgs),
-    /// List scenarios, their keys, checks, faults, situations, flaws, events and more
+    /// List scenarios, keys, checks, faults, bugs, events and more
     List {
-        /// What to list.
+        /// The topic to list.
         what: Listing,
     },
-    /// Print the JSON schema of a file format
+    /// Print the JSON Schema of a file format
     Schema {
-        /// The file format.
+        /// The file format to describe.
         what: SchemaOf,
     },
-    /// Explain an error code, a signature, a check, a verdict, a situation, a flaw or a key
+    /// Explain an error code, signature, check, exit code or key
     Explain {
-        /// The code, such as S012, vote-kept/changed, check/durability, exit/100,
-        /// situation/all-down, flaw/no-fsync or cluster.nodes.
+        /// The term to explain, such as S012, vote-kept/changed, check/durability, exit/100,
+        /// coverage/all-down, bug/no-fsync or cluster.nodes.
         code: String,
     },
-    /// Print the completions of a shell: bash, elvish, fish, powershell or zsh
+    /// Print a shell completion script
     Completions {
-        /// The shell.
+        /// One of bash, elvish, fish, powershell or zsh.
         #[arg(hide_possible_values = true)]
         shell: Shell,
     },
-    /// Write the manual pages into a directory
+    /// Write man pages to a directory
     Man {
-        /// The directory, which is made if it is not there.
+        /// The output directory, which is created if necessary.
         directory: PathBuf,
     },
-    /// Hashes of runs, for comparison with another process
+    /// Print trace hashes for comparison with another process (internal)
     #[command(name = "__hash", hide = true)]
     Hash(HashArgs),
-    /// Runs chunks of a plan for a sweep
+    /// Run chunks of a sweep on behalf of a parent process (internal)
     #[command(name = "__worker", hide = true)]
     Worker,
 }
 
-/// What every command does first that people type.
+/// Sets up signal handling and the progress line, and warns about misspelled `SQUALL_*` variables.
 fn prepare(command: &Command) -> Result<(), CommandError> {
     match command {
-        // Other processes start and end these.
+        // The parent process controls the lifetime of the internal commands.
         Command::Worker | Command::Hash(_) => return Ok(()),
-        // These end in good order when they are asked to. All but the last show more than one line can.
+        // These commands handle signals themselves in order to shut down cleanly. Except for
+        // `torture`, they also draw their own progress.
         Command::Sweep(_) | Command::Gauntlet(_) | Command::Shrink(_) | Command::Certify(_) => {
             progress::end();
         }
@@ -139,7 +141,7 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Does what was asked.
+/// Runs the selected subcommand, prints any error, and returns the exit code.
 pub(crate) fn dispatch(args: Args) -> ExitCode {
     let color = args.color;
     if let Err(stop) = prepare(&args.command) {

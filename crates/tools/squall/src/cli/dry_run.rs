@@ -1,4 +1,4 @@
-//! `--dry-run`: what a seed would do, without running it.
+//! The `--dry-run` flag, which prints the plan for a seed without running it.
 
 use squall_scenario::Plan;
 use squall_testbed::{PlannedOp, Scope};
@@ -7,12 +7,12 @@ use squall_trace::Header;
 use crate::cli::output::{self, CommandError, Format};
 use crate::cli::{exit, program, words};
 
-/// So many operations of each client are shown. There is no last one: clients go on until the
-/// storm ends.
+/// Number of operations shown per client. The full sequence is unbounded, because clients keep
+/// sending requests until the fault phase ends.
 const SHOWN: u64 = 3;
 
-/// Prints the plan: one line for each fault and each client's first operations, or the header of
-/// its trace.
+/// Prints the planned faults and each client's first operations. In JSON format, prints the trace
+/// header instead.
 pub(crate) fn print(format: Format, plan: &Plan, header: &Header) -> Result<u8, CommandError> {
     let mut text = String::new();
     match format {

@@ -1,32 +1,32 @@
-//! The exit codes: part of what scripts may rely on.
+//! Process exit codes. These are a stable interface for scripts.
 //!
-//! When several apply, the first of 101, 1, 8, 100, 75, 7, 5, 6, 4, 0 is taken. Codes
-//! from 126 up are the shell's.
+//! If several codes apply, the order of precedence is 101, 1, 8, 100, 75, 7, 5, 6, 4, 0. Codes from
+//! 126 upward are reserved for the shell.
 
 use squall_trace::Verdict;
 
 /// Every run passed.
 pub(crate) const PASS: u8 = 0;
-/// The environment failed: a file could not be written, a process could not be started.
+/// An operating system call failed, such as writing a file or starting a process.
 pub(crate) const ENVIRONMENT: u8 = 1;
-/// An argument, a scenario or a trace is bad. Nothing was written.
+/// An argument, scenario, case or trace is invalid. Nothing was written.
 pub(crate) const BAD_INPUT: u8 = 2;
-/// There was nothing to run.
+/// There were no seeds or cases to run.
 pub(crate) const NOTHING: u8 = 4;
-/// The verdict is unknown: a budget was spent, or there was nothing to judge.
+/// The result is inconclusive, because a limit was reached or there was nothing to check.
 pub(crate) const UNKNOWN: u8 = 5;
-/// A sweep is blind: the scenario that must fail did not.
+/// A sweep passed vacuously: it missed its canary bug or a required coverage point.
 pub(crate) const BLIND: u8 = 6;
-/// A recorded failure is gone, or is another one.
+/// A recorded failure no longer reproduces with the same signature.
 pub(crate) const GONE: u8 = 7;
-/// The same plan led to two different runs.
+/// Two runs of the same plan produced different events.
 pub(crate) const NONDETERMINISM: u8 = 8;
-/// Not all is done; the same command continues where it stopped (`EX_TEMPFAIL`).
+/// The work is incomplete, and rerunning the command resumes it (`EX_TEMPFAIL`).
 pub(crate) const INCOMPLETE: u8 = 75;
-/// A promise was broken.
+/// A check found a violation.
 pub(crate) const FAIL: u8 = 100;
 
-/// The exit code of a run that ended like this.
+/// Returns the exit code for a verdict.
 pub(crate) fn of(verdict: &Verdict) -> u8 {
     match verdict {
         Verdict::Pass => PASS,
@@ -35,13 +35,11 @@ pub(crate) fn of(verdict: &Verdict) -> u8 {
     }
 }
 
-/// What an exit code means.
+/// An exit code with its description, for `--help` and `squall explain`.
 pub(crate) struct Code {
-    /// The code.
     pub(crate) code: u8,
-    /// The verdicts that lead to it, as they are printed.
+    /// The verdict labels that are printed with this code.
     pub(crate) verdicts: &'static [&'static str],
-    /// In words.
     pub(crate) about: &'static str,
 }
 
@@ -49,7 +47,8 @@ const fn code(code: u8, verdicts: &'static [&'static str], about: &'static str) 
     Code { code, verdicts, about }
 }
 
-/// All exit codes. 101, a panic of squall itself, is the runtime's; the last two are the shell's.
+/// All documented exit codes. The Rust runtime uses 101 for a panic, and 130 and 143 follow the
+/// shell convention for signals.
 pub(crate) const CODES: &[Code] = &[
     code(PASS, &["PASS", "held"], "passed"),
     code(ENVIRONMENT, &[], "the environment failed (a file, a process)"),
@@ -70,10 +69,10 @@ pub(crate) const CODES: &[Code] = &[
     code(143, &[], "SIGTERM ended it"),
 ];
 
-/// The end of `squall --help`.
+/// Returns the text shown at the end of `squall --help`.
 pub(crate) fn help() -> String {
     let mut text = String::from("Exit codes:\n");
-    // The others are the shell's.
+    // Omit the codes that only follow the shell's signal convention.
     for Code { code, about, .. } in CODES.iter().filter(|code| code.code < 126) {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }

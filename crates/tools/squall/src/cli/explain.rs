@@ -1,5 +1,5 @@
-//! `squall explain`: what a word means that the program prints: an error code, a check, a
-//! signature, a verdict, an exit code, a situation, a flaw, a key of a scenario or a kind of event.
+//! The `squall explain` command, which defines the terms in Squall's output: error codes, checks,
+//! signatures, verdicts, exit codes, coverage points, injected bugs, scenario keys and event kinds.
 
 use crate::InjectedBug;
 use squall_scenario::RecoveryBounds;
@@ -8,13 +8,13 @@ use squall_trace::Situation;
 use crate::cli::output::{self, CommandError};
 use crate::cli::{exit, keys, program, words};
 
-/// The signatures of a seed whose worker did not survive it.
+/// The signatures that a sweep reports when a seed crashes or hangs its worker process.
 const OF_WORKERS: &[(&str, &str)] = &[
     ("sut/aborted", "the process that ran the seed died of it, twice"),
     ("sut/hung", "the seed took more real time than --wall-limit allows"),
 ];
 
-/// Prints what a word means.
+/// Runs `squall explain`.
 pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {
     output::result(&words::fitted(&meaning(word)?))?;
     Ok(exit::PASS)
@@ -39,14 +39,14 @@ fn meaning(word: &str) -> Result<String, CommandError> {
     text.or_else(|| keys::explained(word)).ok_or_else(|| unknown(word))
 }
 
-/// Every signature that a run can have, with its meaning.
+/// Returns every signature that a single run can fail with, and its description.
 pub(crate) fn signatures() -> Vec<(String, &'static str)> {
     let others = squall_torture::SIGNATURES.iter().chain(OF_WORKERS);
     let others = others.map(|(signature, about)| ((*signature).to_owned(), *about));
     squall_testbed::signatures().chain(others).collect()
 }
 
-/// Whether a run can have a signature, or one of a family such as `sut/*`.
+/// Returns whether `text` is a known signature, or a pattern such as `sut/*` that matches one.
 pub(crate) fn is_signature(text: &str) -> bool {
     let text = squall_checker::without_place(text);
     signatures().iter().any(|(known, _)| match text.strip_suffix('*') {
@@ -55,7 +55,8 @@ pub(crate) fn is_signature(text: &str) -> bool {
     })
 }
 
-/// What is meant by a word that nothing is named by, as the end of a sentence.
+/// Returns a suggestion for an unknown signature, formatted as a suffix for an error message. The
+/// result is empty if nothing is similar.
 pub(crate) fn hint(word: &str) -> String {
     if squall_sweep::SIGNATURES.iter().any(|(known, _)| *known == word) {
         return "; only a sweep can fail with it, not a single run".to_owned();
@@ -85,7 +86,7 @@ fn problem(word: &str) -> Option<String> {
     Some(format!("{code}: {meaning}\n"))
 }
 
-/// An exit code, or a verdict that leads to one.
+/// Explains an exit code, given its number or one of its verdict labels.
 fn exit_code(word: &str) -> Option<String> {
     let number = word.strip_prefix("exit/").unwrap_or(word);
     let mut codes = exit::CODES.iter();
@@ -100,7 +101,8 @@ fn exit_code(word: &str) -> Option<String> {
     Some(format!("exit code {code}{verdicts}: {about}\n"))
 }
 
-/// What a run must contain so that a check is exercised, as a line; empty if every run does.
+/// Returns a line stating what a run must contain to exercise `check`, or an empty string if every
+/// run exercises it.
 fn needs(check: &str) -> String {
     let needs = match check {
         "liveness" => Some("a run that lasts until all faults are healed".to_owned()),
@@ -111,7 +113,7 @@ fn needs(check: &str) -> String {
     })
 }
 
-/// The notes of an adapter that a check reads, as a line; empty if it needs none.
+/// Returns a line listing the Raft events that `check` reads, or an empty string if it reads none.
 fn notes(check: &str) -> String {
     let feeds = |(_, checks): &(&str, Vec<&str>)| checks.contains(&check);
     let notes: Vec<&str> =
@@ -122,7 +124,7 @@ fn notes(check: &str) -> String {
     }
 }
 
-/// A check, with what it needs and the signatures that it reports.
+/// Explains a check, including its prerequisites and the signatures that it can report.
 fn check(word: &str) -> Option<String> {
     let name = word.strip_prefix("check/").unwrap_or(word);
     let (name, about) = squall_testbed::checks().find(|(known, _)| *known == name)?;
@@ -152,7 +154,7 @@ fn signature(word: &str) -> Option<String> {
     ))
 }
 
-/// What a sweep fails with although its runs do not.
+/// Explains a signature that applies to a whole sweep rather than to one run.
 fn of_sweep(word: &str) -> Option<String> {
     let (signature, about) = squall_sweep::SIGNATURES.iter().find(|(known, _)| *known == word)?;
     let mut text =
@@ -187,7 +189,7 @@ fn unknown(word: &str) -> CommandError {
 fn flaw(flaw: &InjectedBug, sut_flag: &str) -> String {
     let InjectedBug { id, about, origin, trigger, scenario, .. } = flaw;
     let program = program::command();
-    // A whole signature can be asked for as it is.
+    // Print each name in a form that `squall explain` accepts.
     let names = flaw.expected.iter().map(|name| match name.contains('/') {
         true => (*name).to_owned(),
         false => format!("check/{name}"),
@@ -223,7 +225,7 @@ fn situation(name: &str) -> Result<String, CommandError> {
 
 #[cfg(test)]
 mod tests {
-    /// Whether a run can fail with a signature, or with one of a check.
+    /// Returns whether `name` is a known signature, or a check that has at least one signature.
     fn is_known(name: &str) -> bool {
         let all = if name.contains('/') { name.to_owned() } else { format!("{name}/*") };
         super::is_signature(&all)

@@ -1,4 +1,8 @@
-//! `squall explore`: when did a failure become inevitable, and which random numbers decide it?
+//! The `squall explore` command, which estimates when a failure became inevitable.
+//!
+//! It branches the failing run at a series of times, reseeds the randomness after each branch
+//! point, and counts how many branches still fail. A jump in that fraction marks the decisive
+//! event.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -15,31 +19,31 @@ use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::shrink::{self, Failure};
 use crate::cli::{exit, page, program, progress, runs, words};
 
-/// A failure that is to be explored.
+/// Arguments of `squall explore`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ExploreArgs {
-    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file. A shrunk case
-    /// takes seconds, a long run minutes.
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`. Exploring a shrunk case
+    /// takes seconds; a long run can take minutes.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// Runs from each moment.
+    /// Number of reseeded runs to start from each branch point.
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) branches: u64,
-    /// End after this much time, with the moments so far.
+    /// Stop after this much wall-clock time and report the results so far.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
     pub(crate) budget: Duration,
-    /// The run as a page, with the probability above its nodes. A kept run has one beside its trace without
-    /// this.
+    /// Write an HTML report with the failure probability plotted above the timeline. For a run in
+    /// .squall/runs, one is written next to the trace by default.
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) print: OutputArgs,
 }
 
-/// Signs of a bar that stand for 100 %.
+/// Width of a 100 % bar, in characters.
 const BAR: usize = 20;
 
-/// Explores, reports, and returns the exit code.
+/// Runs `squall explore` and returns its exit code.
 pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandError> {
     let source = runs::trace_of(&args.target)?;
     let failure = shrink::failure(&source, color)?;
@@ -79,7 +83,8 @@ pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandErr
     Ok(exit::PASS)
 }
 
-/// Whether an event may be what decides: heartbeats and ticks go on all the time.
+/// Returns whether an event could explain a jump in failure probability. Timers, disk operations
+/// and heartbeats are too frequent to be informative.
 fn matters(event: &Event) -> bool {
     let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
     let about = event.kind.about();
@@ -87,7 +92,7 @@ fn matters(event: &Event) -> bool {
         && about.message_kind.is_none_or(|kind| !beat.contains(&kind))
 }
 
-/// What people read of it: the shares in parts per hundred, and what happened where they jump.
+/// Converts the results to percentages, and annotates each jump with the last event before it.
 fn curve(found: &Explored, events: &[Event]) -> Curve {
     let moment = |(at, share): (Nanos, Share)| Moment {
         at,
@@ -111,7 +116,7 @@ fn curve(found: &Explored, events: &[Event]) -> Curve {
     }
 }
 
-/// The last of some events, as far as a line holds it.
+/// Describes the last of `events` in one short line.
 fn happened(events: &[Event]) -> String {
     let Some(last) = events.last() else { return "nothing but heartbeats".to_owned() };
     let last = words::cut(&format!("{} {}", text::who(&last.kind), text::what(&last.kind)), 60);

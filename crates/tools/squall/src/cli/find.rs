@@ -1,4 +1,4 @@
-//! From what was typed to a scenario: which file is meant, is it readable, is it right?
+//! Resolves a scenario name or path from the command line, then loads and validates the scenario.
 
 use std::path::Path;
 
@@ -8,8 +8,7 @@ use crate::cli::output::{Color, CommandError};
 use crate::cli::{case, exit, explain, program, stock};
 use crate::lookup::{self, ScenarioFile};
 
-/// Reads `key=value`.
-/// Fails if there is no `=`, or nothing before it.
+/// Parses a `--set` argument of the form `key=value`.
 pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
@@ -19,18 +18,15 @@ pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// What a command runs: a scenario, or what a case has of it.
+/// A validated scenario, loaded from a scenario file, a case file or the built-in set.
 pub(crate) struct Subject {
-    /// The scenario, checked.
     pub(crate) scenario: Scenario,
-    /// The seed of a case.
+    /// The case's seed, if the scenario came from a case.
     pub(crate) seed: Option<u64>,
-    /// Whether it is one that the program carries.
     pub(crate) is_stock: bool,
 }
 
-/// Finds, reads and checks a scenario. Of a case it is the scenario, with what the case pins.
-/// Fails if there is none, or it is wrong; says where, and what was expected.
+/// Finds, parses and validates a scenario. If `name` refers to a case, returns the case's scenario.
 pub(crate) fn scenario(
     name: &str,
     overrides: &[(String, String)],
@@ -39,8 +35,7 @@ pub(crate) fn scenario(
     subject(name, overrides, color).map(|subject| subject.scenario)
 }
 
-/// As [`scenario`], with the seed if it is a case.
-/// Fails if there is none, or it is wrong.
+/// Finds, parses and validates a scenario or case, and records where it came from.
 pub(crate) fn subject(
     name: &str,
     overrides: &[(String, String)],
@@ -58,12 +53,11 @@ pub(crate) fn subject(
     Ok(Subject { scenario, seed: None, is_stock })
 }
 
-/// Checks a stock scenario.
-/// Fails if an override does not suit it.
+/// Parses a built-in scenario and applies `overrides` to it.
 ///
 /// # Panics
 ///
-/// If there is no stock scenario of this name.
+/// Panics if there is no built-in scenario named `stem`.
 pub(crate) fn stock(
     stem: &str,
     overrides: &[(String, String)],
@@ -73,8 +67,8 @@ pub(crate) fn stock(
     parse(&stock::file(stem), text.as_bytes(), overrides, color)
 }
 
-/// Checks a scenario, given its bytes.
-/// Fails if it is wrong.
+/// Parses a scenario and checks that this binary can run it. `file` is the name to use in error
+/// messages.
 pub(crate) fn parse(
     file: &str,
     bytes: &[u8],
@@ -111,8 +105,8 @@ pub(crate) fn check_settings(
     )
 }
 
-/// Every signature in `[expect]` can be reported, and every key of `[excuse]` names a check: a
-/// misspelt name would have no effect.
+/// Checks that every signature in `[expect]` and every check named in `[excuse]` exists. A
+/// misspelled name would otherwise be ignored silently.
 fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
     let expected: &[String] = match &scenario.expect {
         Expect::Fail { signatures, .. } => signatures,
@@ -130,7 +124,7 @@ fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), Com
     Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }
 
-/// Reads the beginning of a file: enough to see what it is.
+/// Reads the first 4 KiB of a file, which is enough to detect its format.
 pub(crate) fn head(path: &Path) -> Result<Vec<u8>, CommandError> {
     Ok(lookup::read_prefix(path, 4096)?)
 }

@@ -1,9 +1,9 @@
-//! The same plan in a fresh process: with another heap, another order of everything that has no
-//! order. What differs there is non-determinism.
+//! Reruns a plan in a fresh process to detect nondeterminism.
 //!
-//! The child is this program again (`squall __hash`). It reads the header of a trace on stdin,
-//! which has all that a run depends on, and answers with a hash or with the lines of the events.
-//! Its stdin stays open for as long as the answer is wanted: the child does not outlive us.
+//! A new process has a different heap layout and different hash seeds, so it exposes dependencies
+//! that a second run in the same process could miss. The child is this same binary, started as
+//! `squall __hash`. It reads a trace header from stdin, which fully determines the run, and prints
+//! the trace hash or the events. It exits when its stdin is closed, so it can't outlive the parent.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Stdio};
@@ -19,7 +19,7 @@ use crate::cli::record::{self, Difference};
 use crate::cli::run::failure_time;
 use crate::explanation::run_and_explain;
 
-/// The hash of the run in a fresh process.
+/// Runs the plan described by `header` in a fresh process and returns its trace hash.
 pub(crate) fn hash(header: &Header) -> Result<u64, CommandError> {
     let text = answer(start(header, &[])?)?;
     u64::from_str_radix(text.trim(), 16).map_err(unusable)
@@ -36,19 +36,19 @@ fn answer((child, _lifeline): (Child, ChildStdin)) -> Result<String, CommandErro
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// A failure as a fresh process reports it.
+/// The details of a failure, as reported by a fresh process.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rerun {
-    /// The hash over all events.
+    /// The trace hash.
     pub(crate) hash: u64,
-    /// When it failed.
+    /// The simulated time of the failure.
     pub(crate) at: Nanos,
     /// The cause of the failure, split into lines.
     pub(crate) explanation: Vec<String>,
 }
 
 impl Rerun {
-    /// Runs the plan.
+    /// Runs the plan in the current process and collects the details.
     pub(crate) fn of(plan: &Plan) -> Self {
         let (report, explanation) = run_and_explain(|observer| program::run(plan, observer));
         let at = match &report.verdict {
@@ -59,26 +59,27 @@ impl Rerun {
     }
 }
 
-/// Runs a plan in a fresh process.
+/// Runs the plan described by `header` in a fresh process and returns the details of its failure.
 pub(crate) fn rerun(header: &Header) -> Result<Rerun, CommandError> {
     let text = answer(start(header, &["--explain"])?)?;
     serde_json::from_str(&text).map_err(unusable)
 }
 
-/// Where a run in this process and one in a fresh process differ first, if they do.
+/// Runs the plan both here and in a fresh process, and returns the first event that differs, if
+/// any.
 pub(crate) fn difference(plan: &Plan, header: &Header) -> Result<Option<Difference>, CommandError> {
     let (mut child, _lifeline) = start(header, &["--trace"])?;
     let stdout = child.stdout.take().expect("stdout is a pipe");
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let (_, difference) = record::compared(plan, &mut lines, &mut |_| {});
-    // It may be in the middle of a line that is not needed.
+    // The child may be blocked writing events that are no longer needed.
     drop(lines);
     let _ = child.kill();
     child.wait().map_err(unusable)?;
     Ok(difference)
 }
 
-/// Starts the child. It ends when its stdin is closed.
+/// Spawns the child and sends it the header. The child exits when the returned stdin is dropped.
 fn start(header: &Header, flags: &[&str]) -> Result<(Child, ChildStdin), CommandError> {
     let mut child = program::again()
         .map_err(unusable)?

@@ -23,7 +23,7 @@ use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::sweep::Signals;
 use crate::cli::{exit, find, program, runs, words};
 
-/// Hunts, prints the table, and returns the exit code.
+/// Runs the benchmark, prints the results, and returns the exit code.
 pub(crate) fn gauntlet(args: &GauntletArgs, color: Color) -> Result<u8, CommandError> {
     let sut = program::of(&find::stock(scenarios::FIRST, &args.keys.set, color)?);
     let flaws = flaws(sut, &args.flaws)?;
@@ -49,7 +49,8 @@ pub(crate) fn gauntlet(args: &GauntletArgs, color: Color) -> Result<u8, CommandE
         rows: rows(args, &flaws, &scenarios, &signals)?,
     };
     if let Some(code) = signals.exit() {
-        // Half a table is for people only: a file of it would be taken for a whole one.
+        // Print partial results, but don't write them to a file, where they could be mistaken for
+        // complete ones.
         output::result(&gauntlet::human(&table))?;
         output::note(" stopped  before the end: flaws and hunts are missing; no file was written");
         return Ok(code);
@@ -58,7 +59,7 @@ pub(crate) fn gauntlet(args: &GauntletArgs, color: Color) -> Result<u8, CommandE
     print(args, &table, before.as_ref(), started, color)
 }
 
-/// The flaws that were asked for.
+/// Looks up the bugs named on the command line, or returns all bugs if none were named.
 fn flaws(sut: &'static Sut, ids: &[String]) -> Result<Vec<&'static InjectedBug>, CommandError> {
     if sut.injected_bugs().next().is_none() {
         return Err(CommandError::bad_input(format!("{} declares no injected bugs", sut.name())));
@@ -69,8 +70,8 @@ fn flaws(sut: &'static Sut, ids: &[String]) -> Result<Vec<&'static InjectedBug>,
     ids.iter().map(|id| Ok(sut.injected_bug(id)?)).collect()
 }
 
-/// Hunts every flaw where it is to be hunted. The second scenario of a flaw has its turn where the
-/// first did not find it in every hunt.
+/// Runs the trials for every bug. If the default scenario misses a bug in any trial, the bug's
+/// dedicated scenario is tried as well.
 fn rows(
     args: &GauntletArgs,
     flaws: &[&InjectedBug],
@@ -96,7 +97,8 @@ fn rows(
     Ok(rows)
 }
 
-/// Hunts each pair from every base, some at the same time. After a signal, those that have ended.
+/// Runs all trials for each (bug, scenario) pair in parallel. After a signal, returns only the
+/// trials that completed.
 fn hunts(
     args: &GauntletArgs,
     pairs: &[(&InjectedBug, &str)],
@@ -185,7 +187,7 @@ fn table_of(path: &Path) -> Result<Table, CommandError> {
     })
 }
 
-/// Writes the files that were asked for.
+/// Writes the `--json` and `--summary-md` files.
 fn write(args: &GauntletArgs, sut: &Sut, table: &Table) -> Result<(), CommandError> {
     let to =
         |path: &Path, text: String| runs::write_whole(path, |out| out.write_all(text.as_bytes()));
@@ -203,8 +205,8 @@ fn about(sut: &Sut, id: &str) -> (String, String) {
     flaw.map_or_else(|_| Default::default(), |flaw| (flaw.about.to_owned(), flaw.origin.to_owned()))
 }
 
-/// Prints the result. The exit code shows if a flaw was never found, or is harder to find than
-/// before.
+/// Prints the results. The returned exit code is nonzero if a bug was never detected or has become
+/// harder to detect.
 fn print(
     args: &GauntletArgs,
     table: &Table,

@@ -1,4 +1,5 @@
-//! The process that [`crate::fresh`] starts: it prints the hash or the lines of a run.
+//! The hidden `squall __hash` command, which prints the trace hash or events of a run for a parent
+//! process to compare.
 
 use std::fmt::Write as _;
 use std::io::{self, BufReader};
@@ -11,15 +12,15 @@ use squall_trace::Reader;
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{exit, find, fresh, program, record};
 
-/// Runs whose hashes another process asks for.
+/// Arguments of `squall __hash`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct HashArgs {
-    /// The scenario; without it, the header of a trace is read from stdin.
+    /// The scenario to run. If omitted, a trace header is read from stdin.
     pub(crate) scenario: Option<String>,
-    /// Which seeds, `A..B`.
+    /// The seeds to run, as a half-open range `A..B`.
     #[arg(long, value_parser = parse_seeds)]
     pub(crate) seeds: Option<(u64, u64)>,
-    /// Print the lines of the events instead of their hash.
+    /// Print the events instead of their hash.
     #[arg(long)]
     pub(crate) trace: bool,
     /// Also print the cause of the failure.
@@ -33,8 +34,8 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
     Ok((number(first)?, number(end)?))
 }
 
-/// Prints `seed hash` for each seed of a scenario, or hash or lines of the run whose header is on
-/// stdin.
+/// Prints `SEED HASH` for each seed of a scenario. Without a scenario, runs the plan whose header
+/// is on stdin.
 pub(crate) fn hash(args: &HashArgs, color: Color) -> Result<u8, CommandError> {
     let Some(scenario) = &args.scenario else {
         return from_stdin(args);
@@ -63,7 +64,7 @@ fn from_stdin(args: &HashArgs) -> Result<u8, CommandError> {
     Ok(exit::PASS)
 }
 
-/// Ends this process when stdin is closed: the parent no longer waits for the answer.
+/// Exits the process once stdin is closed, which means that the parent no longer needs the result.
 fn end_with_stdin() {
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
@@ -71,7 +72,7 @@ fn end_with_stdin() {
     });
 }
 
-/// Prints the line of every event, and nothing else.
+/// Prints each event as a trace line, without a header or footer.
 fn print_lines(plan: &Plan) -> Result<(), CommandError> {
     let mut text = String::new();
     let mut failed = Ok(());

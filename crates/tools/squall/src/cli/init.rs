@@ -1,10 +1,12 @@
-//! `squall init`: what a repository needs to begin with. A scenario, its schema for editors, settings, a
-//! workflow for GitHub, and a line that keeps runs out of the history. With `--system`, a crate with a
-//! system of its own, too. With `--histories`, only what judges the histories of others. At a terminal it
-//! asks which of them is meant.
+//! The `squall init` command, which sets up a project.
 //!
-//! Nothing that is there is overwritten: either all files are written, or none. A file that is there as it
-//! would be written is left alone.
+//! By default it writes a scenario, the scenario schema, `squall.toml`, a `.gitignore` entry and
+//! optionally a GitHub workflow. `--system` adds a crate with an adapter template, and
+//! `--histories` writes only a workflow that checks recorded histories. On a terminal, it asks
+//! interactively if none of these flags is given.
+//!
+//! Existing files are never overwritten. If any of them differs from its template, nothing is
+//! written.
 
 mod questions;
 
@@ -17,42 +19,42 @@ use clap::Args;
 use crate::cli::output::{self, Color, CommandError, Style};
 use crate::cli::{exit, runs, words};
 
-/// Where to write, and what.
+/// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct InitArgs {
-    /// The root of the repository; with `--system`, a new directory of that name if not given.
+    /// The project directory. Defaults to the current directory, or with --system, to a new
+    /// directory named after the crate.
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
-    /// Also write a crate of this name: the adapter of a Raft library, and its test.
+    /// Also create a crate with this name, containing an adapter template for your Raft library and
+    /// a test.
     #[arg(long, value_name = "NAME", value_parser = crate_name)]
     system: Option<String>,
-    /// Write a workflow that judges the histories that your own tests record, and an example of one.
+    /// Create a workflow that checks the histories recorded by your own tests, and an example
+    /// history.
     #[arg(long, conflicts_with = "system")]
     histories: bool,
-    /// Where squall comes from: the address of a git repository, of which the workflow installs the
-    /// newest revision of today. With --system also a checkout or a version.
+    /// Where to get squall from: a git URL, which the workflow pins to its current HEAD. With
+    /// --system, a local path or a version also works.
     #[arg(long, value_name = "SOURCE")]
     squall: Option<String>,
 }
 
-/// Where the scenario lies.
 const SCENARIO: &str = "scenarios/storm.toml";
 
-/// Where the workflow lies.
 const WORKFLOW: &str = ".github/workflows/squall.yml";
 
-/// A history to begin with.
 const EXAMPLE: &str = "histories/example.jsonl";
 
-/// What is kept out of the history.
+/// The `.gitignore` entry for saved runs and sweeps.
 const IGNORED: &str = "/.squall";
 
-/// Names a crate in the files that become one.
+/// The placeholder crate name in the templates.
 const NAME: &str = "my-raft";
 
 type Files = Vec<(&'static str, String)>;
 
-/// Writes the files.
+/// Runs `squall init`.
 pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     let args = questions::completed(args)?;
     let named = args.system.as_ref().map(PathBuf::from);
@@ -98,9 +100,9 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     Ok(exit::PASS)
 }
 
-/// Writes the files, and returns what to print about them.
+/// Writes the files, updates `.gitignore`, and returns a line of output for each.
 fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, CommandError> {
-    // Without the `./` of the default.
+    // Omit the `./` prefix for the current directory.
     let shown = if directory == Path::new(".") { Path::new("") } else { directory };
     let label = output::label("wrote", Style::Good, color.on_stdout());
     let mut text = String::new();
@@ -129,8 +131,7 @@ fn of_repository(workflow: Option<String>) -> Files {
     files
 }
 
-/// What judges histories that others record.
-/// Fails if nobody has said where the workflow gets squall from.
+/// Returns the files for `--histories`. Fails if `--squall` is missing or invalid.
 fn of_histories(squall: Option<&str>) -> Result<Files, CommandError> {
     let address = squall.ok_or_else(|| {
         CommandError::bad_input(
@@ -141,8 +142,8 @@ fn of_histories(squall: Option<&str>) -> Result<Files, CommandError> {
     Ok(vec![(EXAMPLE, include_str!("init/example.jsonl").to_owned()), (WORKFLOW, workflow)])
 }
 
-/// A workflow that installs squall from a git repository, at the revision that it has now.
-/// Fails if there is no such repository.
+/// Fills in a workflow template with a git URL and the revision of that repository's HEAD. Fails if
+/// the repository can't be reached.
 fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
     let bad = |why: &str| {
         CommandError::bad_input(format!(
@@ -162,7 +163,7 @@ fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
     Ok(text.replace("SOURCE", address).replace("REVISION", revision))
 }
 
-/// The same with a crate.
+/// Returns the files for `--system`: the default ones, plus a crate named `name`.
 fn of_system(name: &str, [squall, kit]: &[String; 2]) -> Files {
     let module = |name: &str| name.replace('-', "_");
     let named = |text: &str| text.replace(NAME, name).replace(&module(NAME), &module(name));
@@ -211,7 +212,7 @@ fn source(text: Option<&str>) -> Result<[String; 2], CommandError> {
     Ok([package, kit].map(|path| format!("path = {:?}", path.display().to_string())))
 }
 
-/// A name that a crate can have.
+/// Validates the name of the new crate.
 fn crate_name(text: &str) -> Result<String, String> {
     let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
     let is_name = text.starts_with(|c: char| c.is_ascii_lowercase()) && text.chars().all(is_word);
@@ -222,7 +223,8 @@ fn crate_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Adds the line, if it is not there. Says whether it did.
+/// Adds Squall's output directory to the `.gitignore` file at `path`. Returns `false` if it was
+/// already listed.
 fn ignore(path: &Path) -> Result<bool, CommandError> {
     let old = match fs::read_to_string(path) {
         Ok(text) => text,

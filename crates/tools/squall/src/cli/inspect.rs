@@ -1,4 +1,4 @@
-//! `squall inspect`: questions to a trace, answered in text or in JSON lines.
+//! The `squall inspect` command, which queries a trace for events, cluster state and causes.
 
 use std::fs::File;
 use std::path::Path;
@@ -13,20 +13,21 @@ use squall_trace::{Event, Query, StateTable};
 use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{case, exit, find, program, runs, words};
 
-/// A question to a trace.
+/// Arguments of `squall inspect`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct InspectArgs {
-    /// A trace file, a run directory, the beginning of a run id, or `latest`.
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// Which events, such as 'k:raft node:n1 t:1s..2s'; all if not given.
+    /// An event filter, such as 'k:raft node:n1 t:1s..2s'. Defaults to all events.
     #[arg(value_name = "QUERY")]
     pub(crate) query: Option<String>,
-    /// The state of every node at this time, such as 1.4905s.
+    /// Show the state of every node at this simulated time, such as 1.4905s.
     #[arg(long, value_name = "TIME", conflicts_with = "query")]
     pub(crate) at: Option<String>,
-    /// Why: the causal past of a violation (if nothing is named), an event (its seq), a fault (f3), a
-    /// node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5); newest first.
+    /// Show the causes of something, newest first. WHAT is an event number, a fault (f3), a node
+    /// (n2), a message (n1>n3#42), a log entry (n3@17) or an operation (c2.5). Defaults to the
+    /// violation.
     #[arg(
         long,
         value_name = "WHAT",
@@ -35,27 +36,27 @@ pub(crate) struct InspectArgs {
         conflicts_with_all = ["query", "at"]
     )]
     pub(crate) why: Option<String>,
-    /// With --why: all that is known, not only what fits a screen.
+    /// With --why, show the full explanation instead of one screenful.
     #[arg(long, requires = "why")]
     pub(crate) full: bool,
-    /// The nodes side by side, time runs down: who leads, who asks for votes, who is down. With a query
-    /// a row for each of its events, messages as arrows.
+    /// Draw one column per node, showing roles, elections and crashes over time. With a filter,
+    /// draw one row per matching event, with messages as arrows.
     #[arg(long, conflicts_with_all = ["at", "why"])]
     pub(crate) lanes: bool,
-    /// How the answer is written.
+    /// Output format.
     #[arg(long, default_value = "human")]
     pub(crate) format: Format,
-    /// How many lines at most.
+    /// Maximum number of lines to print.
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<usize>,
 }
 
-/// Text that is collected before it is written.
+/// Size of the output buffer.
 const CHUNK_BYTES: usize = 1 << 16;
 
-/// Answers, and returns the exit code.
+/// Runs `squall inspect` and returns its exit code.
 pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandError> {
-    // The question is checked before the trace is read: that may take a while.
+    // Validate the arguments first, because reading a large trace is slow.
     let query =
         Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
     let at = args.at.as_deref().map(time).transpose()?;
@@ -91,7 +92,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     Ok(exit::PASS)
 }
 
-/// Prints events, one line each.
+/// Prints one line per event.
 fn list<'a>(events: impl Iterator<Item = &'a Event>, format: Format) -> Result<(), CommandError> {
     let mut text = String::new();
     for event in events {
@@ -112,7 +113,7 @@ fn line(event: &Event, format: Format, text: &mut String) {
     text.push('\n');
 }
 
-/// The state of every node at a time, after all events of that time.
+/// Formats the state of every node after all events up to and including time `at`.
 fn state(events: &[Event], at: Nanos, format: Format) -> String {
     let mut table = StateTable::new();
     events.iter().take_while(|event| event.at <= at).for_each(|event| table.observe(event));
@@ -128,7 +129,7 @@ fn state(events: &[Event], at: Nanos, format: Format) -> String {
     text
 }
 
-/// An explanation; for programs one object.
+/// Formats a `--why` explanation as text or as one JSON object.
 fn explained(why: &Why, lines: usize, format: Format) -> String {
     match format {
         Format::Human => words::fitted(&why.render(lines)),
@@ -145,7 +146,8 @@ fn explained(why: &Why, lines: usize, format: Format) -> String {
     }
 }
 
-/// A reason, with those below it; without `seq` and `t` it is something that did not happen.
+/// Converts a cause and its own causes to JSON. If `seq` and `t` are null, the cause is the absence
+/// of an event.
 fn reason(reason: &Reason) -> Value {
     json!({
         "seq": reason.seq,
@@ -157,7 +159,8 @@ fn reason(reason: &Reason) -> Value {
     })
 }
 
-/// The events of a trace, or of the run of a case. A trace that is cut can be read up to there.
+/// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as
+/// possible, with a warning.
 pub(crate) fn read(path: &Path, color: Color) -> Result<Vec<Event>, CommandError> {
     let name = path.display();
     if squall_scenario::is_case(&name.to_string(), &find::head(path)?) {

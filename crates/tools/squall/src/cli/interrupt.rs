@@ -1,8 +1,8 @@
-//! Ctrl-C in a command that has nothing to finish in good order: no partial file is left, what there
-//! is is printed, and the exit code is the one that shells give, 130 or 143.
+//! Default handling of SIGINT and SIGTERM, for commands that don't need a graceful shutdown.
 //!
-//! Sweeps, the gauntlet and torture end by themselves when they are asked to: see
-//! [`crate::sweep::Signals`].
+//! On a signal, the process deletes any partially written files, prints its progress, and exits
+//! with the conventional code, 130 or 143. Sweeps, shrinking and the other long-running commands
+//! install their own handlers instead.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -17,22 +17,23 @@ use signal_hook::flag;
 
 use crate::cli::{output, progress};
 
-/// How often signals are looked for.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What a shell adds to the number of the signal that ended a process.
+/// Shells report a process that was killed by a signal as this value plus the signal number.
 const ENDED_BY: i32 = 128;
 
-/// Files that are not whole yet.
+/// The files that are currently being written.
 static PARTIAL: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// A file that is not whole yet; an interrupt removes it.
+/// A guard that marks a file for deletion if the process is interrupted. Dropping the guard keeps
+/// the file.
 pub(crate) struct PartialFile(PathBuf);
 
 impl PartialFile {
-    /// Creates the file.
+    /// Creates the file and registers it for deletion on interrupt.
     pub(crate) fn create(path: &Path) -> io::Result<(File, Self)> {
-        // The lock is held until the file is there: an interrupt sees both or neither.
+        // Hold the lock while creating the file, so that an interrupt can't find it created but
+        // unregistered.
         let mut files = PARTIAL.lock().unwrap_or_else(PoisonError::into_inner);
         let file = File::create(path)?;
         files.insert(path.to_owned());
@@ -46,7 +47,7 @@ impl Drop for PartialFile {
     }
 }
 
-/// Listens from now on.
+/// Installs the signal handlers and starts the thread that acts on them.
 pub(crate) fn listen() -> io::Result<()> {
     let mut came = Vec::new();
     for (signal, name) in [(SIGINT, "SIGINT"), (SIGTERM, "SIGTERM")] {
@@ -68,7 +69,7 @@ pub(crate) fn listen() -> io::Result<()> {
 }
 
 fn end(signal: i32, name: &str) -> ! {
-    // Held to the end of the process, so that no other file is begun.
+    // Hold the lock until the process exits, so that no new file can be created.
     let files = PARTIAL.lock().unwrap_or_else(PoisonError::into_inner);
     for path in files.iter() {
         let _ = fs::remove_file(path);

@@ -1,29 +1,28 @@
-//! The keys of a scenario and the fields of a trace, for people. Everything is taken from the schemas, and
-//! so from the declarations: nothing can be described here that does not exist.
+//! Reference documentation for scenario keys and trace event fields, generated from the JSON
+//! schemas.
 
 use serde_json::Value;
 
 use crate::cli::words;
 
-/// More choices than this are counted and not listed.
+/// An enum with more values than this is summarized by its count.
 const CHOICES_MAX: usize = 20;
 
-/// Tables whose entries have one of many kinds: a list of all keys has the kinds alone.
+/// Tables that have different keys for each kind of entry. `squall list keys` shows only the kinds.
 const OF_KINDS: [&str; 3] = ["fault", "swarm", "op"];
 
-/// A key of a scenario.
+/// The documentation of one scenario key.
 pub(crate) struct Key {
-    /// Its place, such as `cluster.nodes`, or `fault.crash.for` in `[[fault]]`.
+    /// The dotted path, such as `cluster.nodes`, or `fault.crash.for` for a key in `[[fault]]`.
     pub(crate) path: String,
-    /// What it may be.
+    /// A description of the allowed values.
     values: String,
-    /// What it is if it is not given, as in a file.
+    /// The default value, in TOML syntax.
     default: Option<String>,
-    /// What it means.
     about: String,
 }
 
-/// Every key, each after the table that it is in.
+/// Returns every scenario key, with each table before the keys that it contains.
 pub(crate) fn all() -> Vec<Key> {
     let schema = squall_scenario::scenario_schema(crate::cli::program::declared_options());
     let mut keys = Vec::new();
@@ -31,7 +30,7 @@ pub(crate) fn all() -> Vec<Key> {
     keys
 }
 
-/// All keys but those of single faults and operations.
+/// Formats all keys except the parameters of individual faults and operations.
 pub(crate) fn listed() -> String {
     let is_detail = |key: &Key| {
         let table = key.path.split('.').next().unwrap_or_default();
@@ -40,7 +39,7 @@ pub(crate) fn listed() -> String {
     all().iter().filter(|key| !is_detail(key)).map(Key::text).collect()
 }
 
-/// A key and all below it; `None` if there is no such key.
+/// Formats a key and all keys nested in it, or returns `None` if the key doesn't exist.
 pub(crate) fn explained(path: &str) -> Option<String> {
     let below = format!("{path}.");
     let is_meant = |key: &&Key| key.path == path || key.path.starts_with(&below);
@@ -48,7 +47,7 @@ pub(crate) fn explained(path: &str) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-/// A kind of event, with its fields; `None` if there is no such kind.
+/// Formats an event kind and its fields, or returns `None` if the kind doesn't exist.
 pub(crate) fn event(kind: &str) -> Option<String> {
     let schema = squall_trace::trace_schema();
     let lines = schema["oneOf"].as_array()?;
@@ -91,14 +90,14 @@ fn gather(schema: &Value, table: &Value, path: &str, keys: &mut Vec<Key>) {
     }
 }
 
-/// The shared kind of value that is meant, with its name.
+/// Resolves a `$ref` to a shared schema definition, and returns its name and contents.
 fn definition<'a>(schema: &'a Value, value: &'a Value) -> Option<(&'a str, &'a Value)> {
     let reference = value["$ref"].as_str().or_else(|| value["allOf"][0]["$ref"].as_str())?;
     let name = reference.rsplit('/').next()?;
     Some((name, &schema["definitions"][name]))
 }
 
-/// What a value may be, in a few words.
+/// Describes the values that a schema allows, such as `1 to 63` or `list of duration`.
 fn values(schema: &Value, value: &Value) -> String {
     if let Some((name, _)) = definition(schema, value) {
         return name.to_owned();
@@ -131,12 +130,12 @@ fn values(schema: &Value, value: &Value) -> String {
     }
 }
 
-/// The largest number that a file can hold: no limit of its own.
+/// Returns the largest TOML integer, which the schema uses as the maximum of an unbounded option.
 fn options_max() -> u64 {
     i64::MAX.unsigned_abs()
 }
 
-/// A value as a scenario has it.
+/// Formats a JSON value in TOML syntax.
 fn written(value: &Value) -> String {
     toml::Value::try_from(value).map_or_else(|_| value.to_string(), |value| value.to_string())
 }

@@ -1,7 +1,7 @@
-//! Where words go: stdout for the result, stderr for the rest, colour only where it is wanted.
+//! Terminal output. Results go to stdout, and progress and diagnostics go to stderr.
 //!
-//! A reader that goes away (`squall ... | head`) is no error: what is left is not written, and the
-//! exit code stays that of the run.
+//! A closed pipe, as in `squall ... | head`, is not an error: the remaining output is discarded and
+//! the exit code still reflects the verdict.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -11,22 +11,21 @@ use squall_trace::Verdict;
 
 use crate::cli::{exit, progress, words};
 
-/// A command that cannot go on: an exit code and a message.
+/// An error that ends a command, with the exit code to use.
 #[derive(Debug)]
 pub(crate) struct CommandError {
-    /// One of [`crate::exit`].
     pub(crate) code: u8,
-    /// For stderr; printed as it is.
+    /// The complete text for stderr, including the `error:` prefix.
     pub(crate) message: String,
 }
 
 impl CommandError {
-    /// An argument or a file is bad.
+    /// Creates an error for an invalid argument or input file (exit code 2).
     pub(crate) fn bad_input(message: impl std::fmt::Display) -> Self {
         CommandError { code: exit::BAD_INPUT, message: format!("error: {message}") }
     }
 
-    /// The machine failed us.
+    /// Creates an error for a failed operating system call (exit code 1).
     pub(crate) fn environment(message: impl std::fmt::Display) -> Self {
         CommandError { code: exit::ENVIRONMENT, message: format!("error: {message}") }
     }
@@ -38,33 +37,33 @@ impl From<crate::Error> for CommandError {
     }
 }
 
-/// How a result is written.
+/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable text.
     Human,
     /// One JSON object per line.
     Json,
 }
 
-/// When to use colour.
+/// The value of `--color`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
-    /// If the stream is a terminal; `NO_COLOR`, `CLICOLOR_FORCE` and `TERM=dumb` are respected.
+    /// Use color on a terminal, subject to `NO_COLOR`, `CLICOLOR_FORCE` and `TERM=dumb`.
     Auto,
-    /// Always.
+    /// Always use color.
     Always,
-    /// Never.
+    /// Never use color.
     Never,
 }
 
 impl Color {
-    /// Whether to colour stdout.
+    /// Returns whether stdout should be colored.
     pub(crate) fn on_stdout(self) -> bool {
         self.on(io::stdout().is_terminal())
     }
 
-    /// Whether to colour stderr.
+    /// Returns whether stderr should be colored.
     pub(crate) fn on_stderr(self) -> bool {
         self.on(io::stderr().is_terminal())
     }
@@ -83,12 +82,12 @@ impl Color {
     }
 }
 
-/// A word at the left edge, right-aligned, in a colour of the terminal's sixteen.
+/// Formats a cargo-style status label, right-aligned in eight columns and optionally colored.
 pub(crate) fn label(word: &str, style: Style, color: bool) -> String {
     if color { format!("\x1b[{}m{word:>8}\x1b[0m", style.code()) } else { format!("{word:>8}") }
 }
 
-/// The label of a verdict: PASS, FAIL or UNKNOWN.
+/// Formats the label of a verdict: PASS, FAIL or UNKNOWN.
 pub(crate) fn verdict(verdict: &Verdict, color: bool) -> String {
     match verdict {
         Verdict::Pass => label("PASS", Style::Good, color),
@@ -97,21 +96,21 @@ pub(crate) fn verdict(verdict: &Verdict, color: bool) -> String {
     }
 }
 
-/// A line below a verdict: what it is about, and the text.
+/// Formats one of the labeled detail lines that follow a verdict.
 pub(crate) fn detail(about: &str, text: &str) -> String {
     format!("  {about:<9}  {text}\n")
 }
 
-/// The meaning of a label.
+/// The color of a status label.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Style {
-    /// Something good.
+    /// Green.
     Good,
-    /// Something bad.
+    /// Red.
     Bad,
-    /// Something open.
+    /// Yellow.
     Open,
-    /// Neither.
+    /// Bold, in the default color.
     Plain,
 }
 
@@ -126,9 +125,8 @@ impl Style {
     }
 }
 
-/// Writes a result to stdout. At a terminal its lines are broken where it ends; a file or a program gets
-/// them whole, and so does everybody who asked for JSON.
-/// Fails as [`file`].
+/// Writes a result to stdout. Long lines are wrapped if stdout is a terminal and the text isn't
+/// JSON.
 pub(crate) fn result(text: &str) -> Result<(), CommandError> {
     match io::stdout().is_terminal() && !text.starts_with(['{', '[']) {
         true => file(&words::fitted(text)),
@@ -136,8 +134,8 @@ pub(crate) fn result(text: &str) -> Result<(), CommandError> {
     }
 }
 
-/// Writes to stdout what belongs into a file, as it is. A closed pipe is not an error.
-/// Fails if stdout cannot be written to for another reason, such as a full disk.
+/// Writes text to stdout without wrapping it. A closed pipe is ignored, but other errors, such as a
+/// full disk, are returned.
 pub(crate) fn file(text: &str) -> Result<(), CommandError> {
     progress::end();
     let mut stdout = io::stdout().lock();
@@ -149,7 +147,7 @@ pub(crate) fn file(text: &str) -> Result<(), CommandError> {
     }
 }
 
-/// Writes a line to stderr, which is broken as a result is. Nothing is left to do if that fails.
+/// Writes a line to stderr, wrapped if stderr is a terminal. Write errors are ignored.
 pub(crate) fn note(line: &str) {
     let _hidden = progress::hidden();
     let _ = match io::stderr().is_terminal() {
@@ -158,28 +156,28 @@ pub(crate) fn note(line: &str) {
     };
 }
 
-/// How often a line that changes is drawn again.
+/// Minimum time between redraws of a status line.
 const DRAW_EVERY: Duration = Duration::from_millis(100);
 
-/// A line of stderr that changes while a command works. Only a terminal has one.
+/// A line on stderr that is redrawn in place to show progress. It is only displayed on a terminal.
 pub(crate) struct ChangingLine {
     is_shown: bool,
     drawn: Instant,
 }
 
 impl ChangingLine {
-    /// A line that is not drawn yet; never, if the command is quiet.
+    /// Creates a status line that replaces the default progress display. Nothing is drawn if
+    /// `is_quiet` is set.
     pub(crate) fn new(is_quiet: bool) -> Self {
         progress::end();
         ChangingLine { is_shown: !is_quiet && io::stderr().is_terminal(), drawn: Instant::now() }
     }
 
-    /// Whether there is a terminal to show it.
     pub(crate) fn is_shown(&self) -> bool {
         self.is_shown
     }
 
-    /// Draws the text, unless it was drawn a moment ago.
+    /// Redraws the line with the result of `text`, unless it was redrawn very recently.
     pub(crate) fn draw(&mut self, text: impl FnOnce() -> String) {
         if self.is_shown && self.drawn.elapsed() >= DRAW_EVERY {
             self.drawn = Instant::now();
@@ -187,7 +185,7 @@ impl ChangingLine {
         }
     }
 
-    /// Leaves an empty line to the result.
+    /// Erases the line.
     pub(crate) fn clear(&self) {
         if self.is_shown {
             let _ = write!(io::stderr(), "\r{:78}\r", "");

@@ -1,4 +1,4 @@
-//! `squall report`: a run, a case, or a history that others recorded, as one page for a browser.
+//! The `squall report` command, and the HTML reports that other commands save with their results.
 
 use std::fs::File;
 use std::io::Read;
@@ -15,23 +15,24 @@ use crate::cli::{case, exit, find, program, record, runs, words};
 use crate::recording::BUFFERED_EVENTS_MAX;
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
 
-/// The name of the page beside it that shows when the failure was decided.
+/// The file name of the `squall explore` report in a run directory.
 const EXPLORED: &str = "explore.html";
 
-/// What becomes a page, and where it is written.
+/// Arguments of `squall report`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ReportArgs {
-    /// A run as `inspect` takes it, a case, or a history that `check` reads.
+    /// A trace, case or history file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
-    /// Where the page is written; by default beside the trace of a kept run, else report.html here.
+    /// The output file. Defaults to report.html, next to the trace for a saved run and in the
+    /// current directory otherwise.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
     effort: Effort,
 }
 
-/// Writes the page, prints where it is, and returns the exit code.
+/// Runs `squall report` and prints the path of the report.
 pub(crate) fn page(args: &ReportArgs, color: Color) -> Result<u8, CommandError> {
     let (path, bytes) = check::read(&args.target)?;
     let name = path.display().to_string();
@@ -52,8 +53,8 @@ pub(crate) fn page(args: &ReportArgs, color: Color) -> Result<u8, CommandError> 
     Ok(exit::PASS)
 }
 
-/// Writes the page of a case beside it: `shrunk.html` beside `shrunk.case.toml`. If that fails, the case
-/// is what it was.
+/// Writes a report next to a case, such as `shrunk.html` for `shrunk.case.toml`, and returns its
+/// path. A failure only produces a warning.
 pub(crate) fn keep_case(path: &Path, text: &str, color: Color) -> Option<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let stem = name.strip_suffix(".case.toml").or(name.strip_suffix(".toml")).unwrap_or(&name);
@@ -64,12 +65,13 @@ pub(crate) fn keep_case(path: &Path, text: &str, color: Color) -> Option<PathBuf
     or_warning(written).map(|()| file)
 }
 
-/// What was written; else a warning.
+/// Converts an error into a warning on stderr.
 fn or_warning<T>(written: Result<T, CommandError>) -> Option<T> {
     written.inspect_err(|stop| output::note(&stop.message.replacen("error", "warning", 1))).ok()
 }
 
-/// Writes the page of a run of which the trace is kept. If that fails, the run is what it was.
+/// Writes the report for a saved trace and returns its path. Very long runs are skipped, and a
+/// failure only produces a warning.
 pub(crate) fn keep(trace: &Path, file: &Path, events: u64) -> Option<PathBuf> {
     if events > BUFFERED_EVENTS_MAX {
         return None;
@@ -81,8 +83,8 @@ pub(crate) fn keep(trace: &Path, file: &Path, events: u64) -> Option<PathBuf> {
     or_warning(written).map(|()| file.to_owned())
 }
 
-/// Writes the page of a run or case with what was explored of it: to `file`, else beside the trace of a kept
-/// run. A run that is elsewhere has none unless it is asked for.
+/// Writes a report that includes the results of `squall explore` to `file`, or by default next to
+/// the trace of a saved run. Returns `None` if neither applies.
 pub(crate) fn keep_explored(
     source: &Path,
     explored: Explored,
@@ -96,13 +98,13 @@ pub(crate) fn keep_explored(
     Ok(Some(file))
 }
 
-/// Writes a page with two runs or cases, one below the other.
+/// Writes a report that shows two runs, one above the other.
 pub(crate) fn compare(sources: [&Path; 2], file: &Path, color: Color) -> Result<(), CommandError> {
     let [a, b] = [subject(sources[0], color)?, subject(sources[1], color)?];
     runs::write_whole(file, |out| squall_report::write_comparison(&a, &b, out))
 }
 
-/// A trace, or a case, which is run for it.
+/// Loads the report data from a trace, or by running a case.
 fn subject(path: &Path, color: Color) -> Result<Subject, CommandError> {
     if squall_scenario::is_case(&path.display().to_string(), &find::head(path)?) {
         let (_, bytes) = check::read(&path.to_string_lossy())?;
@@ -124,7 +126,7 @@ fn of_trace(input: impl Read, path: &Path) -> Result<Subject, CommandError> {
     Ok(Subject::of_trace(recording, Commands { reproduce, inspect: command("inspect", path) }))
 }
 
-/// A case, which is run for it. Its own file is all that others need.
+/// Runs a case to produce its report data. The commands shown in the report refer to the case file.
 fn of_case(path: &Path, bytes: &[u8], color: Color) -> Result<Subject, CommandError> {
     let trace = run_case(&path.display().to_string(), bytes, color)?;
     let commands = Commands { reproduce: command("run", path), inspect: command("inspect", path) };
@@ -140,7 +142,7 @@ fn command(name: &str, path: &Path) -> String {
     format!("{} {name} {}", program::command(), words::quoted(&path.to_string_lossy()))
 }
 
-/// The trace of a case, which is run for it.
+/// Runs a case and returns its serialized trace.
 fn run_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandError> {
     let case = case::parse(name, bytes, &[], color)?;
     let plan = squall_testbed::plan(&case.scenario, case.seed);

@@ -1,7 +1,8 @@
-//! How far is this command? An interrupt says it at the end; a command that takes longer than two seconds says it
-//! in a line that changes, until there is a result. Only a terminal has that line.
+//! The default progress display.
 //!
-//! Sweeps, the gauntlet, `shrink` and `certify` know more, and draw lines of their own.
+//! A command that runs for more than two seconds shows its progress in a status line on the
+//! terminal until it prints a result. The same text is included in the message for an interrupt.
+//! Sweeps, `bench-detection`, `shrink` and `crash-test` draw their own progress instead.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,33 +14,31 @@ use squall_trace::Event;
 
 use crate::cli::words;
 
-/// A command that takes longer shows how far it is.
 const SHOWN_AFTER: Duration = Duration::from_secs(2);
 
-/// How often the line is drawn again.
 const DRAW_EVERY: Duration = Duration::from_millis(100);
 
-/// The newest event of the run that is under way: how many there were, and its time.
+/// The sequence number and simulated time of the current run's latest event.
 static EVENTS: AtomicU64 = AtomicU64::new(0);
 static AT: AtomicU64 = AtomicU64::new(0);
 
-/// A part of what there is to do: how much is done, and of how much.
+/// A count of completed work items, with an optional total.
 pub(crate) struct ProgressCounter {
     done: AtomicU64,
-    /// Zero if nobody knows.
+    /// The total, or 0 if it is unknown.
     of: AtomicU64,
     one: &'static str,
     several: &'static str,
 }
 
-/// The events of the key that a check is at.
+/// The history events that the linearizability checker has processed for the current key.
 pub(crate) static CHECKED: ProgressCounter =
     ProgressCounter::nothing("event of a key", "events of a key");
 
-/// The files of a corpus.
+/// The corpus files that have been verified.
 pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::nothing("file", "files");
 
-/// The moments from which runs branch off.
+/// The branch points that have been explored.
 pub(crate) static EXPLORED: ProgressCounter = ProgressCounter::nothing("moment", "moments");
 
 impl ProgressCounter {
@@ -47,13 +46,13 @@ impl ProgressCounter {
         ProgressCounter { done: AtomicU64::new(0), of: AtomicU64::new(0), one, several }
     }
 
-    /// Notes how much is done.
+    /// Records that `done` items out of `of` are complete.
     pub(crate) fn note(&self, done: u64, of: u64) {
         self.done.store(done, Ordering::Relaxed);
         self.of.store(of, Ordering::Relaxed);
     }
 
-    /// In words, if there is anything to do.
+    /// Describes the progress, or returns `None` if this counter hasn't been used.
     fn words(&self) -> Option<String> {
         let count = |number| words::count(number, self.one, self.several);
         match (self.done.load(Ordering::Relaxed), self.of.load(Ordering::Relaxed)) {
@@ -64,13 +63,13 @@ impl ProgressCounter {
     }
 }
 
-/// Notes how far a run is.
+/// Records the latest event of the current run.
 pub(crate) fn observe(event: &Event) {
     EVENTS.store(event.seq, Ordering::Relaxed);
     AT.store(event.at, Ordering::Relaxed);
 }
 
-/// How far the command is, in words.
+/// Describes the command's progress as a suffix for a message, such as `, after 3 of 10 files`.
 pub(crate) fn how_far() -> String {
     if let Some(words) = [&VERIFIED, &EXPLORED, &CHECKED].into_iter().find_map(|part| part.words())
     {
@@ -85,13 +84,13 @@ pub(crate) fn how_far() -> String {
     }
 }
 
-/// Whether the line is on the screen. Who writes to the terminal holds this.
+/// Whether the status line is on screen. Hold this lock while writing to the terminal.
 static IS_DRAWN: Mutex<bool> = Mutex::new(false);
 
-/// Whether there is a result, and so no line any more.
+/// Set once the command starts printing its result, which disables the status line.
 static IS_OVER: AtomicBool = AtomicBool::new(false);
 
-/// Draws the line from now on, if there is a terminal.
+/// Starts the thread that draws the status line, if stderr is a terminal.
 pub(crate) fn watch() {
     if !io::stderr().is_terminal() {
         return;
@@ -113,7 +112,7 @@ pub(crate) fn watch() {
     });
 }
 
-/// Takes the line away as long as the guard is held.
+/// Erases the status line and keeps it hidden until the returned guard is dropped.
 pub(crate) fn hidden() -> MutexGuard<'static, bool> {
     let mut is_drawn = IS_DRAWN.lock().unwrap_or_else(PoisonError::into_inner);
     if std::mem::take(&mut *is_drawn) {
@@ -122,7 +121,7 @@ pub(crate) fn hidden() -> MutexGuard<'static, bool> {
     is_drawn
 }
 
-/// Takes the line away for good: there is a result.
+/// Erases the status line permanently.
 pub(crate) fn end() {
     IS_OVER.store(true, Ordering::Relaxed);
     drop(hidden());

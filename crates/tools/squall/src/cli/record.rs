@@ -1,4 +1,4 @@
-//! Runs a plan and writes its events to a trace, or compares them with a recording.
+//! Runs a plan while writing its events to a trace or comparing them with a recorded one.
 
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
@@ -13,13 +13,16 @@ use crate::cli::output::{self, CommandError, Style};
 use crate::cli::{program, runs, words};
 use crate::recording;
 
-/// The first line of the trace of a plan.
+/// Builds the trace header for a plan.
 pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> Header {
     recording::header(program::of(&plan.scenario), plan, overrides)
 }
 
-/// The plan that a trace was made from.
-/// Fails if this build does not know its scenario, or cannot run it. `file` names the trace.
+/// Reconstructs the plan from a trace header. `file` is the name to use in error messages.
+///
+/// # Errors
+///
+/// Fails if this build can't parse the scenario or doesn't include its system under test.
 pub(crate) fn plan(file: &Path, header: &Header) -> Result<Plan, CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
     let mut plan = Plan::recorded(header).map_err(bad)?;
@@ -28,13 +31,16 @@ pub(crate) fn plan(file: &Path, header: &Header) -> Result<Plan, CommandError> {
     Ok(plan)
 }
 
-/// What this program is, and what it tests in a scenario.
+/// Returns the build information for this binary and the scenario's system under test.
 pub(crate) fn build(scenario: &Scenario) -> Build {
     recording::build(program::of(scenario))
 }
 
-/// Runs a plan, shows each event to `observer` and writes the trace.
-/// Fails with what `out` errs with; the run goes on to its end all the same.
+/// Runs a plan, passes each event to `observer`, and writes the trace to `out`.
+///
+/// # Errors
+///
+/// Returns the first write error, after the run has completed.
 pub(crate) fn traced<W: Write>(
     plan: &Plan,
     header: &Header,
@@ -49,8 +55,7 @@ pub(crate) fn traced<W: Write>(
     })
 }
 
-/// As [`traced`], into a file that is compressed if its name ends so.
-/// Fails if the file cannot be written; then there is none.
+/// Runs a plan and writes its trace atomically to `path`, compressed if the name ends in `.zst`.
 pub(crate) fn traced_to(
     path: &Path,
     plan: &Plan,
@@ -68,8 +73,7 @@ pub(crate) fn traced_to(
     })
 }
 
-/// As [`traced`], to stdout. A reader that goes away is no error.
-/// Fails if stdout fails in another way.
+/// Runs a plan and writes its trace to stdout, ignoring a closed pipe.
 pub(crate) fn traced_to_stdout(
     plan: &Plan,
     header: &Header,
@@ -81,7 +85,7 @@ pub(crate) fn traced_to_stdout(
     }
 }
 
-/// A writer that ignores that its reader is gone.
+/// A writer that treats `BrokenPipe` as success.
 struct IgnoreClosedPipe<W>(W);
 
 impl<W: Write> Write for IgnoreClosedPipe<W> {
@@ -100,22 +104,23 @@ impl<W: Write> Write for IgnoreClosedPipe<W> {
     }
 }
 
-/// The first event in which a run differs from a recording.
+/// The first event at which a run differs from a recording.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Difference {
-    /// The number of the event.
+    /// The event's sequence number.
     pub(crate) seq: u64,
-    /// Its virtual time, in this run or, if it is over, at its end.
+    /// The event's simulated time in the current run, or the end time if that run has no more
+    /// events.
     #[serde(rename = "t")]
     pub(crate) at: Nanos,
-    /// The line of the recording; `None` if that is over.
+    /// The recorded trace line, or `None` if the recording has ended.
     pub(crate) recorded: Option<String>,
-    /// The line of this run; `None` if it is over.
+    /// The current run's trace line, or `None` if that run has ended.
     pub(crate) now: Option<String>,
 }
 
 impl Difference {
-    /// For people.
+    /// Formats the result as human-readable text.
     pub(crate) fn human(&self, color: bool) -> String {
         let label = output::label("NONDET", Style::Bad, color);
         if self.recorded.is_none() && self.now.is_none() {
@@ -135,7 +140,8 @@ impl Difference {
     }
 }
 
-/// Runs a plan beside the lines of a recording of it.
+/// Runs a plan and compares each event with the next line of `recorded`. Returns the run's report
+/// and the first difference, if any.
 pub(crate) fn compared(
     plan: &Plan,
     recorded: &mut dyn Iterator<Item = String>,

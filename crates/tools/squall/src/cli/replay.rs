@@ -1,9 +1,14 @@
-//! `squall replay`: a trace is run again, from its own header, and compared event by event; a case
-//! is run and compared with what it expects.
+//! The `squall replay` command.
 //!
-//! The same events: the recorded verdict stays. Other events and another verdict: the failure is
-//! gone, if this build agrees with itself. Other events and the same verdict, or a build that does
-//! not agree with itself: the first difference is shown.
+//! A trace is rerun from its header and compared event by event, with three possible results:
+//!
+//! - The events are identical, so the recorded verdict is confirmed.
+//! - The events differ, the recorded signature no longer occurs, and this build is deterministic.
+//!   The failure is reported as no longer reproducing.
+//! - The events differ in any other way. This is reported as nondeterminism, with the first
+//!   difference.
+//!
+//! A case is run and compared only with its expected verdict.
 
 mod of_case;
 
@@ -21,10 +26,10 @@ use crate::cli::output::{self, Color, CommandError, Format, Style, detail};
 use crate::cli::record::{self, Difference};
 use crate::cli::{case, exit, find, fresh, program, runs, words};
 
-/// A trace or a case to run again.
+/// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ReplayArgs {
-    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file.
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
     #[command(flatten)]
@@ -34,7 +39,7 @@ pub(crate) struct ReplayArgs {
 }
 
 impl ReplayArgs {
-    /// Prints what is about to be run.
+    /// Prints the opening status line, unless `--quiet` was given.
     fn announce(&self, scenario: &str, seed: u64, more: &str, color: Color) {
         if !self.output.quiet {
             let label = output::label("replay", Style::Plain, color.on_stderr());
@@ -43,16 +48,16 @@ impl ReplayArgs {
     }
 }
 
-/// A trace that was read to its end and is whole.
+/// A complete trace that has been read and validated.
 struct RecordedRun {
     header: Header,
     plan: Plan,
     footer: Footer,
-    /// The lines of its events.
+    /// The event lines, without the header, footer and checkpoints.
     lines: Vec<String>,
 }
 
-/// How a trace was replayed.
+/// The result of replaying a trace.
 struct ReplayResult<'a> {
     code: u8,
     recorded: &'a RecordedRun,
@@ -60,7 +65,7 @@ struct ReplayResult<'a> {
     difference: Option<Difference>,
 }
 
-/// Replays, prints the result, and returns the exit code.
+/// Runs `squall replay` and returns its exit code.
 pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError> {
     let path = runs::trace_of(&args.target)?;
     if squall_scenario::is_case(&path.display().to_string(), &find::head(&path)?) {
@@ -77,21 +82,20 @@ pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError
     Ok(result.code)
 }
 
-/// Replays the trace in a file; returns the exit code and the verdict.
-/// Fails if the trace cannot be read, is damaged or cut.
+/// Replays the trace at `path` without printing, and returns the exit code and the current verdict
+/// or signature.
 pub(crate) fn again(path: &Path) -> Result<(u8, String), CommandError> {
     let recorded = read(path)?;
     let result = compare(&recorded)?;
     Ok((result.code, case::ending(&result.report)))
 }
 
-/// The plan and the last line of a trace that is whole.
-/// Fails if the trace cannot be read, is damaged or cut.
+/// Reads a complete trace and returns its plan and footer.
 pub(crate) fn ends(path: &Path) -> Result<(Plan, Footer), CommandError> {
     read(path).map(|recorded| (recorded.plan, recorded.footer))
 }
 
-/// Reads a trace. One that is damaged or cut cannot be compared with.
+/// Reads a trace for replay. Fails if it is corrupt or truncated.
 fn read(path: &Path) -> Result<RecordedRun, CommandError> {
     let name = path.display();
     let file = File::open(path)
@@ -116,7 +120,7 @@ fn read(path: &Path) -> Result<RecordedRun, CommandError> {
     Ok(RecordedRun { header, plan, footer, lines })
 }
 
-/// Runs the plan of a trace and compares the events.
+/// Reruns the recorded plan and compares the events.
 fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
     let mut lines = recorded.lines.iter().cloned();
     let (report, difference) = record::compared(&recorded.plan, &mut lines, &mut |_| {});
@@ -186,7 +190,7 @@ impl ReplayResult<'_> {
     }
 }
 
-/// How a run ended, for programs.
+/// Returns a run's verdict, signature and hash as JSON.
 fn now(report: &Report) -> serde_json::Value {
     json!({
         "verdict": report.verdict.name(),
@@ -195,7 +199,7 @@ fn now(report: &Report) -> serde_json::Value {
     })
 }
 
-/// What the trace was recorded with, and what is another now.
+/// Describes how the build that recorded the trace differs from the current one.
 fn built(recorded: &RecordedRun) -> String {
     let then = &recorded.header.build;
     let now = record::build(&recorded.plan.scenario);
@@ -211,7 +215,7 @@ fn built(recorded: &RecordedRun) -> String {
         ]
     };
     let pairs = parts(then).into_iter().zip(parts(&now));
-    // Traces of older versions say less.
+    // Older traces don't record all of these fields.
     let is_known = |then: &str| !then.is_empty() && !then.ends_with(' ');
     let (then, now): (Vec<_>, Vec<_>) =
         pairs.filter(|(then, now)| then != now && is_known(then)).unzip();

@@ -1,7 +1,7 @@
-//! `squall run`: one seed of one scenario, and all there is to know of it if it fails.
+//! The `squall run` command, which runs one seed of one scenario.
 //!
-//! A failure is reported only after a fresh process has run the same events; then the seed is run
-//! once more to write its trace. A run that passes costs one run and leaves no file.
+//! A passing seed is run once and writes no files. A failing seed is run two more times: in a fresh
+//! process to confirm that it is deterministic, and again to record its trace.
 
 mod json;
 mod result;
@@ -25,33 +25,33 @@ use crate::explanation::run_and_explain;
 pub(crate) use result::failure_time;
 use result::{RunResult, Verified};
 
-/// One seed of one scenario.
+/// Arguments of `squall run`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct RunArgs {
-    /// A scenario file, the name of a scenario in ./scenarios or built in, or a case file.
+    /// A scenario name (see `squall list scenarios`), a scenario file or a case file.
     #[arg(value_name = "SCENARIO")]
     scenario: String,
     #[command(flatten)]
     seed: SeedArgs,
     #[command(flatten)]
     overrides: OverrideArgs,
-    /// Where the trace is written: a path (.zst compresses), `-` for stdout, or `none`; if not
-    /// given, the trace is kept only if the run fails.
+    /// Write the trace to PATH (compressed if it ends in .zst), to stdout for `-`, or nowhere for
+    /// `none`. By default, only the trace of a failure is saved, in .squall/runs.
     #[arg(long, value_name = "PATH")]
     trace: Option<String>,
-    /// End the run at the first violation; short for --set limits.stop-on-violation=true.
+    /// Stop at the first violation. Short for --set limits.stop-on-violation=true.
     #[arg(long)]
     stop_on_violation: bool,
-    /// Print the faults and operations that are planned, and run nothing.
+    /// Print the planned faults and operations without running them.
     #[arg(long)]
     dry_run: bool,
-    /// If the run fails, shrink the failure at once: see `squall shrink`.
+    /// If the run fails, minimize it as `squall shrink` does.
     #[arg(long)]
     shrink: bool,
-    /// If the run fails, copy its trace to this directory as well.
+    /// If the run fails, also copy its trace and report to this directory.
     #[arg(long, value_name = "DIR")]
     artifacts: Option<PathBuf>,
-    /// Report a failure without running it again in a fresh process.
+    /// Don't confirm a failure by rerunning it in a fresh process.
     #[arg(long)]
     no_verify: bool,
     #[command(flatten)]
@@ -61,7 +61,7 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
-    /// All overrides, with those that other flags are short for.
+    /// Returns the scenario overrides, including those implied by shorthand flags.
     fn overrides(&self) -> Vec<(String, String)> {
         let stop = ("limits.stop-on-violation".to_owned(), "true".to_owned());
         let stop = self.stop_on_violation.then_some(stop);
@@ -69,14 +69,14 @@ impl RunArgs {
     }
 }
 
-/// Runs the seed, prints the result, and returns the exit code.
+/// Runs `squall run` and returns its exit code.
 pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let overrides = args.overrides();
     let Subject { scenario, seed: own, is_stock } =
         find::subject(&args.scenario, &overrides, color)?;
     let seed = args.seed.seed.or(own.map(Seed::of_case)).unwrap_or_else(Seed::random);
     let plan = squall_testbed::plan(&scenario, seed.value);
-    // The header of a long run is large, and a run that passes needs none.
+    // Build the header lazily: it is large for a long run, and a passing run doesn't need it.
     let header = LazyCell::new(|| record::header(&plan, &overrides));
     let format = args.output.result.format;
     if args.dry_run {
@@ -118,7 +118,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         page,
         wall,
     };
-    // A trace on stdout leaves no room for anything else there.
+    // If the trace is written to stdout, the result must go to stderr.
     let is_taken = args.trace.as_deref() == Some("-");
     let text = match format {
         Format::Human if is_taken => result.human(color.on_stderr()),
@@ -139,7 +139,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     Ok(result.exit())
 }
 
-/// The first run; with a trace, if one was asked for.
+/// Performs the initial run, and writes its trace if `--trace` was given.
 fn first(
     args: &RunArgs,
     plan: &Plan,
@@ -156,7 +156,8 @@ fn first(
     }
 }
 
-/// Compares with a fresh process.
+/// Checks that a fresh process produces the same trace hash, and finds the first difference if it
+/// doesn't.
 fn verify(plan: &Plan, header: &Header, report: &Report) -> Result<Verified, CommandError> {
     if fresh::hash(header)? == report.hash {
         return Ok(Verified::Same);
@@ -165,7 +166,7 @@ fn verify(plan: &Plan, header: &Header, report: &Report) -> Result<Verified, Com
     Ok(Verified::Differs(fresh::difference(plan, header)?.unwrap_or_else(unrepeated)))
 }
 
-/// Writes the trace of a failure. If that fails, the verdict stays.
+/// Reruns a failed plan to save its trace in `.squall/runs`. A write error only produces a warning.
 pub(crate) fn keep(plan: &Plan, header: &Header, report: &Report) -> Option<PathBuf> {
     let path = runs::directory(report.hash).join(format!("{}.zst", runs::TRACE));
     match record::traced_to(&path, plan, header, &mut |_| {}) {

@@ -1,7 +1,7 @@
-//! `.squall/runs`: where what is kept of a run lies, and how it is found again.
+//! The `.squall/runs` directory of saved runs, and atomic file writes.
 //!
-//! Files are written under another name and renamed when they are whole: a trace file is never half
-//! written.
+//! Each file is written under a temporary name and renamed when complete, so readers never see a
+//! partial trace.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -14,12 +14,13 @@ use crate::cli::output::{self, CommandError};
 use crate::cli::words;
 pub(crate) use crate::recording::{RUNS_DIRECTORY as DIRECTORY, TRACE_FILE as TRACE};
 
-/// The directory of the run with this hash: named by the first six digits.
+/// Returns the directory for a run, which is named after the first six hex digits of its trace
+/// hash.
 pub(crate) fn directory(hash: u64) -> PathBuf {
     Path::new(DIRECTORY).join(crate::recording::run_id(hash))
 }
 
-/// As [`store`], for a command that cannot go on without the file.
+/// Writes a file atomically, and converts an I/O error into a command error that names the file.
 pub(crate) fn write_whole<T>(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
@@ -29,8 +30,10 @@ pub(crate) fn write_whole<T>(
     })
 }
 
-/// Calls `write` with a writer whose file gets its name only if all went well.
-/// Fails if a file or directory cannot be written; then nothing is left but directories.
+/// Writes a file atomically, creating its parent directories. If `write` fails, no file is left
+/// behind.
+///
+/// Symbolic links are followed, and devices and pipes are written directly.
 pub(crate) fn store<T>(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
@@ -46,8 +49,8 @@ pub(crate) fn store<T>(
     replace(path, &path.with_file_name(format!(".{name}.{}.partial", std::process::id())), write)
 }
 
-/// Writes the file `partial`, makes it durable, and gives it the name `path`. After an error there is
-/// neither.
+/// Writes and fsyncs the temporary file `partial`, then renames it to `path`. On error, removes
+/// `partial` and leaves `path` unchanged.
 pub(crate) fn replace<T>(
     path: &Path,
     partial: &Path,
@@ -66,7 +69,7 @@ pub(crate) fn replace<T>(
     })
 }
 
-/// Where a symbolic link leads, so that the link stays; any other path is its own.
+/// Resolves a symbolic link, so that the rename replaces the link's target rather than the link.
 fn target(path: &Path) -> Cow<'_, Path> {
     match fs::read_link(path) {
         Ok(to) => {
@@ -77,7 +80,7 @@ fn target(path: &Path) -> Cow<'_, Path> {
     }
 }
 
-/// Writes into what is no file: a device or a pipe stays what it is.
+/// Writes directly to a device or pipe, which a rename would replace.
 fn write_through<T>(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
@@ -88,15 +91,15 @@ fn write_through<T>(
     Ok(value)
 }
 
-/// Copies a file to `directory`, with the same care.
+/// Copies a file into `directory` atomically, and returns the new path.
 pub(crate) fn copy(file: &Path, directory: &Path) -> Result<PathBuf, CommandError> {
     let target = directory.join(file.file_name().unwrap_or_default());
     write_whole(&target, |writer| io::copy(&mut File::open(file)?, writer))?;
     Ok(target)
 }
 
-/// The trace that is meant: a file, a run directory, the beginning of a run id, or `latest`.
-/// Fails if there is none, or more than one.
+/// Resolves a file, a run directory, a run ID prefix or `latest` to a file path. Fails if nothing
+/// matches or the prefix is ambiguous.
 pub(crate) fn trace_of(target: &str) -> Result<PathBuf, CommandError> {
     let path = Path::new(target);
     if path.is_file() {
@@ -131,15 +134,15 @@ pub(crate) fn trace_of(target: &str) -> Result<PathBuf, CommandError> {
     }
 }
 
-/// So many runs are kept; older ones are removed.
+/// The number of most recent runs to retain.
 const RUNS_MAX: usize = 20;
 
-/// A run whose directory has a file of this name is never removed. People make it, and so does a corpus
-/// that has a case of the run.
+/// A marker file that protects a run directory from cleanup. Users can create it, and `corpus add`
+/// does so automatically.
 const KEEP: &str = "keep";
 
-/// Removes the oldest runs beyond [`RUNS_MAX`], but for marked ones, and reports it. A run that cannot be
-/// removed stays.
+/// Deletes all but the most recent unprotected runs, and prints how many were deleted. Errors are
+/// ignored.
 pub(crate) fn tidy() {
     let is_marked = |path: &Path| path.with_file_name(KEEP).exists();
     let mut old: Vec<PathBuf> = all().into_iter().map(|(_, path)| path).collect();
@@ -155,15 +158,15 @@ pub(crate) fn tidy() {
     }
 }
 
-/// Marks the run of a trace, so that it stays.
+/// Protects the run that `trace` belongs to from cleanup.
 pub(crate) fn mark(trace: &Path) {
     if trace.starts_with(DIRECTORY) {
-        // A run without the mark is removed later than today, and the case has all that matters.
+        // Ignore errors: the case is self-contained, so losing the run later is harmless.
         let _ = File::create(trace.with_file_name(KEEP));
     }
 }
 
-/// Ids and traces of all runs that are kept.
+/// Returns the ID and trace path of every saved run.
 fn all() -> Vec<(String, PathBuf)> {
     let entries = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
     entries

@@ -1,9 +1,12 @@
-//! What a flag is when nobody typed it. `SQUALL_JOBS=4` is `--jobs 4` for every command that has the
-//! flag; after that comes the key `jobs` in `squall.toml`. A typed flag goes first, and a setting that
-//! excludes one is left out.
+//! Default values for flags, from environment variables and `squall.toml`.
 //!
-//! Settings become arguments before the arguments are read: what a value may be, and which flags
-//! exclude each other, is declared once.
+//! `SQUALL_JOBS=4`, or `jobs = 4` in `squall.toml`, acts as `--jobs 4` for every command that has
+//! that flag. The order of precedence is the command line, the environment, the selected
+//! `[profile.NAME]` table, and the `[default]` table. A setting is ignored if it conflicts with a
+//! flag of higher precedence.
+//!
+//! Settings are inserted into the argument list before clap parses it, so they are validated
+//! exactly like typed flags.
 
 mod file;
 
@@ -19,11 +22,11 @@ use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{exit, progress};
 
-/// The beginning of the name of every setting.
 const BEGINNING: &str = "SQUALL_";
 
-/// Variables that others read: the workflow of `squall init`, tests of
-/// [`crate::test`], and those of this project. `cargo run` also has what the build script sets.
+/// `SQUALL_*` variables that aren't flags and must not cause a warning. They are read by the
+/// generated workflows, the test harness and Squall's own tests, or are exported by the build
+/// script under `cargo run`.
 const OF_OTHERS: [&str; 15] = [
     "SQUALL_BENCH_SEEDS",
     "SQUALL_GIT",
@@ -42,22 +45,25 @@ const OF_OTHERS: [&str; 15] = [
     crate::check::SCENARIO_VARIABLE,
 ];
 
-/// A flag that was set without being typed.
+/// A flag value that comes from the environment or `squall.toml`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Setting {
-    /// The flag without its hyphens; `scenarios` are the arguments of that name.
+    /// The flag's long name without `--`, or `scenarios` for the positional scenario list.
     name: String,
-    /// Its value, or several if the flag may be repeated.
+    /// The values; there can be several for a repeatable flag.
     values: Vec<String>,
-    /// Where it is written.
+    /// The variable or table that defines the setting.
     origin: String,
 }
 
-/// Everything that is set for this process; those that come first go first.
+/// All settings found for this process, in order of precedence.
 static FOUND: OnceLock<Vec<Setting>> = OnceLock::new();
 
-/// Reads the arguments of the process, completed by the settings.
-/// Fails with an exit code after saying why: a bad argument or setting, or only help was wanted.
+/// Parses the process's arguments, with settings applied.
+///
+/// # Errors
+///
+/// Returns the exit code after printing a usage error, the help text or the version.
 pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
     let typed: Vec<OsString> = std::env::args_os().collect();
     let stop = |stop: CommandError| {
@@ -77,7 +83,7 @@ pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
         match error.use_stderr() {
             true if Color::Auto.on_stderr() => output::note(rendered.ansi().to_string().trim_end()),
             true => output::note(rendered.to_string().trim_end()),
-            // Help knows how wide the terminal is. Nothing is left to do if that fails.
+            // Let clap print the help, because it wraps to the terminal width.
             false => _ = error.print(),
         }
         let text = error.to_string();
@@ -90,7 +96,7 @@ pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
     })
 }
 
-/// Whether a command is to print nothing but its result.
+/// Returns whether the innermost subcommand was given `--quiet`.
 fn is_quiet(matches: &ArgMatches) -> bool {
     match matches.subcommand() {
         Some((_, inner)) => is_quiet(inner),
@@ -98,13 +104,14 @@ fn is_quiet(matches: &ArgMatches) -> bool {
     }
 }
 
-/// The typed arguments with those that settings add, and these settings.
+/// Inserts the applicable settings into the argument list. Returns the new list and the settings
+/// that were applied.
 fn completed(
     squall: &Command,
     typed: Vec<OsString>,
 ) -> Result<(Vec<OsString>, Vec<Setting>), CommandError> {
     let lenient = squall.clone().ignore_errors(true);
-    // Only help and versions are errors here.
+    // With errors ignored, this only fails for `--help` and `--version`.
     let Ok(matches) = lenient.try_get_matches_from(&typed) else { return Ok((typed, Vec::new())) };
     let mut squall = squall.clone();
     squall.build();
@@ -114,7 +121,7 @@ fn completed(
         (command, matches) = (command.find_subcommand(name).expect("it was matched"), inner);
         place += found.expect("it was typed") + 1;
     }
-    // Other processes start the hidden commands, with all that they need.
+    // Hidden commands are started by a parent process, which passes every flag explicitly.
     if place == 1 || command.is_hide_set() {
         return Ok((typed, Vec::new()));
     }
@@ -131,7 +138,7 @@ fn completed(
     Ok((arguments, added))
 }
 
-/// All that is set: first by the environment, then by the profile, then by the defaults of the file.
+/// Collects the settings from the environment, the profile and the file's defaults, in that order.
 fn find(
     squall: &Command,
     matches: &ArgMatches,
@@ -140,7 +147,7 @@ fn find(
     let names = names(squall);
     let of_environment = names.iter().filter_map(|name| {
         let variable = variable(name);
-        // An empty variable is how CI systems write one that is not set.
+        // CI systems often represent an unset variable as an empty one.
         let value = std::env::var(&variable).ok().filter(|value| !value.is_empty())?;
         Some(Setting { name: name.clone(), values: vec![value], origin: variable })
     });
@@ -155,8 +162,8 @@ fn find(
     Ok(found)
 }
 
-/// The settings that a command takes: those of its flags that are not typed, and that exclude nothing
-/// which is typed or set before them.
+/// Selects the settings that apply to `command`, skipping any whose flag is already set or
+/// conflicts with one that is.
 fn chosen<'a>(
     command: &'a Command,
     matches: &ArgMatches,
@@ -180,7 +187,7 @@ fn chosen<'a>(
     chosen
 }
 
-/// A setting as people would type it.
+/// Converts a setting to command-line arguments.
 fn written(arg: &Arg, setting: &Setting) -> Result<Vec<String>, CommandError> {
     let Setting { name, values, origin } = setting;
     if arg.is_positional() {
@@ -198,26 +205,26 @@ fn written(arg: &Arg, setting: &Setting) -> Result<Vec<String>, CommandError> {
     }
 }
 
-/// The name under which an argument can be set, if it can.
+/// Returns the setting name for an argument, or `None` if it can only be given on the command line.
 fn name(arg: &Arg) -> Option<&str> {
     let is_own = !arg.is_hide_set() && !["help", "version"].contains(&arg.get_id().as_str());
     let long = arg.get_long().filter(|_| is_own);
     long.or_else(|| Some(arg.get_id().as_str()).filter(|id| *id == file::SCENARIOS))
 }
 
-/// The names of all settings.
+/// Returns the setting names of a command and all its visible subcommands.
 fn names(command: &Command) -> BTreeSet<String> {
     let own = command.get_arguments().filter_map(name).map(str::to_owned);
     let visible = command.get_subcommands().filter(|command| !command.is_hide_set());
     own.chain(visible.flat_map(names)).collect()
 }
 
-/// `SQUALL_WALL_LIMIT` for `wall-limit`.
+/// Returns the environment variable for a flag, such as `SQUALL_WALL_LIMIT` for `wall-limit`.
 fn variable(name: &str) -> String {
     format!("{BEGINNING}{}", name.replace('-', "_").to_uppercase())
 }
 
-/// What is set, with its place, a line each.
+/// Formats each setting with its value and origin, for `squall list settings`.
 pub(crate) fn listed() -> String {
     let mut text = String::new();
     let mut seen = BTreeSet::new();
@@ -228,7 +235,8 @@ pub(crate) fn listed() -> String {
     text
 }
 
-/// Names each variable that looks like a setting and is none: it would silently do nothing.
+/// Warns about each `SQUALL_*` variable that doesn't correspond to a flag, since it would be
+/// ignored silently.
 pub(crate) fn warn(squall: &Command) {
     let known: BTreeSet<String> = names(squall).iter().map(|name| variable(name)).collect();
     for (name, _) in std::env::vars_os() {

@@ -1,8 +1,8 @@
-//! `squall shrink`: a failing run becomes a case that a person can read.
+//! The `squall shrink` command, which minimizes a failing run to a small, readable case.
 //!
-//! `squall_testbed::shrink` decides what is tried. This file decides how long it may take, what is written and
-//! when: the smallest case so far is on disk whenever it gets smaller, so Ctrl-C loses nothing. The
-//! result is verified in a fresh process before it is reported.
+//! The search itself is in the testbed. This module enforces the time budget and saves the best
+//! case periodically, so that an interrupted search loses little. The final case is verified in a
+//! fresh process before it is reported.
 
 mod text;
 
@@ -20,55 +20,56 @@ use crate::cli::sweep::Signals;
 use crate::cli::{case, exit, find, page, program, record, replay, runs, words};
 use crate::lookup;
 
-/// A failure that is to be made smaller.
+/// Arguments of `squall shrink`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ShrinkArgs {
-    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file.
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// The file of the case; if not given, `shrunk.case.toml` beside the trace.
+    /// The output case file. Defaults to shrunk.case.toml next to the trace.
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// End within about this much time, with the smallest case so far.
+    /// Stop after about this much wall-clock time and keep the smallest case found.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
     pub(crate) budget: Duration,
     #[command(flatten)]
     pub(crate) print: OutputArgs,
 }
 
-/// How long a command that found a failure shrinks it.
+/// The time budget for the `--shrink` flag of other commands.
 const BUDGET: Duration = Duration::from_secs(60);
 
-/// How often the smallest case so far is written, at most.
+/// Minimum time between saves of the best case so far.
 const WRITE_EVERY: Duration = Duration::from_millis(500);
 
-/// Characters of a title that is made from the sentence of a checker.
+/// Maximum length in characters of a title taken from a violation message.
 const TITLE_MAX: usize = 160;
 
-/// The name of the case beside its trace.
+/// The default file name of a shrunk case.
 pub(crate) const SHRUNK: &str = "shrunk.case.toml";
 
-/// A run that fails, and how.
+/// A failing plan and its signature.
 pub(crate) struct Failure {
     title: String,
     pub(crate) signature: String,
     pub(crate) plan: Plan,
 }
 
-/// What is left of it.
+/// The result of shrinking a failure.
 struct Smaller {
     failure: Failure,
     shrunk: Shrunk,
     case: Case,
     path: PathBuf,
-    /// Failures with another signature that were met, each as a case of its own.
+    /// Failures with other signatures that the search came across, and the case file saved for
+    /// each.
     slipped: Vec<(String, PathBuf)>,
-    /// The run as a page.
+    /// The path of the HTML report.
     page: Option<PathBuf>,
     wall: Duration,
 }
 
-/// Shrinks, reports, and returns the exit code.
+/// Runs `squall shrink` and returns its exit code.
 pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let source = runs::trace_of(&args.target)?;
@@ -84,8 +85,8 @@ pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError
     Ok(signals.exit().unwrap_or(exit::PASS))
 }
 
-/// Shrinks the failure of a trace that was just written, and returns what to print. A command that found
-/// it goes on if this fails.
+/// Shrinks a newly saved trace with the default budget and returns the text to print. This
+/// implements `--shrink` for `run` and `sweep`.
 pub(crate) fn at_once(trace: &Path, quiet: bool, color: Color) -> Result<String, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let name = lookup::stem(Path::new(&lookup::stem(trace)));
@@ -97,7 +98,8 @@ pub(crate) fn at_once(trace: &Path, quiet: bool, color: Color) -> Result<String,
     Ok(text::human(&found, color.on_stdout()))
 }
 
-/// Searches until nothing more can go, the time is over, or a signal comes.
+/// Shrinks until the case is minimal, the budget is used up or a signal arrives, then verifies and
+/// saves the result.
 fn smallest(
     mut failure: Failure,
     path: PathBuf,
@@ -111,7 +113,7 @@ fn smallest(
     let mut trouble = None;
     let mut line = text::Line::new(quiet, color.on_stderr());
     line.begin(&failure.signature, &failure.plan);
-    // What is left is for the last run, the one in a fresh process, and the page.
+    // Reserve a tenth of the budget for verification and the HTML report.
     let search = budget.mul_f64(0.9);
     let mut go_on = |progress: &Progress<'_>| {
         line.show(progress);
@@ -137,7 +139,8 @@ fn smallest(
     Ok(Smaller { failure, shrunk, case, path, page, slipped, wall: started.elapsed() })
 }
 
-/// Runs a candidate. One with too few voters for its system gets more, and so is not smaller.
+/// Runs a candidate plan. A plan with fewer voters than the system needs is rejected, because the
+/// testbed would silently add them back.
 fn attempt(plan: &Plan, observer: &mut dyn FnMut(&squall_trace::Event)) -> squall_testbed::Report {
     let mut report = program::run(plan, observer);
     if plan.scenario.cluster.nodes < program::contract(&plan.scenario).voters_min {
@@ -146,7 +149,7 @@ fn attempt(plan: &Plan, observer: &mut dyn FnMut(&squall_trace::Event)) -> squal
     report
 }
 
-/// A run that should fail does not, or in another way.
+/// Builds the error for a failure that no longer reproduces.
 pub(crate) fn gone(signature: &str, now: &str) -> CommandError {
     let message = format!(
         "error: does not reproduce: {signature} is gone, the verdict of this build is {now}"
@@ -154,7 +157,7 @@ pub(crate) fn gone(signature: &str, now: &str) -> CommandError {
     CommandError { code: exit::GONE, message }
 }
 
-/// The failure that a trace or a case holds.
+/// Loads the failing plan and its signature from a trace or case.
 pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandError> {
     let name = source.display().to_string();
     if squall_scenario::is_case(&name, &find::head(source)?) {
@@ -188,7 +191,7 @@ fn recorded(scenario: &Scenario, hash: &str, events: u64) -> Recorded {
     }
 }
 
-/// The case of a candidate, before it is verified.
+/// Builds an unverified case from a candidate, with a placeholder hash.
 fn case_of(title: &str, signature: &str, candidate: &Candidate, size: Size) -> Case {
     let expect = CaseExpect::Fail { signature: signature.to_owned() };
     let plan = squall_testbed::plan(&candidate.scenario, candidate.seed);
@@ -197,7 +200,8 @@ fn case_of(title: &str, signature: &str, candidate: &Candidate, size: Size) -> C
     Case::of_run(title.to_owned(), expect, &candidate.scenario, run, recorded)
 }
 
-/// The case as it reads back from its own text, run here and in a fresh process.
+/// Serializes the best candidate as a case, parses it again, and checks that it fails as expected
+/// both here and in a fresh process.
 fn verified(failure: &Failure, shrunk: &Shrunk, color: Color) -> Result<Case, CommandError> {
     let case = case_of(&failure.title, &failure.signature, &shrunk.best, shrunk.size[1]);
     let mut case = case::parse("the shrunk case", case.to_text().as_bytes(), &[], color)?;
@@ -207,7 +211,7 @@ fn verified(failure: &Failure, shrunk: &Shrunk, color: Color) -> Result<Case, Co
         let message = format!("error: the shrunk case does not hold: {}", outcome.name());
         return Err(CommandError { code, message });
     }
-    // The sentence of the smaller run has its names and times.
+    // Use the shrunk run's message as the title, because node names and times may have changed.
     if let squall_trace::Verdict::Fail(found) = &report.verdict
         && let Some(first) = found.iter().find(|found| found.signature() == failure.signature)
     {
@@ -229,7 +233,7 @@ fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandE
     Ok(text)
 }
 
-/// Writes the failures of another kind that the search met.
+/// Saves a case for each failure with a different signature that the search came across.
 fn slipped(
     failure: &Failure,
     shrunk: &Shrunk,
@@ -247,7 +251,7 @@ fn slipped(
     Ok(written)
 }
 
-/// Where the case is written by default: beside the trace, or beside the case it comes from.
+/// Returns the default output path, which is next to the source trace or case.
 fn place(source: &Path) -> PathBuf {
     let name = source.file_name().unwrap_or_default().to_string_lossy();
     match name.strip_suffix(".case.toml") {

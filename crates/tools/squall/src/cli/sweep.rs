@@ -1,8 +1,8 @@
-//! `squall sweep`: many seeds, on all processors, here or as one of many.
+//! The `squall sweep` command, which runs many seeds on a pool of worker processes.
 //!
-//! A plan lists the seeds to run. Its chunks are stored as they are done, so a sweep that ends early
-//! continues when it is started again. A sweep on one machine is a sweep of one shard: there is no
-//! other code for it.
+//! A plan divides the seeds into chunks. Each chunk's record is saved as soon as it completes, so
+//! rerunning an interrupted sweep resumes it. A sweep on one machine is simply shard 1 of 1, and
+//! uses the same code as a distributed one.
 
 mod args;
 mod merge;
@@ -37,19 +37,19 @@ use progress::Progress;
 use squall_sweep::workers::{Journal, PoolEvent, WorkerPool};
 use store::Store;
 
-/// How long chunks that are under way may still take after a signal.
+/// How long in-flight chunks may keep running after a signal.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// How often progress is shown and the clock looked at.
+/// The interval between progress updates and deadline checks.
 const TICK: Duration = Duration::from_millis(100);
 
-/// What the workers of a sweep run.
+/// Tells the worker pool how to start this binary as a worker.
 const WORKERS: squall_sweep::workers::WorkerProgram = squall_sweep::workers::WorkerProgram {
     command: program::again,
     knobs: |scenario, seed| squall_sweep::knobs(&squall_testbed::plan(scenario, seed)),
 };
 
-/// Sweeps, prints the result, and returns the exit code.
+/// Runs `squall sweep` and returns its exit code.
 pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let (plan, words) = match &args.plan {
@@ -86,7 +86,8 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     result::end(args, color, &sink, &set, &stop)
 }
 
-/// A plan is for the build that made it, with the options that it had: others may run other events.
+/// Checks that a plan was created by this same build with the same system options. Otherwise the
+/// same seeds could produce different runs.
 fn fits(plan: &SweepPlan) -> Result<(), CommandError> {
     let build = plan::build()?;
     if plan.build == build {
@@ -99,7 +100,7 @@ fn fits(plan: &SweepPlan) -> Result<(), CommandError> {
     )))
 }
 
-/// Whether the program still has the options with which a scenario was planned.
+/// Checks that the system's options for a scenario are the same as when the plan was created.
 pub(super) fn has_its_options(planned: &squall_sweep::PlannedScenario) -> Result<(), CommandError> {
     let scenario = planned.parse().map_err(CommandError::bad_input)?;
     program::check(&scenario)?;
@@ -113,7 +114,7 @@ pub(super) fn has_its_options(planned: &squall_sweep::PlannedScenario) -> Result
     )))
 }
 
-/// The shard that this process runs.
+/// Determines which shard this process runs, from the flags or the environment.
 fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
     let env = |name: &str| std::env::var(name).ok();
     let detect = |shards| squall_sweep::detect::detect(&env, shards);
@@ -140,7 +141,7 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
             Err(CommandError::bad_input("--shards needs --shard-index, the index of this shard"))
         }
         (None, _, None) => {
-            // A process that wrongly ran one shard only would leave out seeds unseen.
+            // Never shard implicitly: a wrong guess would skip seeds without anyone noticing.
             let is_alone =
                 detect(None).is_ok_and(|found| found.is_none_or(|found| found.shard.count() == 1));
             if !is_alone {
@@ -154,7 +155,7 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
     }
 }
 
-/// How many seeds are run at once.
+/// Returns the number of worker processes: from `--jobs`, the Slurm allocation or the CPU count.
 fn jobs(args: &SweepArgs) -> usize {
     let env = |name: &str| std::env::var(name).ok();
     let here = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -174,11 +175,11 @@ fn banner(plan: &SweepPlan, words: &str, shard: Shard, jobs: usize, color: Color
     format!("{label}  {}", words::folded(&about, 10, 10))
 }
 
-/// Where records go.
+/// The destination of chunk records.
 enum Sink {
-    /// Into a directory.
+    /// A results directory.
     Store(Store),
-    /// To stdout.
+    /// Standard output (`--out -`).
     Stdout,
 }
 
@@ -196,7 +197,7 @@ impl Sink {
         Store::open(&directory, plan).map(Sink::Store)
     }
 
-    /// Finds what an earlier incarnation stored.
+    /// Loads the records saved by earlier attempts at this sweep.
     fn load(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
         let Sink::Store(store) = self else { return Ok(()) };
         store::load(store.directory(), set)?;
@@ -226,7 +227,8 @@ impl Sink {
     }
 }
 
-/// Takes in what the workers report until all of them have ended.
+/// Processes worker events, saving records and applying the stop conditions, until all workers have
+/// exited.
 fn run(
     args: &SweepArgs,
     color: Color,
@@ -250,7 +252,7 @@ fn run(
         match pool.events.recv_timeout(TICK) {
             Ok(PoolEvent::Done(record)) => {
                 let chunk = record.footer.chunk;
-                // After an error all else is given up.
+                // After the first error, discard all further records.
                 if broken.is_none() {
                     broken = sink.put(&record).err();
                 }

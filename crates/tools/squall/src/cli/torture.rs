@@ -1,8 +1,9 @@
-//! `squall torture`: a scenario on real processes, judged as any history.
+//! The `squall torture` command, which runs a scenario against real processes and checks the
+//! resulting history.
 //!
-//! The plan follows from the seed; what happens takes real time, so a seed does not bring back a
-//! run byte by byte. What failed is therefore kept: the history, which `squall check` reads, what
-//! the nemesis did, and the logs of the processes.
+//! The seed determines the plan, but real timing makes the run itself unrepeatable. After a
+//! failure, the command therefore saves the history (which `squall check` can read), the nemesis
+//! events and the process logs.
 
 mod args;
 mod data_directory;
@@ -29,19 +30,19 @@ use crate::cli::seed::Seed;
 use crate::cli::sweep::Signals;
 use crate::cli::{dry_run, exit, find, record, runs, words};
 
-/// Where failures are kept, from the current directory.
+/// The directory for the results of failed runs, relative to the working directory.
 const DIRECTORY: &str = ".squall/torture";
 
-/// The scenario if none is named.
+/// The default scenario.
 const SCENARIO: &str = "processes";
 
-/// How often the judge is asked whether it has decided.
+/// How often to check for a signal while waiting for the linearizability checker.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// After a signal, how often it is still asked.
+/// How many more polls to wait for the checker after a signal.
 const POLLS_MAX: u32 = 10;
 
-/// Runs the storm, prints the result, and returns the exit code.
+/// Runs `squall torture` and returns its exit code.
 pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandError> {
     let overrides = args.overrides();
     let scenario = scenario(args, &overrides, color)?;
@@ -103,8 +104,8 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
     Ok(result.exit())
 }
 
-/// Judges the history on a thread of its own, so that a signal ends the wait soon. A judgement that
-/// is not finished then ends with the process.
+/// Checks the history on a separate thread, so that a signal can end the wait promptly. An
+/// unfinished check is abandoned until the process exits.
 fn judge(found: &Foreign, effort: Effort, signals: &Signals) -> Explained {
     let (sender, judged) = mpsc::channel();
     let (history, asked) = (found.clone(), signals.clone());
@@ -139,7 +140,7 @@ fn scenario(
     }
 }
 
-/// Fails if clients call objects: `raftkv` is a store.
+/// Rejects workloads that use a model other than the key-value store.
 fn needs_a_store(plan: &Plan) -> Result<(), CommandError> {
     let workload = &plan.scenario.workload;
     let is_call = |scripted: &ScriptedOp| scripted.op.kind() == OpKind::Call;
@@ -190,14 +191,14 @@ fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
     }
 }
 
-/// The history as `squall check` would read it.
+/// Wraps the recorded history in the form that `squall check` uses.
 fn found(report: &Report) -> Foreign {
     let history = report.history.clone();
     Foreign { history, format: FileFormat::History, model: Model::Kv, timed: true, keyed: true }
 }
 
-/// Writes the history and the events, and copies the logs, unless they are where they stay.
-/// Returns where the history is.
+/// Saves the history, the events and the process logs, and returns the path of the history. With
+/// `--keep`, the logs are already in place.
 fn keep(place: &DataDirectory, seed: u64, report: &Report) -> Result<PathBuf, CommandError> {
     let directory = match place.is_kept() {
         true => place.path().to_owned(),
@@ -258,7 +259,8 @@ mod tests {
             });
         };
         add(Op::Put { key: "k".into(), value: "0".into() }, ok(Output::Done), false);
-        // Comparisons of unknown outcome, and reads that need some of them: a search of minutes.
+        // Many CAS operations with unknown outcome, and reads that depend on them, make the search
+        // take minutes.
         let mut state: u64 = 1;
         let mut draw = || {
             state = (state * 1_103_515_245 + 12_345) % (1 << 31);

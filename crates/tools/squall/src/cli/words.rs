@@ -1,4 +1,4 @@
-//! Numbers, names and values as people read them.
+//! Helpers for formatting numbers, values and wrapped text.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,20 +8,20 @@ use squall_testbed::LeftOut;
 
 pub(crate) use squall_sweep::words::{folded, grouped, quoted, width};
 
-/// Bytes of a value that are shown.
+/// Maximum number of characters shown of a key or value.
 const VALUE_SHOWN_MAX: usize = 16;
 
-/// Wall time: `0.09s`.
+/// Formats wall-clock time, such as `0.09s`.
 pub(crate) fn wall(elapsed: std::time::Duration) -> String {
     format!("{}.{:02}s", elapsed.as_secs(), elapsed.subsec_millis() / 10)
 }
 
-/// A count with its noun: `1 crash`, `2 crashes`.
+/// Formats a count with a singular or plural noun, such as `1 crash` or `2 crashes`.
 pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(number), if number == 1 { one } else { many })
 }
 
-/// A key or value; a long one without its middle.
+/// Formats a key or value, eliding the middle of a long one.
 pub(crate) fn bytes(bytes: &[u8]) -> String {
     let text: Vec<char> = squall_trace::text::bytes(bytes).chars().collect();
     if text.len() <= VALUE_SHOWN_MAX {
@@ -31,12 +31,12 @@ pub(crate) fn bytes(bytes: &[u8]) -> String {
     first.iter().chain(&['.', '.']).chain(last).collect()
 }
 
-/// A value that may be absent.
+/// Formats an optional value, with `absent` for `None`.
 pub(crate) fn optional(value: Option<&[u8]>) -> String {
     value.map_or("absent".to_owned(), bytes)
 }
 
-/// The beginning of a text, with dots if there is more.
+/// Truncates `text` to `chars_max` characters, and appends `..` if anything was removed.
 pub(crate) fn cut(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();
@@ -44,26 +44,26 @@ pub(crate) fn cut(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max).chain("..".chars()).collect()
 }
 
-/// The name by which this program was started, as people type it.
+/// Returns the name that this binary was invoked as.
 pub(crate) fn started_as() -> Option<String> {
     let path = std::env::args_os().next().map(PathBuf::from)?;
     Some(path.file_stem()?.to_string_lossy().into_owned())
 }
 
-/// Columns of a terminal.
+/// The assumed terminal width.
 const COLUMNS: usize = 80;
 
-/// Columns that a name or a label has at most, before the text that belongs to it.
+/// The widest label after which wrapped text is still aligned with its first line.
 const NAME_MAX: usize = 40;
 
-/// A text of which each line fits a terminal: a longer one goes on below its text, which is what follows a
-/// label or a name, or a little to the right of `name: text`. Commands are left as they are: people copy them.
+/// Wraps each line to the terminal width, with a hanging indent after a label or a `name:` prefix.
+/// Commands are never wrapped, so that they can be copied.
 pub(crate) fn fitted(text: &str) -> String {
     text.split('\n').map(fitted_line).collect::<Vec<_>>().join("\n")
 }
 
 fn fitted_line(line: &str) -> String {
-    // The colour of a label begins before its spaces.
+    // A label's color escape code precedes its padding.
     let code = line.find('m').filter(|_| line.starts_with('\x1b')).map_or(0, |end| end + 1);
     let (head, words) = line.split_at(line.len() - line[code..].trim_start().len());
     let text = words.split_once("  ").map_or(words, |(_, text)| text.trim_start());
@@ -81,12 +81,13 @@ fn fitted_line(line: &str) -> String {
     }
 }
 
-/// A text of several lines as one.
+/// Collapses all whitespace, including newlines, into single spaces.
 pub(crate) fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// An entry of a scenario as one line: `partition at 1s for 600ms groups {n1}|{n2 n3}`.
+/// Formats a scenario's fault or operation on one line, such as `partition at 1s for 600ms groups
+/// {n1}|{n2 n3}`.
 pub(crate) fn entry(entry: &Value) -> String {
     let Some(fields) = entry.as_object() else { return entry.to_string() };
     let mut words = Vec::new();
@@ -115,14 +116,14 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// The longest line of [`drawn`], in characters.
+/// Maximum length of a line of sampled settings, in characters.
 const LINE: usize = 70;
 
-/// What the seed drew of the scenario, as keys and values, in as many lines as it takes.
+/// Formats the scenario settings that the seed sampled as `key=value` pairs, wrapped into lines.
 pub(crate) fn drawn(plan: &squall_scenario::Plan) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for (word, _) in plan.knobs.iter().filter(|(word, _)| word.contains('=')) {
-        // Quotation marks make a table of values harder to read, not easier.
+        // Drop the quotation marks for readability.
         let word = word.replace('"', "");
         match lines.last_mut() {
             Some(line) if line.len() + word.len() + 2 <= LINE => {
@@ -135,7 +136,7 @@ pub(crate) fn drawn(plan: &squall_scenario::Plan) -> Vec<String> {
     lines
 }
 
-/// What the contract of the system rules out of a plan: a line for each reason.
+/// Formats the faults and operations that the system doesn't support, with one line per reason.
 pub(crate) fn left_out(left_out: &BTreeMap<LeftOut, u64>) -> Vec<String> {
     let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (LeftOut { what, why }, times) in left_out {

@@ -1,47 +1,50 @@
-//! What has become harder to find, or easier.
+//! Compares two benchmark results to find bugs that have become harder or easier to detect.
 //!
-//! Seeds to a detection vary a lot by themselves: the last of twenty hunts may take ten times as
-//! many as the median. So rows are compared by rank (*Mann & Whitney 1947*): the share of pairs of
-//! an old and a new hunt in which the new one took more seeds, ties counted half. Of two rows of
-//! twenty hunts from the same distribution, one in more than a thousand is beyond four fifths.
+//! The number of seeds until detection has a long tail: the slowest of twenty trials can take ten
+//! times the median. Rows are therefore compared with the rank statistic of *Mann and Whitney
+//! (1947)*: the fraction of (old, new) trial pairs in which the new trial needed more seeds, with
+//! ties counting half. For two samples of twenty trials from the same distribution, this fraction
+//! exceeds 80 % less than once in a thousand comparisons.
 
 use super::{FlawHunts, Table};
 
-/// Pairs per hundred, beyond which a row has changed.
+/// The percentage of pairs that must move in one direction for a row to count as changed.
 const CHANGED_PERCENT: u64 = 80;
 
-/// Rows with fewer hunts are not compared: chance alone reaches any share.
+/// Rows with fewer trials aren't compared by rank, because the result would be mostly noise.
 const HUNTS_MIN: usize = 8;
 
-/// How the detection of a flaw in a scenario changed.
+/// How the detection of a bug changed between two benchmark results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It takes more seeds than it did.
+    /// Detection takes significantly more seeds than before.
     Harder,
-    /// It takes fewer.
+    /// Detection takes significantly fewer seeds than before.
     Easier,
-    /// It is in the table of before, and not in that of now.
+    /// The row is missing from the new results.
     Gone,
-    /// It was found in every hunt, and is in none.
+    /// The bug was detected before, but no trial detects it now.
     Lost,
 }
 
-/// A row that has changed.
+/// A significant change in one row of the benchmark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DetectionChange {
-    /// The flaw.
+    /// The ID of the injected bug.
     pub flaw: String,
-    /// The scenario.
+    /// The name of the scenario.
     pub scenario: String,
-    /// How its detection changed.
+    /// The kind of change.
     pub change: Change,
-    /// Seeds in the median before; `None`: not found.
+    /// The old median number of seeds until detection, or `None` if the median trial missed the
+    /// bug.
     pub before: Option<u64>,
-    /// Seeds in the median now.
+    /// The new median number of seeds until detection, or `None` if the median trial missed the bug
+    /// or the row is missing.
     pub now: Option<u64>,
 }
 
-/// The rows of `before` that have changed, in its order.
+/// Returns the rows of `before` that changed significantly in `now`, in their original order.
 #[must_use]
 pub fn compare(before: &Table, now: &Table) -> Vec<DetectionChange> {
     let change = |old: &FlawHunts| {

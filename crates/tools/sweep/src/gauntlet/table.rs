@@ -1,8 +1,8 @@
-//! The table for people.
+//! Formats benchmark results as text and Markdown.
 
 use super::{Change, DetectionChange, FlawHunts, MedianRange, Table};
 
-/// The table in a terminal: two lines for each row, the cheapest scenario of a flaw first.
+/// Formats the results as a text table, with two lines per row.
 #[must_use]
 pub fn human(table: &Table) -> String {
     let cells: Vec<[String; 4]> = table.rows.iter().map(cells).collect();
@@ -40,7 +40,7 @@ fn cells(row: &FlawHunts) -> [String; 4] {
     ]
 }
 
-/// Where a flaw was hunted, and as what it was found.
+/// Formats a row's scenario and the signature that it detected.
 fn found(row: &FlawHunts) -> String {
     let odd = match row.found() - row.as_expected() {
         0 => String::new(),
@@ -53,7 +53,7 @@ fn yes(count: usize) -> String {
     if count > 0 { "yes" } else { "no" }.to_owned()
 }
 
-/// The most frequent signature; how many others there are.
+/// Formats the most frequent signature, with its share of the detections if there were others.
 fn signature(row: &FlawHunts) -> String {
     match row.signatures()[..] {
         [] => String::new(),
@@ -62,7 +62,7 @@ fn signature(row: &FlawHunts) -> String {
     }
 }
 
-/// `3 (1-9)`: the median and the range; `never` for what has no end.
+/// Formats a median and range, such as `3 (1-9)`. A missed detection is shown as `never`.
 fn spread(spread: MedianRange, hunts: usize, words: impl Fn(u64) -> String) -> String {
     let word = |value: Option<u64>| value.map_or_else(|| "never".to_owned(), &words);
     if hunts == 1 {
@@ -71,7 +71,7 @@ fn spread(spread: MedianRange, hunts: usize, words: impl Fn(u64) -> String) -> S
     format!("{} ({}-{})", word(spread.median), word(spread.least), word(spread.most))
 }
 
-/// Microseconds as seconds with two places that count: `0.034s`, `1.2s`, `61s`.
+/// Formats microseconds as seconds, with less precision for larger values: `0.034s`, `1.2s`, `61s`.
 #[must_use]
 pub fn seconds(us: u64) -> String {
     match us {
@@ -81,8 +81,8 @@ pub fn seconds(us: u64) -> String {
     }
 }
 
-/// The table in Markdown: a row for each flaw, in the scenario that finds it for the least CPU
-/// time. `about` returns what is wrong with a flaw, and its origin.
+/// Formats the results as a Markdown table, showing each bug's fastest scenario. `about` maps a bug
+/// ID to its description and origin.
 #[must_use]
 pub fn markdown(table: &Table, about: impl Fn(&str) -> (String, String)) -> String {
     let mut text = String::from(
@@ -109,7 +109,7 @@ pub fn markdown(table: &Table, about: impl Fn(&str) -> (String, String)) -> Stri
     text
 }
 
-/// A line for each row that has changed.
+/// Formats one line for each changed row.
 #[must_use]
 pub fn changes(changes: &[DetectionChange]) -> String {
     let word = |median: Option<u64>| median.map_or_else(|| "never".to_owned(), |m| m.to_string());

@@ -1,8 +1,9 @@
-//! Tables that are compared and written.
+//! Tests of benchmark statistics and serialization.
 
 use super::*;
 
-/// A row of hunts that took so many seeds, a thousand microseconds each; 0 for in vain.
+/// Builds a row with one trial per element of `seeds`, at 1 ms per seed. A 0 is a trial that missed
+/// the bug.
 pub(crate) fn row(flaw: &str, seeds: &[u64]) -> FlawHunts {
     let hunt = |(base, &seeds): (usize, &u64)| Hunt {
         base: base as u64,

@@ -1,4 +1,4 @@
-//! The tables of the report.
+//! The tables in the Markdown report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -10,19 +10,19 @@ use crate::summary::Summary;
 use crate::view::{self, SituationRow, percent};
 use crate::words::grouped;
 
-/// What drew failures, at most.
+/// Maximum number of rows in the correlation table.
 const ASSOCIATIONS_MAX: usize = 20;
 
-/// Signs of a bar.
+/// Width of a full coverage bar, in characters.
 const BAR: u64 = 10;
 
-/// A text in a cell: it neither ends the cell nor becomes HTML.
+/// Escapes text for a table cell, so that it can't end the cell or be interpreted as HTML.
 pub(super) fn cell(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     line.replace('&', "&amp;").replace('<', "&lt;").replace('|', "\\|").replace('`', "'")
 }
 
-/// Situations: those that are required and were not reached come first.
+/// Appends the coverage table, with missed requirements first.
 pub(super) fn situations(text: &mut String, summary: &Summary) {
     let rows = view::situations(summary);
     let (shown, never): (Vec<SituationRow>, Vec<SituationRow>) =
@@ -65,7 +65,7 @@ pub(super) fn situations(text: &mut String, summary: &Summary) {
     }
 }
 
-/// Which situations came about under which faults.
+/// Appends the table of coverage points by active fault.
 pub(super) fn matrix(text: &mut String, summary: &Summary) {
     let matrix = view::matrix(summary);
     let faults: BTreeSet<&str> = matrix.values().flat_map(|row| row.keys().copied()).collect();
@@ -95,7 +95,7 @@ pub(super) fn matrix(text: &mut String, summary: &Summary) {
     }
 }
 
-/// What failures go together with.
+/// Appends the table of knobs that correlate with failures.
 pub(super) fn associations(text: &mut String, summary: &Summary) {
     let found = view::associations(summary);
     if found.is_empty() {
@@ -119,7 +119,7 @@ pub(super) fn associations(text: &mut String, summary: &Summary) {
     }
 }
 
-/// How long it took until the cluster answered again.
+/// Appends the recovery time percentiles of each scenario.
 pub(super) fn recoveries(text: &mut String, summary: &Summary) {
     let each = summary.scenarios.iter();
     let rows: Vec<_> = each.filter_map(|one| Some((&one.name, one.recovery.as_ref()?))).collect();
@@ -138,7 +138,7 @@ pub(super) fn recoveries(text: &mut String, summary: &Summary) {
     }
 }
 
-/// How much happened in a run.
+/// Appends the minimum, mean and maximum of each per-run counter.
 pub(super) fn counters(text: &mut String, summary: &Summary) {
     let mut sums: BTreeMap<&str, Distribution> = BTreeMap::new();
     for (name, spread) in summary.scenarios.iter().flat_map(|scenario| &scenario.counters) {

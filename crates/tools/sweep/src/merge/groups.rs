@@ -1,4 +1,4 @@
-//! Findings by what they have in common.
+//! Groups findings by signature or by reason.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use crate::text::reproduce;
 
 const NANOS_PER_BAR: u64 = BAR_MILLIS * 1_000_000;
 
-/// Failures by signature; first those that no scenario expects, the most frequent first. A signature
-/// that only some scenarios expect is there twice.
+/// Groups failures by signature, with unexpected ones first and then by descending frequency. A
+/// signature that only some scenarios expect forms two groups.
 pub(super) fn signatures(plan: &SweepPlan, findings: &[&Finding]) -> Vec<Signature> {
     let expectations = plan.expectations();
     let mut groups: BTreeMap<(bool, &str), Vec<&Finding>> = BTreeMap::new();
@@ -60,7 +60,7 @@ fn signature(
     }
 }
 
-/// Runs with an unknown verdict, by reason; the most frequent first.
+/// Groups inconclusive runs by reason, most frequent first.
 pub(super) fn unknowns(plan: &SweepPlan, findings: &[&Finding]) -> Vec<Unknown> {
     let mut groups: BTreeMap<&str, Vec<&Finding>> = BTreeMap::new();
     for finding in findings.iter().filter(|finding| finding.verdict == FindingVerdict::Unknown) {

@@ -1,36 +1,36 @@
-//! The chunks of a plan: how many there are, what each asks for, and in which order they are run.
+//! The numbering, contents and execution order of a plan's chunks.
 
 use super::{PlannedScenario, Seeds, SweepPlan};
 use crate::record::ChunkRecord;
 
-/// What a chunk asks for.
+/// The contents of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// Seeds of a scenario.
+    /// A consecutive slice of the plan's seeds, for one scenario.
     Seeds {
-        /// The scenario's place in the plan.
+        /// The index of the scenario in the plan.
         scenario: usize,
-        /// The place of the first seed among the seeds of the plan.
+        /// The index of the first seed within the plan's seeds.
         from: u64,
-        /// The place after the last.
+        /// The index after the last seed.
         to: u64,
     },
-    /// The canary.
+    /// The canary scenario, which is run from seed 0 until it fails.
     Canary,
 }
 
 impl SweepPlan {
-    /// Chunks of each scenario.
+    /// Returns the number of chunks per scenario.
     pub(super) fn blocks(&self) -> u64 {
         self.seeds.count().div_ceil(self.chunk)
     }
 
-    /// Chunks that hold seeds, those of each scenario in a row.
+    /// Returns the number of chunks, excluding the canary.
     fn seed_chunks(&self) -> u64 {
         self.blocks() * self.scenarios.len() as u64
     }
 
-    /// How many chunks there are; the last one is the canary. None if there is no seed to run.
+    /// Returns the number of chunks, including the canary, or 0 if there are no seeds to run.
     #[must_use]
     pub fn chunks(&self) -> u64 {
         match self.seed_chunks() {
@@ -39,13 +39,13 @@ impl SweepPlan {
         }
     }
 
-    /// How many runs the plan asks for, the canary's left out.
+    /// Returns the total number of runs, excluding the canary's.
     #[must_use]
     pub fn runs(&self) -> u64 {
         self.seeds.count() * self.scenarios.len() as u64
     }
 
-    /// What a chunk asks for; `None` if there is no such chunk.
+    /// Returns the contents of a chunk, or `None` if the chunk number is out of range.
     #[must_use]
     pub fn work(&self, chunk: u64) -> Option<Work> {
         let seeds = self.seed_chunks();
@@ -62,11 +62,11 @@ impl SweepPlan {
         Some(Work::Seeds { scenario, from, to })
     }
 
-    /// The scenario of some work, and how many seeds it has at most.
+    /// Returns a chunk's scenario and its maximum number of seeds.
     ///
     /// # Panics
     ///
-    /// If the work is not of this plan.
+    /// Panics if `work` doesn't belong to this plan.
     #[must_use]
     pub fn scenario_of(&self, work: Work) -> (&PlannedScenario, u64) {
         match work {
@@ -77,7 +77,8 @@ impl SweepPlan {
         }
     }
 
-    /// The chunk that holds a seed of a scenario; `None` if none does.
+    /// Returns the chunk that runs `seed` for `scenario`, or `None` if the plan doesn't include
+    /// that run.
     #[must_use]
     pub fn chunk_of(&self, scenario: &str, seed: u64) -> Option<u64> {
         let scenario = self.scenarios.iter().position(|planned| planned.name == scenario)?;
@@ -89,11 +90,11 @@ impl SweepPlan {
         Some(scenario as u64 * self.blocks() + place / self.chunk)
     }
 
-    /// The places of the seeds of some work: the first, and the one after the last.
+    /// Returns a chunk's half-open range of seed indexes.
     ///
     /// # Panics
     ///
-    /// If the work is not of this plan.
+    /// Panics if `work` doesn't belong to this plan.
     #[must_use]
     pub fn places(&self, work: Work) -> (u64, u64) {
         match work {
@@ -102,11 +103,11 @@ impl SweepPlan {
         }
     }
 
-    /// The seed at a place of some work. The canary's are counted from 0.
+    /// Returns the seed at a given index. The canary's seeds are equal to their indexes.
     ///
     /// # Panics
     ///
-    /// If there is no such place.
+    /// Panics if the index is past the end of an explicit seed list.
     #[must_use]
     pub fn seed(&self, work: Work, place: u64) -> u64 {
         match work {
@@ -115,11 +116,11 @@ impl SweepPlan {
         }
     }
 
-    /// A record of a chunk, or of the part of it that begins at a place, before the first run.
+    /// Creates an empty record for the part of a chunk that starts at seed index `from`.
     ///
     /// # Panics
     ///
-    /// If there is no such chunk or place.
+    /// Panics if the chunk number or seed index is out of range.
     #[must_use]
     pub fn empty_record(&self, chunk: u64, from: u64) -> ChunkRecord {
         let work = self.work(chunk).expect("the chunk is in the plan");
@@ -127,8 +128,8 @@ impl SweepPlan {
         ChunkRecord::new(&self.plan, chunk, &planned.name, self.seed(work, from))
     }
 
-    /// All chunks in the order in which they are run: the canary first, then the first chunk of
-    /// every scenario, then the second ones: a sweep that stops early has run some of each.
+    /// Returns all chunk numbers in execution order. The canary comes first, and the scenarios are
+    /// then interleaved, so that a sweep that stops early has covered each of them.
     #[must_use]
     pub fn order(&self) -> Vec<u64> {
         let Some(canary) = self.chunks().checked_sub(1) else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! A seed that did not pass: a line of a record.
+//! Findings: the lines of a chunk record that describe seeds that didn't pass.
 
 use std::collections::BTreeSet;
 
@@ -6,60 +6,60 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use squall_scenario::Expect;
 
-/// How a run ended that did not pass.
+/// The verdict of a run that didn't pass.
 #[derive(Default, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FindingVerdict {
-    /// A promise was broken.
+    /// A check found a violation.
     Fail,
-    /// The verdict is unknown.
+    /// The run was inconclusive.
     #[default]
     Unknown,
-    /// A fresh process ran other events, whatever the two verdicts are.
+    /// A fresh process produced different events, regardless of either verdict.
     Nondeterministic,
 }
 
-/// A seed that did not pass.
+/// The details of a seed that didn't pass.
 #[derive(Default, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// Always `finding`.
+    /// The line's type tag, which is always `finding`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its chunk.
+    /// The number of the chunk that contains the seed.
     pub chunk: u64,
-    /// Its scenario.
+    /// The name of the scenario.
     pub scenario: String,
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// How it ended.
+    /// Whether the run failed, was inconclusive or was nondeterministic.
     pub verdict: FindingVerdict,
-    /// `check/kind`: what failures are grouped by. Empty unless it failed.
+    /// The signature of the first violation, as `check/kind`. Empty unless the run failed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub sig: String,
-    /// The other signatures of the same run.
+    /// The signatures of the run's other violations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also: Vec<String>,
-    /// What happened, in a sentence.
+    /// The violation message, or the reason for the verdict.
     pub message: String,
-    /// Virtual time of the failure, in nanoseconds; `None` if the process ended on the way.
+    /// The simulated time of the failure in nanoseconds, or `None` if the run didn't complete.
     pub t: Option<u64>,
-    /// The hash over all events, 16 hex digits; empty if the process ended on the way.
+    /// The trace hash as 16 hex digits, or empty if the run didn't complete.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hash: String,
-    /// Whether a fresh process had the same hash; `None` if it was not asked.
+    /// Whether a fresh process produced the same trace hash, or `None` if the run wasn't repeated.
     pub verified: Option<bool>,
     /// The first event that differed in the fresh process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diverged: Option<Divergence>,
-    /// Which of the scenario's random faults the seed drew; see [`crate::knobs`].
+    /// The run's knob labels; see [`crate::knobs()`].
     pub knobs: BTreeSet<String>,
-    /// The operations and faults around the failure, a line each.
+    /// The operations and faults related to the failure, one per line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub story: Vec<String>,
 }
 
 impl Finding {
-    /// A finding without details.
+    /// Creates a finding with no signature, time, hash or other details.
     #[must_use]
     pub fn new(
         chunk: u64,
@@ -79,8 +79,8 @@ impl Finding {
         }
     }
 
-    /// Whether the run failed as its scenario expects: one of the promises that it broke is named
-    /// there. In a broken cluster it is chance which of several is found first.
+    /// Returns whether the run failed with a signature that `expect` allows. Any of its violations
+    /// can match, because one bug often trips several checks in an arbitrary order.
     #[must_use]
     pub fn is_expected(&self, expect: &Expect) -> bool {
         let mut signatures = std::iter::once(&self.sig).chain(&self.also);
@@ -88,15 +88,15 @@ impl Finding {
     }
 }
 
-/// The first event in which two runs of a plan differ.
+/// The first event at which two runs of the same plan differ.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Divergence {
-    /// Its number.
+    /// The event's sequence number.
     pub seq: u64,
-    /// Its virtual time, in nanoseconds.
+    /// The event's simulated time, in nanoseconds.
     pub t: u64,
-    /// The line of the first run; `None` if that was over.
+    /// The first run's trace line, or `None` if that run had ended.
     pub first: Option<String>,
-    /// The line of the second run; `None` if that was over.
+    /// The second run's trace line, or `None` if that run had ended.
     pub second: Option<String>,
 }

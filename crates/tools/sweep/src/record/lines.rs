@@ -1,5 +1,5 @@
-//! Records as lines of JSON, and back. A record is whole or it is none: the footer has a
-//! checksum of itself and the lines before it.
+//! Serializes chunk records as JSON Lines and parses them again. The footer's checksum covers the
+//! whole record.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use squall_system::Digest;
 use super::{ChunkRecord, Finding, Footer, digits};
 
 impl ChunkRecord {
-    /// The lines of the record; the last one is the footer.
+    /// Serializes the record as JSON Lines: one line per finding, followed by the checksummed
+    /// footer.
     #[must_use]
     pub fn write(&self) -> String {
         let mut text = String::new();
@@ -33,29 +34,30 @@ fn checksum(lines: &str, footer: &Footer) -> String {
     digits(Digest::new().bytes(lines.as_bytes()).bytes(json(&bare).as_bytes()).finish())
 }
 
-/// What a line of a stream of records was.
+/// The result of parsing one line of a record stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordLine {
-    /// Part of a record that is not whole yet.
+    /// A finding, whose record is still incomplete.
     Part,
-    /// The last line of a record, which is whole.
+    /// A footer that completes a valid record.
     Whole(Box<ChunkRecord>),
-    /// The last line of a record that is damaged: its chunk, and what is wrong with it.
+    /// A footer that completes a corrupt record, with the chunk number and the reason.
     Damaged(u64, String),
-    /// Nothing that belongs to a record.
+    /// A line that isn't part of any record, such as log output.
     Foreign,
 }
 
-/// Puts records together from lines. Lines of different chunks may be mixed, as when the output
-/// of several workers is one stream.
+/// Reassembles chunk records from a stream of lines. Lines from different chunks may be interleaved
+/// with each other and with unrelated output.
 #[derive(Debug, Default)]
 pub struct Assembler {
-    /// Findings whose footer has not come, by chunk, each with its line.
+    /// The findings of each chunk whose footer hasn't arrived yet, with their original text for the
+    /// checksum.
     open: BTreeMap<u64, Vec<(Finding, String)>>,
 }
 
 impl Assembler {
-    /// Takes the next line, without its line feed.
+    /// Processes the next line, which must not include its newline.
     pub fn line(&mut self, line: &str) -> RecordLine {
         if !line.starts_with('{') {
             return RecordLine::Foreign;
@@ -78,7 +80,7 @@ impl Assembler {
         }
     }
 
-    /// Chunks of which there are lines but no footer.
+    /// Returns the chunks that have findings but no footer so far.
     #[must_use]
     pub fn torn(&self) -> Vec<u64> {
         self.open.keys().copied().collect()

@@ -1,4 +1,4 @@
-//! What is known of one run before it is added to a record.
+//! The result of a single run, before it is added to a chunk record.
 
 use std::collections::BTreeSet;
 
@@ -6,44 +6,44 @@ use squall_trace::Histogram;
 
 use super::Finding;
 
-/// What there is to know of a run.
+/// The result of a single run, as input to a chunk record.
 #[derive(Clone, Debug)]
 pub struct RunRecord {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// The hash over all events; `None` if the process ended on the way.
+    /// The trace hash, or `None` if the run didn't complete.
     pub hash: Option<u64>,
-    /// Whether it was run again in a fresh process.
+    /// Whether the run was repeated in a fresh process.
     pub twice: bool,
-    /// What happened, in numbers.
+    /// The run's counters, such as elections or crashes, by name.
     pub counters: Vec<(&'static str, u64)>,
-    /// Situations that were reached.
+    /// The coverage points that the run reached.
     pub situations: Vec<SituationHits>,
-    /// Each check, and whether it had something to judge.
+    /// The name of each check, and whether the run exercised it.
     pub exercised: Vec<(&'static str, bool)>,
-    /// What the contract of the system rules out, and why.
+    /// The unsupported faults and operations that were skipped, each with the reason.
     pub left_out: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
-    /// Which of the scenario's random faults the seed drew.
+    /// The run's knob labels.
     pub knobs: BTreeSet<String>,
-    /// How long the cluster took each time to answer again.
+    /// The durations of the run's recoveries.
     pub recoveries: Histogram,
-    /// What is written of the run if it did not pass.
+    /// The details of the run, if it didn't pass.
     pub finding: Option<Finding>,
 }
 
-/// A situation that a run reached.
+/// A coverage point that was reached in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SituationHits {
-    /// Its name.
+    /// The name of the coverage point.
     pub name: String,
-    /// How often it was reached.
+    /// The number of times that the run reached it.
     pub hits: u64,
-    /// The kinds of fault that were on at one of these moments.
+    /// The kinds of fault that were active during at least one of the hits.
     pub faults: BTreeSet<String>,
 }
 
 impl RunRecord {
-    /// A run of which nothing is known but what its seed drew.
+    /// Creates a record that has only a seed and its knob labels.
     #[must_use]
     pub fn new(seed: u64, knobs: BTreeSet<String>) -> Self {
         RunRecord {

@@ -1,11 +1,12 @@
-//! A chunk in which a worker died: each of its seeds in a process of its own.
+//! Reruns the seeds of a chunk whose worker died, each in its own process, to find the responsible
+//! seed.
 //!
-//! A seed whose process ends itself twice (an abort, a segmentation fault) is a finding. A seed that
-//! survives the second time is not to blame: the seeds before it are.
+//! A seed that crashes its process twice, with an abort or a segmentation fault for example, is
+//! reported as `sut/aborted`. A seed that succeeds on either attempt gets its normal result.
 //!
-//! An end that comes from outside is never a finding: a kill proves nothing about the seed. If it
-//! happens each time, the run is inconclusive. The kernel ends a process that takes too much memory
-//! in the same way, so that is inconclusive, too.
+//! A process that is killed from outside proves nothing about the seed. If that happens on the
+//! final attempt, the run is inconclusive. This includes the OOM killer, which is indistinguishable
+//! from any other SIGKILL.
 
 use std::io;
 use std::process::ExitStatus;
@@ -17,29 +18,29 @@ use crate::workers::WorkerProgram;
 use crate::workers::journal::Journal;
 use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
 
-/// How often a process must die of a seed.
+/// The number of times that a seed's process must die before the seed is given up.
 const DEATHS: usize = 2;
 
-/// What the run of single seeds depends on.
+/// The pool state that isolated runs need to consult.
 pub struct Supervision<'a> {
-    /// The journal of seeds that are under way.
+    /// The crash record, which tracks the seeds in flight.
     pub journal: &'a Journal,
-    /// Whether the sweep is given up.
+    /// Returns whether the sweep has been canceled.
     pub stopped: &'a dyn Fn() -> bool,
-    /// Whether a seed took too long and was ended for it.
+    /// Returns whether the given seed's process was killed for exceeding the time limit.
     pub hung: &'a dyn Fn(u64) -> bool,
 }
 
-/// Runs the seeds of a chunk one by one, and reports each to `on_seed` when it begins. `None` if the
-/// sweep is given up meanwhile.
+/// Runs each seed of a chunk in its own process, and calls `on_seed` as each one starts. Returns
+/// `None` if the sweep is canceled.
 ///
 /// # Errors
 ///
-/// If no process can be started.
+/// Fails if a worker can't be started or reports a fatal error.
 ///
 /// # Panics
 ///
-/// If the chunk is not of the plan.
+/// Panics if the chunk isn't in the plan.
 pub fn run(
     program: WorkerProgram,
     plan: &SweepPlan,
@@ -74,13 +75,13 @@ pub fn run(
     Ok(Some(record))
 }
 
-/// How a seed ended that was run alone.
+/// The result of running one seed in isolation.
 enum SeedResult {
-    /// With a record.
+    /// The run completed normally.
     Record(Box<ChunkRecord>),
-    /// Without one: the signature, if the seed is to blame, and the cause in words.
+    /// The process died. Holds a signature if the seed is at fault, and a description of the cause.
     Ended(Option<&'static str>, String),
-    /// The sweep is given up.
+    /// The sweep was canceled.
     Stopped,
 }
 
@@ -128,7 +129,8 @@ fn run_seed(
     }
 }
 
-/// A run that ended its process: a failure with this signature, or an unknown result.
+/// Builds the record for a run whose process died: a failure if `sig` is given, and inconclusive
+/// otherwise.
 fn ended(
     program: WorkerProgram,
     plan: &SweepPlan,
@@ -148,8 +150,8 @@ fn ended(
     RunRecord { finding: Some(finding), ..RunRecord::new(seed, knobs) }
 }
 
-/// Whether a process was ended from outside: by a signal that no program raises by mistake (SIGHUP,
-/// SIGINT, SIGQUIT, SIGKILL, SIGTERM).
+/// Returns whether a process was killed by a signal that normally comes from outside: SIGHUP,
+/// SIGINT, SIGQUIT, SIGKILL or SIGTERM.
 fn is_from_outside(status: ExitStatus) -> bool {
     #[cfg(unix)]
     if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
@@ -158,7 +160,7 @@ fn is_from_outside(status: ExitStatus) -> bool {
     false
 }
 
-/// How a process died, in words.
+/// Describes the signal or exit code that ended a process.
 fn cause(status: ExitStatus) -> String {
     #[cfg(unix)]
     if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {

@@ -1,10 +1,11 @@
-//! Which chunks were under way when the whole process ended?
+//! A per-shard file that tracks in-flight work, so that a sweep can't crash on the same seed
+//! forever.
 //!
-//! A worker that ends is replaced by its parent. But if all of it is killed, as when a container
-//! runs out of memory, the next incarnation would meet the same seed and end in the same way, for
-//! ever. So what is begun is noted in a file of its shard, and struck out when it is done: a chunk
-//! that was under way at two such ends is run one seed at a time, and a seed that was alone under
-//! way at five is not run again: its verdict is unknown.
+//! The pool replaces a worker that dies. But if the whole sweep is killed, for example because its
+//! container runs out of memory, the next attempt would reach the same seed and die again. Each
+//! chunk is therefore counted in a file when it starts, and removed when it completes. A chunk that
+//! was in flight during two crashes is rerun one seed at a time. A seed that was running in
+//! isolation during five crashes is skipped and reported as inconclusive.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,14 +14,15 @@ use std::sync::Mutex;
 
 use crate::Shard;
 
-/// Ends at which a chunk was under way, from which on its seeds are run alone.
+/// The number of interrupted attempts after which a chunk's seeds are run in isolation.
 const ENDS_OF_CHUNK: u64 = 2;
 
-/// Ends at which a seed was under way alone, from which on it is not run again. Fewer would blame a
-/// seed for a machine that is slow and taken away often.
+/// The number of interrupted isolated attempts after which a seed is skipped. A lower limit would
+/// blame seeds for slow machines that are preempted often.
 const ENDS_OF_SEED: u64 = 5;
 
-/// The file and its content.
+/// Counts how often each in-flight chunk or seed has been started, and persists the counts across
+/// crashes.
 #[derive(Debug)]
 pub struct Journal {
     path: Option<PathBuf>,
@@ -28,43 +30,43 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// The journal of a shard in a directory, as the last incarnation left it.
+    /// Opens a shard's crash record in `directory`, loading any counts left by an earlier attempt.
     pub fn open(directory: &Path, shard: Shard) -> Self {
         let path = directory.join(format!("inflight-{}-{}", shard.index(), shard.count()));
         let text = fs::read_to_string(&path).unwrap_or_default();
-        // Somebody else's words, or half of ours, are no reason to stop.
+        // Treat a corrupt file as empty rather than failing the sweep.
         let begun = serde_json::from_str(&text).unwrap_or_default();
         Journal { path: Some(path), begun: Mutex::new(begun) }
     }
 
-    /// A journal without a file.
+    /// Creates a crash record that is kept only in memory.
     pub fn none() -> Self {
         Journal { path: None, begun: Mutex::default() }
     }
 
-    /// Notes that a chunk begins; returns whether its seeds must be run alone.
+    /// Records that a chunk is starting, and returns whether its seeds must be run in isolation.
     pub fn begin(&self, chunk: u64) -> bool {
         self.note(chunk.to_string()) > ENDS_OF_CHUNK
     }
 
-    /// Notes that a seed begins alone; returns whether it must be left out.
+    /// Records that an isolated seed is starting, and returns whether it must be skipped.
     pub fn begin_alone(&self, chunk: u64, place: u64) -> bool {
         self.note(format!("{chunk}/{place}")) > ENDS_OF_SEED
     }
 
-    /// Notes that a seed that was run alone is done.
+    /// Records that an isolated seed has completed.
     pub fn end_alone(&self, chunk: u64, place: u64) {
         self.change(|begun| begun.remove(&format!("{chunk}/{place}")));
     }
 
-    /// Notes that a chunk is done, or given up in good order.
+    /// Records that a chunk has completed or was canceled cleanly.
     pub fn end(&self, chunk: u64) {
         let alone = format!("{chunk}/");
         let of_chunk = |name: &str| name == chunk.to_string() || name.starts_with(&alone);
         self.change(|begun| begun.retain(|name, _| !of_chunk(name)));
     }
 
-    /// Counts a beginning without an end.
+    /// Increments and returns the start count for `name`.
     fn note(&self, name: String) -> u64 {
         self.change(|begun| {
             let count = begun.entry(name).or_default();
@@ -77,7 +79,7 @@ impl Journal {
         let mut begun = self.begun.lock().expect("no panic while it is held");
         let value = change(&mut begun);
         if let Some(path) = &self.path {
-            // It is a help, not a record: what cannot be noted is run all the same.
+            // Best effort: failing to update the file must not stop the sweep.
             let _ = write(path, &begun);
         }
         value

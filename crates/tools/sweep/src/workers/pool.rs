@@ -1,4 +1,4 @@
-//! Worker processes and the threads that feed them. Which worker runs a chunk changes nothing.
+//! The worker pool: one thread per worker process, all taking chunks from a shared queue.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,59 +15,60 @@ use crate::workers::journal::Journal;
 use crate::workers::usage::Usage;
 use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
 
-/// What happens in the pool.
+/// An event that a worker pool reports to its owner.
 #[derive(Debug)]
 pub enum PoolEvent {
-    /// A chunk is done.
+    /// A chunk completed with this record.
     Done(Box<ChunkRecord>),
-    /// A worker died; the seeds of its chunk are run one by one.
+    /// A worker died, now or in an earlier attempt, so the seeds of its chunk will be run in
+    /// isolation.
     Died {
-        /// The chunk.
+        /// The number of the affected chunk.
         chunk: u64,
     },
-    /// Nothing can be done here.
+    /// A worker couldn't be started or reported a fatal error.
     Broken(io::Error),
 }
 
-/// What a worker does at present.
+/// The current activity of one worker.
 #[derive(Clone, Debug, Default)]
 pub struct Busy {
-    /// The scenario, the seed, and since when.
+    /// The scenario, seed and start time of the current run.
     pub at: Option<(String, u64, Instant)>,
-    /// Seeds of its chunk that it has begun.
+    /// The number of seeds started in the current chunk.
     pub begun: u64,
-    /// Its chunk.
+    /// The current chunk, if any.
     pub chunk: Option<u64>,
     child: Option<SharedChild>,
 }
 
-/// What the threads and their parent share.
+/// The state shared between the pool and its threads.
 #[derive(Debug)]
 struct Shared {
     program: WorkerProgram,
     plan: SweepPlan,
     journal: Journal,
     chunks: Mutex<VecDeque<u64>>,
-    /// No further chunk is begun.
+    /// Set to stop starting new chunks.
     closing: AtomicBool,
-    /// Chunks that are begun are given up.
+    /// Set to abandon the chunks in flight.
     killed: AtomicBool,
     busy: Mutex<Vec<Busy>>,
-    /// Chunks and seeds that took too long.
+    /// The (chunk, seed) pairs that were killed for exceeding the time limit.
     hung: Mutex<BTreeSet<(u64, u64)>>,
 }
 
-/// The workers of a sweep.
+/// A pool of worker processes that run the chunks of a sweep.
 #[derive(Debug)]
 pub struct WorkerPool {
     shared: Arc<Shared>,
-    /// What happens; closed when all workers have ended.
+    /// The pool's events. The channel disconnects once every worker has exited.
     pub events: Receiver<PoolEvent>,
     threads: Vec<thread::JoinHandle<Option<Usage>>>,
 }
 
 impl WorkerPool {
-    /// Runs the chunks in their order, with so many workers.
+    /// Starts up to `jobs` workers, which take chunks from the front of `chunks`.
     pub fn start(
         program: WorkerProgram,
         plan: &SweepPlan,
@@ -96,17 +97,17 @@ impl WorkerPool {
         WorkerPool { shared, events, threads }
     }
 
-    /// What each worker does at present.
+    /// Returns a snapshot of each worker's activity.
     pub fn busy(&self) -> Vec<Busy> {
         self.shared.busy().clone()
     }
 
-    /// Begins no further chunk.
+    /// Stops starting new chunks, and lets those in flight finish.
     pub fn close(&self) {
         self.shared.closing.store(true, Ordering::Relaxed);
     }
 
-    /// Gives up what is begun, too.
+    /// Stops starting new chunks, and kills the workers to abandon those in flight.
     pub fn kill(&self) {
         self.close();
         self.shared.killed.store(true, Ordering::SeqCst);
@@ -117,7 +118,7 @@ impl WorkerPool {
         }
     }
 
-    /// Ends workers whose seed takes longer than this.
+    /// Kills each worker whose current seed has been running for longer than `limit`.
     pub fn end_hung(&self, limit: Duration) {
         for busy in self.shared.busy().iter_mut() {
             let late = |at: &&(String, u64, Instant)| at.2.elapsed() > limit;
@@ -130,13 +131,13 @@ impl WorkerPool {
         }
     }
 
-    /// A chunk has been stored, or will not be.
+    /// Removes a chunk from the crash record. Call this after saving the chunk's results.
     pub fn settle(&self, chunk: u64) {
         self.shared.journal.end(chunk);
     }
 
-    /// Waits for all workers to end. Chunks that they had begun are given up in good order. Returns
-    /// what each worker has used.
+    /// Waits for all workers to exit, removes abandoned chunks from the crash record, and returns
+    /// each worker's resource usage.
     pub fn join(self) -> Vec<Usage> {
         drop(self.events);
         let left = self.threads.into_iter().map(|thread| thread.join().ok().flatten());
@@ -169,7 +170,7 @@ impl Shared {
         self.killed.load(Ordering::SeqCst)
     }
 
-    /// One thread: takes chunks and has them run until there are none.
+    /// Runs one pool thread, which processes chunks until the queue is empty or the pool is closed.
     fn work(&self, number: usize, events: &Sender<PoolEvent>) -> Option<Usage> {
         let (mut worker, mut used) = (None, None);
         while let Some(chunk) = self.next() {
@@ -194,7 +195,8 @@ impl Shared {
         used
     }
 
-    /// Runs a chunk; `None` if it was given up.
+    /// Runs a chunk on the worker in `slot`, and falls back to isolated runs if it dies. Returns
+    /// `None` if the chunk was abandoned.
     fn run(
         &self,
         number: usize,

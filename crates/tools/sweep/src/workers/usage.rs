@@ -1,28 +1,28 @@
-//! What the workers cost: processor time and memory, for people who tune a sweep. On systems
-//! without `/proc` nothing is shown.
+//! Measures the CPU time and memory of worker processes. Only available on systems with `/proc`.
 
 use std::fs;
 use std::time::Duration;
 
-/// The unit of times in `/proc`: a hundredth of a second on every Linux.
+/// The unit of CPU time in `/proc` (`USER_HZ` is 100 on Linux).
 const TICK_MILLIS: u64 = 10;
 
-/// The unit of memory in `/proc/PID/statm`, on the machines that we know.
+/// The assumed page size, which is the unit of `/proc/PID/statm`.
 const PAGE_KIB: u64 = 4;
 
-/// What a worker has used.
+/// The resource usage of one worker process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Processor time, with that of the processes it started.
+    /// The CPU time of the worker and its completed child processes.
     pub cpu: Duration,
-    /// Memory after its first chunk, in KiB.
+    /// The resident memory after the worker's first chunk, in KiB.
     pub first_kib: u64,
-    /// Memory now.
+    /// The resident memory at the latest measurement, in KiB.
     pub last_kib: u64,
 }
 
 impl Usage {
-    /// Looks at a process, which is alive. `before` is what it had used earlier.
+    /// Measures a running process, or returns `None` if `/proc` can't be read. `before` is its
+    /// previous measurement, if any.
     pub fn of(pid: u32, before: Option<Usage>) -> Option<Self> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         let statm = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
@@ -32,8 +32,8 @@ impl Usage {
     }
 }
 
-/// Own time and that of children, in user and system mode: fields 14 to 17 of `/proc/PID/stat`.
-/// The second field is a name in parentheses, which may hold anything.
+/// Sums the user and system time of a process and its children: fields 14 to 17 of
+/// `/proc/PID/stat`. Field 2 is a parenthesized name that may contain spaces and parentheses.
 fn cpu(stat: &str) -> Option<Duration> {
     let (_, fields) = stat.rsplit_once(')')?;
     let times = fields.split_whitespace().skip(11).take(4).map(|field| field.parse::<u64>().ok());

@@ -1,4 +1,4 @@
-//! A worker process, as its parent sees it.
+//! The parent's side of the protocol with one worker process.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, ExitStatus, Stdio};
@@ -10,40 +10,40 @@ use crate::{ChunkRecord, SweepPlan};
 
 use crate::workers::WorkerProgram;
 
-/// How long a worker may take to end by itself.
+/// How long a worker has to exit after its stdin is closed, before it is killed.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A process that another thread may have to kill.
+/// A child process handle that is shared so that another thread can kill it.
 pub type SharedChild = Arc<Mutex<Child>>;
 
-/// A worker.
+/// A running worker process. Dropping the handle shuts the worker down.
 #[derive(Debug)]
 pub struct WorkerHandle {
     child: SharedChild,
-    /// Open until the worker is dropped.
+    /// Always `Some` until the handle is dropped.
     stdin: Option<ChildStdin>,
     stdout: BufReader<ChildStdout>,
 }
 
-/// What a worker made of what it was asked.
+/// The outcome of a request to a worker.
 #[derive(Debug)]
 pub enum WorkerReply {
-    /// The record of the seeds.
+    /// The worker completed the seeds and returned their record.
     Record(Box<ChunkRecord>),
-    /// The process ended.
+    /// The worker exited before completing the request.
     Died(ExitStatus),
 }
 
 impl WorkerHandle {
-    /// Starts a worker for a plan.
+    /// Starts a worker process and sends it the plan.
     ///
     /// # Errors
     ///
-    /// If no process can be started.
+    /// Fails if the process can't be started.
     ///
     /// # Panics
     ///
-    /// If the command does not leave stdin and stdout to us.
+    /// Panics if the child's stdin or stdout pipe is missing, which indicates a bug.
     pub fn spawn(program: WorkerProgram, plan: &SweepPlan) -> io::Result<Self> {
         let mut child = (program.command)()
             .and_then(|mut command| {
@@ -53,32 +53,33 @@ impl WorkerHandle {
             .map_err(|error| io::Error::other(format!("cannot start a worker: {error}")))?;
         let mut stdin = child.stdin.take().expect("stdin is a pipe");
         let stdout = BufReader::new(child.stdout.take().expect("stdout is a pipe"));
-        // If it is dead already, the first question finds out.
+        // If the worker has already died, the first request will detect it.
         let _ = stdin.write_all(plan.write().as_bytes());
         Ok(WorkerHandle { child: Arc::new(Mutex::new(child)), stdin: Some(stdin), stdout })
     }
 
-    /// The number of the process.
+    /// Returns the worker's process ID.
     ///
     /// # Panics
     ///
-    /// If a thread panicked while it killed the process.
+    /// Panics if another thread panicked while holding the process handle.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.lock().expect("no panic while it is held").id()
     }
 
-    /// The process, for a thread that may have to kill it.
+    /// Returns a handle that another thread can use to kill the worker.
     #[must_use]
     pub fn child(&self) -> SharedChild {
         self.child.clone()
     }
 
-    /// Runs the seeds at some places of a chunk; each is reported to `on_seed` when it begins.
+    /// Runs the seeds at indexes `from..to` of a chunk, and blocks until they complete or the
+    /// worker dies. The callback receives each seed as it starts.
     ///
     /// # Errors
     ///
-    /// If the worker reports that it cannot work here.
+    /// Fails if the worker reports a fatal error or can't be waited for.
     pub fn ask(
         &mut self,
         chunk: u64,
@@ -111,7 +112,7 @@ impl WorkerHandle {
         self.reap()
     }
 
-    /// Waits for a process that has ended, or ends it if it only stopped talking.
+    /// Waits for a worker that has closed its pipes, and returns its exit status.
     fn reap(&mut self) -> io::Result<WorkerReply> {
         let mut child = self.child.lock().expect("no panic while it is held");
         let lost = |error| io::Error::other(format!("a worker was lost: {error}"));
@@ -123,7 +124,8 @@ impl WorkerHandle {
     }
 }
 
-/// A worker ends with its input. One that is killed writes no data of coverage or of a profile.
+/// Closes the worker's stdin and gives it time to exit, because a killed process doesn't write its
+/// coverage or profiling data.
 impl Drop for WorkerHandle {
     fn drop(&mut self) {
         let mut child = self.child.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

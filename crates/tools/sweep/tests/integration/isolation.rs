@@ -1,7 +1,7 @@
-//! Seeds that are run alone after a worker died: how often one must die of its seed, and what the
-//! journal holds meanwhile.
+//! Tests of isolated runs after a worker dies: when a seed is blamed, and what the crash record
+//! contains.
 
-// The workers are processes here too.
+// The determinism lints don't apply here, because these tests start real processes.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::cell::RefCell;
@@ -16,8 +16,8 @@ use squall_sweep::workers::{Journal, WorkerProgram};
 use squall_sweep::{ChunkRecord, PlannedScenario, Seeds, Shard, SweepPlan, Verify};
 use squall_trace::Build;
 
-/// A worker that answers from files in the directory `$0`. It aborts as often as a file `dies-SEED-*`
-/// is there, and removes one each time.
+/// A fake worker that replies with canned records from the directory `$0`. For each `dies-SEED-*`
+/// file, it deletes the file and aborts instead.
 const WORKER: &str = r#"
 read -r plan
 while read -r chunk from to; do
@@ -30,7 +30,7 @@ done
 "#;
 
 thread_local! {
-    /// Where the workers of this test find their files.
+    /// The directory that this test's fake workers read.
     static DIRECTORY: RefCell<PathBuf> = RefCell::default();
 }
 
@@ -42,7 +42,7 @@ fn worker() -> io::Result<Command> {
     Ok(command)
 }
 
-/// Three seeds of a scenario, in one chunk.
+/// Builds a plan with three seeds in one chunk.
 fn plan() -> SweepPlan {
     let scenario =
         squall_scenario::parse_scenario("calm", "about = 'calm'", &[]).expect("a scenario");
@@ -55,8 +55,8 @@ fn plan() -> SweepPlan {
         .expect("a plan")
 }
 
-/// Runs the seeds alone; the worker of seed 1 dies so often. `watch` sees the journal as each process
-/// begins its seed.
+/// Runs the chunk in isolation, with the worker for seed 1 dying `deaths` times. `watch` receives
+/// the crash record's contents as each seed starts.
 fn run_alone(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecord {
     let directory = std::env::temp_dir().join(format!("squall-{name}-{}", std::process::id()));
     fs::create_dir_all(&directory).expect("a directory");

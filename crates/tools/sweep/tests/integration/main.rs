@@ -1,4 +1,4 @@
-//! Integration tests of `squall-sweep`, linked as one binary to keep builds short.
+//! Integration tests of `squall-sweep`, linked as one binary to keep builds fast.
 
 mod isolation;
 mod records;

@@ -1,5 +1,5 @@
-//! Records and their sum: the same whatever the cut, in whatever order they come; and what is not a
-//! record is not taken for one.
+//! Tests that merging is independent of chunking and record order, and that invalid records are
+//! rejected.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
         .expect("a plan")
 }
 
-/// What a run of the seed comes to: a function of scenario and seed, as the real one is.
+/// Fabricates the result of a run. Like a real one, it depends only on the scenario and seed.
 fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
     let found = |verdict, sig: &str| Finding {
         sig: sig.to_owned(),
@@ -76,7 +76,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
     }
 }
 
-/// Runs a chunk, its seeds cut at these places.
+/// Builds a chunk's record from two parts, split after `cut` seeds, or in one piece if `cut` is 0.
 fn record_cut(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
     let work = plan.work(chunk).expect("a chunk");
     let name = plan.scenario_of(work).0.name.clone();
@@ -103,7 +103,7 @@ fn record(plan: &SweepPlan, chunk: u64) -> ChunkRecord {
     record_cut(plan, chunk, 0)
 }
 
-/// The sum over texts of records.
+/// Parses serialized records and merges them into a summary.
 fn sum(plan: &SweepPlan, texts: &[String]) -> Summary {
     let mut set = RecordSet::new(plan);
     for (number, text) in texts.iter().enumerate() {
@@ -127,7 +127,7 @@ proptest! {
         }
         owned.sort_unstable();
         prop_assert_eq!(&owned, &(0..plan.chunks()).collect::<Vec<_>>());
-        // And the chunks cover every seed of every scenario once, besides the canary.
+        // Apart from the canary, the chunks cover each seed of each scenario exactly once.
         let mut runs: Vec<(usize, u64)> = Vec::new();
         for chunk in owned {
             match plan.work(chunk).expect("a chunk") {
@@ -157,7 +157,7 @@ proptest! {
             let shard = Shard::new(index, shards).expect("a shard");
             for chunk in shard.order(&plan) {
                 texts.push(record_cut(&plan, chunk, cut).write());
-                // One that was thought dead and was not.
+                // Duplicate some chunks, as if a job that was still alive had been retried.
                 if chunk % 50 == twice {
                     texts.push(record(&plan, chunk).write());
                 }
@@ -167,7 +167,7 @@ proptest! {
         prop_assert_eq!(sum(&plan, &[one]), sum(&plan, &texts));
     }
 
-    /// Whatever byte of a record is changed: it is no longer a record, or still the same one.
+    /// Changing any single byte of a record causes it to be rejected.
     #[test]
     fn an_altered_byte_is_seen(at in any::<prop::sample::Index>(), to in any::<u8>()) {
         let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
@@ -182,7 +182,7 @@ proptest! {
         prop_assert!(!set.refused().is_empty());
     }
 
-    /// Wherever a record is cut off: nothing of it counts.
+    /// Truncating a record at any point causes it to be rejected.
     #[test]
     fn a_torn_record_is_none(at in any::<prop::sample::Index>()) {
         let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
@@ -220,7 +220,7 @@ fn failures_are_grouped() {
     let [stale, halted] = &summary.signatures[..] else { panic!("{:?}", summary.signatures) };
     assert_eq!((stale.sig.as_str(), stale.seeds), ("linearizable/stale-read", 20));
     assert_eq!((stale.first.seed, stale.first.scenario.as_str()), (3, "a"));
-    // 14 = 3 + 11 is the first seed that fails at time 0 (14 % 7 == 0).
+    // Seed 14 is the lowest that both fails (14 % 11 == 3) and does so at time 0 (14 % 7 == 0).
     assert_eq!((stale.best.seed, stale.t), (14, Some(0)));
     assert_eq!(stale.reproduce, "squall run a --seed 14");
     let examples: Vec<u64> = stale.examples.iter().map(|place| place.seed).collect();
@@ -230,7 +230,7 @@ fn failures_are_grouped() {
     assert_eq!((summary.unknowns.len(), summary.unknowns[0].seeds), (1, 20));
     let crash = &summary.scenarios[1].knobs["crash"];
     assert_eq!((crash.seeds, crash.failing["sut/halted"]), (110, 10));
-    // Seed 1 recovers once, 2 twice, 4 once, and so on: there is one of each length to 109 ms.
+    // Each seed has `seed % 3` recoveries, which adds up to 109, with durations of up to 109 ms.
     let recovery = summary.scenarios[0].recovery.as_ref().expect("there were outages");
     assert_eq!(recovery.count, 109);
     let within = |reported: u64, millis: u64| {
@@ -246,7 +246,7 @@ fn failures_are_grouped() {
     assert!(text.lines().last().is_some_and(|l| l.ends_with("squall run b --seed 7")), "{text}");
 }
 
-/// A sweep of one scenario that must fail like this within so many seeds.
+/// Summarizes a sweep of one scenario that expects the signature `expected` within `within` seeds.
 fn sum_of(expected: &str, within: u64) -> Summary {
     let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.to_owned()];
@@ -272,7 +272,7 @@ fn sum_of(expected: &str, within: u64) -> Summary {
 
 #[test]
 fn what_a_scenario_expects_is_no_failure() {
-    // Seeds 3 and 14 fail with a stale read, 7 and 18 with a halt.
+    // Seeds 3 and 14 fail with a stale read, and seeds 7 and 18 with a halt.
     let one = sum_of("linearizable/*", 10);
     assert_eq!((one.fail, one.expected, one.conclusion), (2, 2, Conclusion::Failure));
     assert_eq!(one.failures().map(|s| s.sig.as_str()).collect::<Vec<_>>(), ["sut/halted"]);
@@ -292,7 +292,7 @@ fn an_expected_failure_that_never_comes_is_one() {
     assert_eq!(missed.conclusion, Conclusion::Failure);
     assert!(squall_sweep::text::human(&missed).contains("! missed  b must fail"), "{missed:?}");
     assert!(squall_sweep::junit(&missed, &["sut"]).contains("expected/missed"));
-    // Too few seeds to say so.
+    // With fewer runs than `within`, the failure isn't reported as missed.
     assert!(sum_of("durability/acked-write-lost", 23).missed().next().is_none());
 }
 
@@ -345,7 +345,7 @@ fn records_of_another_plan_and_ones_that_do_not_fit_are_refused() {
     let mut set = RecordSet::new(&ours);
     set.read("theirs", record(&theirs, 0).write().as_bytes()).expect("it is in memory");
     assert_eq!(set.refused()[0].why, RecordProblem::OtherPlan(theirs.plan.clone()));
-    // A chunk with a seed too few, under our name.
+    // This record has the right plan ID but is missing a seed.
     let mut short = ChunkRecord::new(&ours.plan, 0, "a", 0);
     short.push(run(&ours, 0, "a", 0));
     set.read("short", short.write().as_bytes()).expect("it is in memory");

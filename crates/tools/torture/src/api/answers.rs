@@ -1,4 +1,4 @@
-//! What an answer of `raftkv` means for a history, by its status and its headers.
+//! Classifies raftkv's responses by their status and headers.
 
 use std::io;
 
@@ -25,7 +25,8 @@ pub(super) fn read_output(op: &Op, mut response: Response<Body>) -> Answer<Done>
     drained(response, done(output))
 }
 
-/// What the headers report about an answer.
+/// Reads the index and read path from the response headers, and returns a function that attaches
+/// them to an output.
 fn done(response: &Response<Body>) -> impl Fn(Output) -> Done + use<> {
     let header = |name| response.headers().get(name)?.to_str().ok();
     let index = header("Raftkv-Index").and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -39,14 +40,15 @@ fn path_named(name: &str) -> Option<ReadPath> {
     all.into_iter().find(|path| path.name() == name)
 }
 
-/// A connection is used again only if its last answer was read to its end.
+/// Returns `value` after reading the rest of the body, so that the connection can be reused.
 fn drained<T>(mut response: Response<Body>, value: T) -> Answer<T> {
-    // The status was all that is needed.
+    // The status has already determined the outcome, so errors don't matter here.
     let _ = response.body_mut().read_to_vec();
     Answer::Done(value)
 }
 
-/// An answer that is no success: it reports whether the request may have happened.
+/// Classifies an error response. It counts as a definite failure only if the `Raftkv-Outcome`
+/// header says so.
 pub(super) fn refused<T>(mut response: Response<Body>) -> Answer<T> {
     let header = |name| response.headers().get(name)?.to_str().ok().map(str::to_owned);
     let outcome = header("Raftkv-Outcome");
@@ -67,12 +69,14 @@ pub(super) fn refused<T>(mut response: Response<Body>) -> Answer<T> {
     }
 }
 
-/// Two refusals have the same status.
+/// Tells a superseded session request from an invalid membership change, since both have status
+/// 409.
 fn is_superseded(response: &mut Response<Body>) -> bool {
     response.body_mut().read_to_string().is_ok_and(|text| text.contains("session"))
 }
 
-/// No answer. A server that was never reached did nothing.
+/// Classifies a transport error. The request definitely failed only if no connection was
+/// established.
 pub(super) fn unanswered<T>(error: &Error) -> Answer<T> {
     let never_sent = match error {
         Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,

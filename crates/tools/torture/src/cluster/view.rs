@@ -1,8 +1,8 @@
-//! What a process reports at `/v1/status`.
+//! The response of `/v1/status`.
 
 use squall_system::{NodeId, NodeSet};
 
-/// What a process reports of itself and the cluster.
+/// A server's response to `/v1/status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct View {
     pub(crate) id: NodeId,
@@ -10,11 +10,11 @@ pub(crate) struct View {
     pub(crate) term: u64,
     pub(crate) commit: u64,
     pub(crate) applied: u64,
-    /// Of the state after that.
+    /// The digest of the state at index `applied`.
     pub(crate) digest: u64,
     pub(crate) voters: NodeSet,
     pub(crate) learners: NodeSet,
-    /// Whether it knows the disk of every member.
+    /// Whether the server knows the disk id of every member.
     pub(crate) knows_disks: bool,
 }
 

@@ -1,7 +1,4 @@
-//! A member loses its disk, and the operator replaces it.
-//!
-//! The process starts again by its usual command line, on an empty directory. It must notice the loss and
-//! end. Only then is it removed and a spare added, so a cluster that takes it back never settles.
+//! Wipes a member's disk and replaces the member.
 
 use std::time::Duration;
 
@@ -11,20 +8,24 @@ use squall_trace::{Event, FaultId, Kind};
 use super::Cluster;
 use crate::process::Life;
 
-/// For one attempt to change the members.
+/// Timeout for one membership change while replacing a wiped member.
 const CHANGE_TIME: Duration = Duration::from_secs(1);
 
-/// A member without its disk.
+/// A member that lost its disk and is waiting to be replaced.
+///
+/// The process restarts with its usual command line and an empty directory, and must detect the
+/// loss and exit. Only then is it removed and a spare added, so a cluster that wrongly accepts it
+/// never converges.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wipe {
     pub(super) node: NodeId,
-    /// The spare that takes its place.
+    /// The spare that will replace it.
     successor: NodeId,
 }
 
 impl Cluster {
-    /// Plans the loss of a voter's disk, if the cluster can bear it: the last one is replaced, two other
-    /// voters know this one, and a spare is left.
+    /// Plans a wipe of `node` if the cluster can tolerate one: `node` is a voter, no other wipe is
+    /// in progress, two other voters know its disk id, and a spare is available.
     pub(crate) fn plan_wipe(&self, node: NodeId) -> Option<Wipe> {
         if self.wipe.is_some() || !self.reports_itself() {
             return None;
@@ -37,7 +38,7 @@ impl Cluster {
         (voters.contains(node) && witnesses >= 2).then_some(Wipe { node, successor })
     }
 
-    /// Removes the directory of a process that is down.
+    /// Deletes the data directory of a process that is not running.
     pub(crate) fn wipe(&mut self, wipe: Wipe, fault: FaultId) {
         let node = wipe.node;
         assert!(!self.process(node).is_up(), "n{node} loses its disk while it runs");
@@ -50,7 +51,7 @@ impl Cluster {
         self.recorder.record(Event::NO_CAUSE, kind);
     }
 
-    /// What is still to happen about a lost disk, in words.
+    /// Describes the remaining step of a wipe in progress, if there is one.
     pub(crate) fn open_wipe(&self) -> Option<String> {
         let Wipe { node, successor } = self.wipe?;
         Some(match self.processes[node as usize - 1].life {
@@ -59,7 +60,8 @@ impl Cluster {
         })
     }
 
-    /// Takes the next step of the replacement. A step that fails is taken again by the next call.
+    /// Performs the next step in replacing a wiped member. A failed step is retried on the next
+    /// call.
     pub(crate) fn replace_wiped(&mut self) {
         let Some(Wipe { node, successor }) = self.wipe else { return };
         if !matches!(self.process(node).life, Life::Refused | Life::Left) {

@@ -1,4 +1,4 @@
-//! Faults of the network: which links a shape means at this moment, and what happens to them.
+//! Network faults.
 
 use squall_scenario::{Fault, Flap, LinkFault, Shape};
 use squall_sim::Stream;
@@ -23,7 +23,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// The links hold what is sent on them until the fault ends.
+    /// Holds all data on the links selected by `shape` until the fault ends.
     pub(super) fn clog(
         &mut self,
         number: FaultId,
@@ -52,7 +52,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// The partition of this fault comes, or goes for a moment.
+    /// Toggles a flapping partition and schedules the next toggle.
     pub(super) fn flap(&mut self, number: FaultId) {
         let Fault::Flap(Flap { period, .. }) = self.plan.faults[number as usize - 1].fault else {
             return;
@@ -75,7 +75,8 @@ impl Nemesis<'_> {
         self.end_later(number, lasts);
     }
 
-    /// Finds the links of a shape and records the fault, unless the budget does not allow it.
+    /// Resolves `shape` to links and records the start of the fault. Returns `None` if the fault
+    /// would exceed the availability budget.
     fn trouble(
         &mut self,
         number: FaultId,

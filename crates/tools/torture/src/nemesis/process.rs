@@ -1,4 +1,4 @@
-//! Faults of processes, and how many of them may be away at the same time.
+//! Process faults, and the availability budget.
 
 use squall_scenario::{CrashHow, CrashLoop, Fault, Target};
 use squall_sim::partition::Pair;
@@ -10,7 +10,8 @@ use super::{Due, Nemesis, start};
 use crate::process::Life;
 
 impl Nemesis<'_> {
-    /// Ends processes; each comes back on its own directory, perhaps with another setup.
+    /// Takes the targeted processes down. Each restarts on its own directory after `down`, with the
+    /// overrides in `setup` if given.
     pub(super) fn strike(
         &mut self,
         number: FaultId,
@@ -35,7 +36,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Kills one process and removes its directory; after `down` it starts again.
+    /// Kills one process and deletes its data directory. The process restarts after `down`.
     pub(super) fn wipe(
         &mut self,
         number: FaultId,
@@ -56,7 +57,7 @@ impl Nemesis<'_> {
         self.cluster().wipe(wipe, number);
     }
 
-    /// Ends a process; after `down` it starts again.
+    /// Kills or stops a process, and restarts it after `down`.
     fn take_down(&mut self, id: NodeId, how: CrashHow, fault: FaultId, down: Nanos) {
         match how {
             CrashHow::Power | CrashHow::Kill => self.kill(id, fault, down),
@@ -92,7 +93,7 @@ impl Nemesis<'_> {
         self.push(now + up, Due::CrashAgain(id, fault));
     }
 
-    /// Ends processes again and again until the fault ends.
+    /// Crashes and restarts the targeted processes repeatedly until the fault ends.
     pub(super) fn begin_loop(
         &mut self,
         number: FaultId,
@@ -131,7 +132,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Stops processes until the fault ends.
+    /// Pauses the targeted processes with SIGSTOP until the fault ends.
     pub(super) fn pause(
         &mut self,
         number: FaultId,
@@ -152,7 +153,7 @@ impl Nemesis<'_> {
         self.end_later(number, lasts);
     }
 
-    /// The victims of a target that the budget allows: all of them, or as many as it allows.
+    /// Returns as many of the nodes that match `target` as the availability budget allows.
     fn victims(&self, target: Target, stream: &mut Stream) -> NodeSet {
         let mut victims = NodeSet::EMPTY;
         for id in self.targets(target, stream).iter() {
@@ -164,7 +165,8 @@ impl Nemesis<'_> {
         victims
     }
 
-    /// Whether the budget allows that these nodes and links are taken away, too.
+    /// Returns whether the availability budget allows taking these nodes and links down in addition
+    /// to the current faults.
     pub(super) fn affords(&self, taken: NodeSet, cut: &[Pair]) -> bool {
         let Some(most) = self.plan.scenario.budget.unavailable else { return true };
         let cluster = self.cluster();
@@ -175,7 +177,7 @@ impl Nemesis<'_> {
         let up = cluster.up().intersection(members).difference(taken).difference(loops);
         let mut cuts = self.links.troubled();
         cuts.extend_from_slice(cut);
-        // A partition that flaps is there even while it is off.
+        // A flapping partition counts even while it is momentarily healed.
         cuts.extend(self.flapping.iter().flat_map(|(_, pairs, _)| pairs.clone()));
         squall_testbed::unavailable(members, up, |pair| cuts.contains(&pair)).len() as u64 <= most
     }

@@ -1,30 +1,30 @@
-//! Orderly ends: a process is asked to end (SIGTERM), and killed if it does not.
+//! Graceful stops: SIGTERM, followed by SIGKILL if the process does not exit.
 
 use squall_system::{Nanos, NodeId};
 use squall_trace::FaultId;
 
 use super::{Due, Nemesis};
 
-/// How long a process may take to end, as in the simulator.
+/// How long a process may take to exit after SIGTERM. The simulator uses the same limit.
 const TIMEOUT: Nanos = 5_000_000_000;
 
-/// How often this is checked.
+/// How often to check whether a stopping process has exited.
 const POLL_INTERVAL: Nanos = 10_000_000;
 
-/// A process that was asked to end.
+/// A process that has been sent SIGTERM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stopping {
     node: NodeId,
     incarnation: u64,
     fault: FaultId,
-    /// How long it stays down.
+    /// How long the process stays down after it exits.
     down: Nanos,
-    /// When it is killed.
+    /// The deadline after which the process is killed.
     until: Nanos,
 }
 
 impl Nemesis<'_> {
-    /// Asks a process to end. One that was asked already is not asked again.
+    /// Sends SIGTERM to a process, unless it is already stopping or down.
     pub(super) fn ask_to_end(&mut self, node: NodeId, fault: FaultId, down: Nanos) {
         let mut cluster = self.cluster();
         let process = cluster.process(node);
@@ -42,7 +42,8 @@ impl Nemesis<'_> {
         );
     }
 
-    /// Whether it has ended: then it starts again when its time has come.
+    /// Schedules the restart of a stopping process once it has exited, and kills it if it misses
+    /// its deadline.
     pub(super) fn look_at_stop(&mut self, stopping: Stopping) {
         let Stopping { node, incarnation, fault, down, until } = stopping;
         let mut cluster = self.cluster();
@@ -52,7 +53,7 @@ impl Nemesis<'_> {
         drop(cluster);
         let now = self.recorder.now();
         match (is_same, is_up) {
-            // Another fault has ended it, and it has started again.
+            // Another fault has already killed and restarted the process.
             (false, _) => {}
             (true, false) => self.push(now + down, Due::Restart(node, incarnation)),
             (true, true) if now >= until => self.kill(node, fault, down),

@@ -1,7 +1,4 @@
-//! A large state: values that every snapshot and every restart must carry.
-//!
-//! They are not in the history, which is held in memory. Each is written before the storm and never changed,
-//! so reading it afterwards is the whole check.
+//! Filler data, which makes snapshots and restarts expensive.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +8,14 @@ use squall_system::{Key, Op, Output, ReadMode, Value};
 use super::{Error, POLL_INTERVAL, Run, TIMEOUT};
 use crate::api::Answer;
 
-/// For one attempt.
+/// Timeout for one read or write of filler data.
 const ANSWER_TIME: Duration = Duration::from_secs(6);
 
 impl Run<'_> {
-    /// Writes so many values of one MiB.
+    /// Writes `count` filler values of 1 MiB each.
+    ///
+    /// They are kept out of the in-memory history. Because they never change, reading them back is
+    /// a sufficient check.
     pub(super) fn write_ballast(&self, count: u64) -> Result<(), Error> {
         for (key, value) in (0..count).map(pair) {
             if self.ask_leader(&Op::Put { key, value })?.is_none() {
@@ -25,7 +25,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Reads them, up to the first one that is not as it was written.
+    /// Reads the filler values back, and returns a violation for the first one that is wrong or
+    /// unreadable.
     pub(super) fn read_ballast(&self, count: u64) -> Result<Option<Violation>, Error> {
         for (key, value) in (0..count).map(pair) {
             let message = format!("{} could not be read as it was written", key.escape_ascii());
@@ -36,7 +37,7 @@ impl Run<'_> {
         Ok(None)
     }
 
-    /// Asks until there is an answer, or the time is up.
+    /// Retries `op` on the leader until it succeeds. Returns `None` on timeout.
     fn ask_leader(&self, op: &Op) -> Result<Option<Output>, Error> {
         let begun = Instant::now();
         self.rest(Duration::ZERO)?;

@@ -1,4 +1,4 @@
-//! What every client does at the end, when all is healed.
+//! The final reads and writes, after all faults have been healed.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use squall_trace::Phase;
 use crate::client::Client;
 
 impl Run<'_> {
-    /// The clients read every key, each its share.
+    /// Reads every key, dividing the keys among the clients.
     pub(super) fn final_reads(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, Error> {
         self.phase(Phase::FinalReads);
         let reads = squall_testbed::final_reads(&self.plan.scenario.workload);
@@ -37,8 +37,8 @@ impl Run<'_> {
         );
         Ok(vec![self.finding(crate::FINAL_READ, message, missing)])
     }
-    /// Every client completes a write, as in the simulator: a cluster that can only be read has not
-    /// recovered.
+    /// Has every client complete a write, as the simulator does, because a cluster that only serves
+    /// reads has not recovered.
     pub(super) fn final_writes(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, Error> {
         self.phase(Phase::FinalWrites);
         let missing = write_all(clients, TIMEOUT);
@@ -57,7 +57,8 @@ impl Run<'_> {
     }
 }
 
-/// Lets all clients write at the same time. Returns the last attempts of those that got no answer.
+/// Runs the final writes of all clients concurrently. Returns the last attempt of each client that
+/// did not succeed.
 fn write_all(clients: &mut [Client<'_>], within: Duration) -> Vec<OpId> {
     std::thread::scope(|scope| {
         let writers = clients.iter_mut().map(|client| scope.spawn(|| client.write_at_end(within)));
@@ -83,7 +84,7 @@ mod tests {
     const REFUSED: &str = "503 Service Unavailable\r\nRaftkv-Outcome: failed\r\n";
     const TOO_LARGE: &str = "413 Payload Too Large\r\nRaftkv-Outcome: failed\r\n";
 
-    /// Gives the same answer to every request, until the test ends.
+    /// Starts a server that sends the same response to every request, and returns its URL.
     fn serve(answer: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let server = format!("http://{}", listener.local_addr().expect("bound"));
@@ -108,7 +109,8 @@ mod tests {
         write!(stream, "HTTP/1.1 {answer}Connection: close\r\nContent-Length: 0\r\n\r\n")
     }
 
-    /// How many of two clients complete no write at a server.
+    /// Returns how many of two clients fail their final write against a server that always gives
+    /// the same response.
     fn missing(answer: &'static str, mix: &str) -> usize {
         let workload = format!("mix = {mix}\nsessions = false\nop-timeout = '50ms'\n");
         let text = format!("about = 'x'\n[workload]\n{workload}");

@@ -1,4 +1,4 @@
-//! When a cluster of real processes has come to rest.
+//! Waits for the cluster to converge.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,8 @@ use crate::cluster::View;
 use crate::process::Life;
 
 impl Run<'_> {
-    /// Waits until a leader and all members that it knows have applied the same.
+    /// Waits until there is a leader and all members have the same state. Returns a violation on
+    /// timeout.
     pub(super) fn settle(&self, when: &str) -> Result<Vec<Violation>, Error> {
         let patience = TIMEOUT.max(Duration::from_nanos(self.plan.scenario.limits.settle));
         let begun = Instant::now();
@@ -33,7 +34,7 @@ impl Run<'_> {
         }
     }
 
-    /// Starts the processes that were killed, and those that left although they are members.
+    /// Starts the processes that are down, and those that exited as removed but are members again.
     fn start_missing(&self) {
         let mut cluster = self.cluster();
         cluster.reap();
@@ -51,7 +52,7 @@ impl Run<'_> {
         }
     }
 
-    /// What keeps the members from being at one; `None` if they are.
+    /// Describes why the cluster has not converged, or returns `None` if it has.
     fn disagreement(&self) -> Option<String> {
         let cluster = self.cluster();
         if !cluster.reports_itself() {
@@ -63,8 +64,8 @@ impl Run<'_> {
     }
 }
 
-/// Whether one leads, and all members that it knows are up, know the same members, have applied all
-/// that is committed, and have the same state.
+/// Returns whether there is exactly one leader, and every member has its term, voters and state
+/// digest and has applied up to its commit index.
 fn is_settled(views: &[View]) -> bool {
     let leaders: Vec<&View> = views.iter().filter(|view| view.leads).collect();
     let [leader] = leaders[..] else { return false };
@@ -76,7 +77,7 @@ fn is_settled(views: &[View]) -> bool {
     members.iter().all(|id| views.iter().any(|view| view.id == id && agrees(view)))
 }
 
-/// A node's view in words.
+/// Formats a server's status for a violation message.
 fn in_words(view: &View) -> String {
     let leads = if view.leads { " leads" } else { "" };
     let View { id, term, commit, applied, digest, voters, .. } = view;

@@ -1,4 +1,4 @@
-//! Whatever faults there are.
+//! Proptest strategies that generate arbitrary faults.
 
 use proptest::collection::{btree_set, vec};
 use proptest::option;
@@ -57,7 +57,7 @@ fn kinds() -> impl Strategy<Value = Vec<MessageKind>> {
     vec(select(MessageKind::ALL.to_vec()), 0..3)
 }
 
-/// Links that are other than the rest of the network, by named nodes.
+/// Generates a `[[net.link]]` entry.
 pub(crate) fn placed() -> impl Strategy<Value = LinkOptions> {
     let quality =
         (links(), ppm()).prop_map(|(links, loss)| LinkFault { loss: Some(loss), ..links });
@@ -107,7 +107,7 @@ fn directions() -> impl Strategy<Value = Vec<Direction>> {
     vec(prop_oneof![Just(Direction::Ahead), Just(Direction::Behind)], 1..3)
 }
 
-/// Each in the order in which setups are written.
+/// Generates restart settings, in the order in which the parser returns them.
 fn setup() -> impl Strategy<Value = SetupChoices> {
     let ints = || option::of(vec((512..=INT_MAX).prop_map(Value::Int), 1..3));
     let flags = || option::of(vec(any::<bool>().prop_map(Value::Flag), 1..3));
@@ -199,7 +199,7 @@ fn effect_class() -> impl Strategy<Value = EffectClass> {
     select(vec![Any, Write, Sync, Name, Send])
 }
 
-/// Options of strikes, of which each kind takes those that belong to it.
+/// Generates a disk fault with all parameters set, including those that its kind ignores.
 fn strike() -> impl Strategy<Value = DiskFaultOptions> {
     let numbers = (ppm(), 0..1_u64 << 40, 1..=1_000_u32, 2..=1_000_000_u32);
     let files = option::of("[a-z*/]{1,6}".prop_map(|text| PathPrefix::new(&text)));

@@ -1,4 +1,4 @@
-//! Whatever scenario there is: written and read again, it is the same one.
+//! Property tests: serializing and parsing any scenario, case or fault returns the original value.
 
 mod faults;
 
@@ -242,7 +242,8 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 0 => BTreeMap::new(),
                 _ => BTreeMap::from([("lease".to_owned(), format!("No: {about}"))]),
             };
-            // The file may rule out any of them.
+            // Arbitrary faults may be ineffective, which the parser only accepts if they are
+            // optional.
             let faults = faults.into_iter().zip(1..).map(|(fault, number)| ScriptedFault {
                 id: format!("x{number}"),
                 optional: true,
@@ -311,7 +312,7 @@ proptest! {
             events: seed >> 1,
         };
         let expect = CaseExpect::Pass { was: Some("a/b".to_owned()) };
-        // As after shrinking, a fault may begin when the storm ends.
+        // Add a fault that starts as the fault phase ends, as shrinking can produce.
         let last = |fault: &ScriptedFault| ScriptedFault {
             id: "last".to_owned(), at: scenario.limits.storm, optional: false, ..fault.clone()
         };

@@ -1,5 +1,3 @@
-//! Crashes that wait for an effect: before it, inside it or after it.
-
 use squall_scenario::{EffectClass, EffectStage};
 use squall_system::{Effect, System};
 
@@ -7,7 +5,8 @@ use crate::cluster::slot::{ArmedCrash, Slot};
 use crate::world::World;
 
 impl<S: System> Slot<S> {
-    /// Counts down to the crash that is armed; true if the node crashed at this effect.
+    /// Counts an effect toward the armed crash, and crashes the node if its turn has come. Returns
+    /// `true` if the node crashed.
     pub(super) fn crashes_at<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -22,7 +21,7 @@ impl<S: System> Slot<S> {
                 EffectStage::Inside => {
                     disk.perform_inside(effect);
                 }
-                // A sync would have taken time.
+                // A sync takes time, so the next effect would not have started at the same instant.
                 EffectStage::After => goes_on = disk.perform(effect).is_ok() && !effect.is_sync(),
             }
         }
@@ -30,7 +29,8 @@ impl<S: System> Slot<S> {
         true
     }
 
-    /// The same for an effect of the node's own list, which may be a message.
+    /// Counts an effect from the node's own queue toward the armed crash. Unlike a submitted
+    /// effect, it can be a message, which is sent first if the crash comes after it.
     pub(super) fn crashes_at_own(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -40,7 +40,7 @@ impl<S: System> Slot<S> {
             return self.crashes_at(world, effect);
         };
         let Some(armed) = self.count_down(effect) else { return false };
-        // It would have waited for the writes before it.
+        // With pending latency, the send would have happened at a later instant.
         let is_late = self.debt > 0;
         if armed.place == EffectStage::After {
             self.send(world, *to, message.clone(), None);
@@ -49,7 +49,8 @@ impl<S: System> Slot<S> {
         true
     }
 
-    /// The crash that is armed, if it falls on this effect.
+    /// Decrements the countdown if the effect's class matches. Returns the armed crash when the
+    /// countdown reaches zero.
     fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
         let armed = self.crash.as_mut().expect("a crash is armed");
         if !is_of(armed.of, effect) {
@@ -59,7 +60,8 @@ impl<S: System> Slot<S> {
         (armed.left == 0).then_some(*armed)
     }
 
-    /// The node ends. If it `goes_on`, its next effect would have come at this moment.
+    /// Fires an armed crash. The flag says whether the next effect would have started at the same
+    /// instant, which lets the exhaustive crash test skip an equivalent crash point.
     fn fall<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -80,7 +82,7 @@ impl<S: System> Slot<S> {
     }
 }
 
-/// Whether a crash that waits for effects of this class counts an effect.
+/// Returns `true` if `effect` belongs to `class`.
 fn is_of<M>(class: EffectClass, effect: &Effect<M>) -> bool {
     match (class, effect) {
         (_, Effect::Called(called)) => is_of(class, &called.effect),

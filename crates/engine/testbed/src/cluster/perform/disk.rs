@@ -1,5 +1,3 @@
-//! File effects: what they cost, and what the node learns of those that fail.
-
 use squall_system::{DiskError, DiskFailure, DiskFault, Effect, Input, Nanos, System};
 use squall_trace::{FaultId, Kind};
 
@@ -33,7 +31,8 @@ impl<S: System> Slot<S> {
         Done::Yes
     }
 
-    /// A file effect has taken its time: now it changes the disk.
+    /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
+    /// dropped.
     pub(super) fn complete_disk(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -47,8 +46,8 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// How long a file effect takes when `debt` is still to be waited for, and whether it changes the
-    /// disk only then.
+    /// Samples the latency of a disk operation that starts after the given pending latency. Also
+    /// returns whether it blocks, which is the case for syncs and during a disk stall.
     pub(super) fn time_of<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -66,7 +65,7 @@ impl<S: System> Slot<S> {
         (latency + stalled, stalled > 0 || effect.is_sync())
     }
 
-    /// Changes the disk, and records the result.
+    /// Applies an operation to the disk and records the result.
     pub(super) fn change_disk<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -83,8 +82,8 @@ impl<S: System> Slot<S> {
         result.map(|_| ())
     }
 
-    /// Records what has struck a disk since this was called last. `number` is the fault where the
-    /// disk does not know it.
+    /// Records the faults that the disk has injected since the last call. Those without a fault id
+    /// are attributed to `number`.
     pub(crate) fn record_struck(&mut self, world: &mut World<'_, S::Message>, number: FaultId) {
         let cause = self.cause;
         let struck = self.disk.borrow_mut().take_injected();
@@ -94,7 +93,7 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// Effects after a failed one are not performed, and the node gets the failure.
+    /// Discards the effects queued after a failed one, and makes the failure the node's next input.
     fn drop_effects(&mut self, failure: DiskFailure) {
         let dropped = self.effects.len();
         self.effects.clear();
@@ -104,7 +103,7 @@ impl<S: System> Slot<S> {
     }
 }
 
-/// Whether the node knows already how the effect ends.
+/// Returns `true` if the effect is a synchronous call whose result the node has already received.
 fn is_answered<M>(effect: &Effect<M>) -> bool {
     matches!(effect, Effect::Called(called) if called.is_answered)
 }

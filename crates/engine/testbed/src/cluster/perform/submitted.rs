@@ -1,8 +1,3 @@
-//! File effects that a node has submitted: performed one after the other while it goes on.
-//!
-//! They take the time that they would take in the node's own list, and faults and crashes strike them
-//! alike. An effect of that list that touches a file waits for them.
-
 use squall_system::{DiskFailure, FileEffect, Input, System};
 
 use crate::cluster::slot::Slot;
@@ -10,19 +5,20 @@ use crate::cluster::submissions::Submission;
 use crate::world::{NodeDue, World};
 
 impl<S: System> Slot<S> {
-    /// The node learns how a submission ended.
+    /// Queues the input that reports a submission's completion.
     fn post_end(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
         self.post(Input::Completed { token: submission.token, failure }, submission.cause);
     }
 
-    /// An effect of the node's own list waits until all that was submitted has ended.
+    /// Blocks the node until all of its submissions have completed.
     pub(super) fn await_submissions(&mut self) {
         assert!(self.submissions.is_busy() && !self.busy, "n{} waits for nothing", self.id);
         self.busy = true;
         self.submissions.is_awaited = true;
     }
 
-    /// The node hands file effects over.
+    /// Queues a batch of asynchronous disk operations. If an earlier failure has not been delivered
+    /// yet, the batch fails immediately.
     pub(super) fn submit(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -42,7 +38,7 @@ impl<S: System> Slot<S> {
         }
     }
 
-    /// The time has passed that a submitted effect takes.
+    /// Continues the submissions after the latency of one of their operations has elapsed.
     pub(super) fn submitted_done(&mut self, world: &mut World<'_, S::Message>) {
         if let Some(effect) = self.submissions.current.take() {
             self.complete_submitted(world, &effect);
@@ -51,7 +47,7 @@ impl<S: System> Slot<S> {
         self.serve(world);
     }
 
-    /// Performs what was submitted until something takes time.
+    /// Performs submitted operations in order until one has to wait.
     fn work_off(&mut self, world: &mut World<'_, S::Message>) {
         while let Some(first) = self.submissions.waiting.front_mut() {
             let next = first.effects.pop_front();
@@ -86,8 +82,8 @@ impl<S: System> Slot<S> {
         self.schedule(world, after, NodeDue::Submitted);
     }
 
-    /// A submitted effect changes the disk. If it fails, nothing that was submitted after it is
-    /// performed.
+    /// Applies a submitted operation to the disk. If it fails, all pending submissions fail with
+    /// it.
     fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
         let cause = self.submissions.waiting.front().expect("it was submitted").cause;
         let Err(error) = self.change_disk(world, effect, cause) else { return };

@@ -1,12 +1,10 @@
-//! A node sets a timer, and it fires.
-
 use squall_system::{Input, Nanos, System, Timer};
 use squall_trace::Event;
 
 use crate::cluster::Slot;
 use crate::world::{NodeDue, World};
 
-/// How often a timer that fires once is tried again while timers are stalled.
+/// The interval at which a one-shot timer is retried while timers are stalled.
 const STALLED_RETRY: Nanos = 1_000_000;
 
 impl<S: System> Slot<S> {
@@ -21,7 +19,7 @@ impl<S: System> Slot<S> {
         self.schedule(world, self.clock.wait(after), NodeDue::Timer { generation });
     }
 
-    /// A timer of a node is due.
+    /// Fires the timer with this generation, unless it was cancelled or replaced.
     pub(super) fn fire(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
         let Some((timer, period)) = self.timers.find(generation) else { return };
         let mut again = period.map(|period| self.clock.wait(period));
@@ -33,7 +31,7 @@ impl<S: System> Slot<S> {
             return self.take_at_once(world, || Input::Timer(timer), Some(timer), Event::NO_CAUSE);
         }
         if self.stalled > 0 {
-            // A ticker that is starved drops its ticks; a single timer is late.
+            // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
             again = again.or(Some(STALLED_RETRY));
         } else if self.timers.fire(generation) {
             self.post(Input::Timer(timer), Event::NO_CAUSE);

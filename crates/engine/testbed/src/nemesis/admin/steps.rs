@@ -1,5 +1,3 @@
-//! How a change is asked for, step by step, and how it ends.
-
 use std::collections::VecDeque;
 
 use squall_history::OpId;
@@ -15,14 +13,14 @@ use crate::nemesis::{self, Injector};
 use crate::signatures::Liveness;
 use crate::world::{Due, request_id};
 
-/// Between attempts.
+/// The interval between attempts.
 const RETRY: Nanos = 100_000_000;
 
-/// Attempts from which a change is demanded.
+/// The minimum number of attempts before an incomplete request counts as a liveness failure.
 const ATTEMPTS_MIN: u32 = 8;
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Begins changes that follow each other. Together they have this long.
+    /// Starts a sequence of administrative requests, which share one deadline.
     pub(crate) fn begin_admin(
         &mut self,
         steps: Vec<Admin>,
@@ -109,7 +107,8 @@ impl<S: System> Injector<'_, '_, S> {
                 op.refused = Some(refusal.name());
                 op.hint = hint;
             }
-            // An earlier attempt may have made the change: then asking again makes no sense.
+            // Retrying cannot help. The change may be invalid because an earlier attempt already
+            // applied it.
             Reply::Failed(refusal @ (Refusal::InvalidChange | Refusal::Unsupported)) => {
                 op.refused = Some(refusal.name());
                 self.end_admin(index, Some(refusal.name()), cause);
@@ -142,8 +141,8 @@ impl<S: System> Injector<'_, '_, S> {
         self.world.record(cause, Kind::FaultEnd { fault, name: "admin".into() });
     }
 
-    /// A change that was asked for during the whole bound, that this quorum could have made, and that
-    /// is not done.
+    /// Returns a failure if a request that `quorum` could have completed has been pending for at
+    /// least `bound`.
     pub(crate) fn overdue_change(&self, quorum: NodeSet, bound: Nanos) -> Option<Finding> {
         let roster = self.roster();
         let mut operations = self.nemesis.admin.operations.iter().zip(1..);
@@ -162,7 +161,8 @@ impl<S: System> Injector<'_, '_, S> {
         Some(Finding::new(kind, words).since(Some(op.cause)).of_op(OpId { client: 0, number }))
     }
 
-    /// The members as the leader sees them, or else the node that has applied most.
+    /// Returns the membership as seen by the leader or, without one, by the most up-to-date running
+    /// node.
     pub(crate) fn roster(&self) -> Roster {
         let views = self.cluster.iter().filter_map(|slot| {
             let view = slot.program()?.view();
@@ -171,7 +171,8 @@ impl<S: System> Injector<'_, '_, S> {
         let best = views.max_by_key(|&(leads, term, applied, _)| (leads, term, applied));
         let view = best.map(|(.., view)| view).unwrap_or_default();
         let members = view.voters.union(view.learners).union(view.outgoing);
-        // A node that was removed ends, even if it still runs now. To be a member again it must restart.
+        // A removed node will exit even if it is still running, so it can only rejoin if the system
+        // supports restarts.
         let restarts = self.world.scope().allows_restarts();
         let may_join = |status| status == Status::New || restarts && status != Status::Halted;
         Roster {
@@ -183,10 +184,10 @@ impl<S: System> Injector<'_, '_, S> {
     }
 }
 
-/// Whether a quorum can make a change of these members.
+/// Returns `true` if the nodes in `quorum` are sufficient to complete the request.
 fn is_possible(admin: &Admin, quorum: NodeSet, roster: Roster) -> bool {
     match admin {
-        // A node that leads already cannot take over.
+        // Leadership cannot be transferred to the current leader.
         Admin::Transfer { to } => {
             *to != roster.leader && roster.voters.contains(*to) && quorum.contains(*to)
         }
@@ -197,7 +198,7 @@ fn is_possible(admin: &Admin, quorum: NodeSet, roster: Roster) -> bool {
     }
 }
 
-/// The nodes that a change makes members.
+/// Returns the nodes that the request adds as voters or learners.
 fn joiners(admin: &Admin) -> NodeSet {
     let Admin::Reconfigure { changes, .. } = admin else { return NodeSet::EMPTY };
     let joins = changes.iter().filter(|change| !matches!(change, ConfChange::Remove(_)));

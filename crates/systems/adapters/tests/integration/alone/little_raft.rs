@@ -1,4 +1,4 @@
-//! `little_raft` 0.2.0: node 1 of three, whose loop runs one turn at a time.
+//! Bugs in `little_raft` 0.2.0. Each test drives node 1 of three, one loop iteration at a time.
 
 #![expect(clippy::disallowed_types, reason = "the library asks for `Arc<Mutex>`")]
 
@@ -13,7 +13,7 @@ use little_raft::state_machine::{Snapshot, StateMachine, StateMachineTransition,
 
 type Packet = Message<Term, ()>;
 
-/// A candidate counts only votes of its own term (*Raft §5.2*).
+/// A candidate must only count votes from its current term (*Raft §5.2*).
 #[test]
 fn a_vote_of_an_earlier_term_elects() {
     let vote = Message::VoteResponse { from_id: 2, term: 1, vote_granted: true };
@@ -21,14 +21,16 @@ fn a_vote_of_an_earlier_term_elects() {
     assert_eq!(network.leader, Some(1));
 }
 
-/// A leader that has no answer yet sends its entries again.
+/// A leader resends unacknowledged entries, so a follower must accept entries that it has already
+/// compacted.
 #[test]
 #[should_panic(expected = "LogCompacted")]
 fn entries_before_the_snapshot_panic() {
     run(3, vec![append(1, 0, 3, 3), append(1, 0, 3, 3)]);
 }
 
-/// A follower replaces an entry that conflicts with the leader's (*Raft §5.3*). After a snapshot it does not.
+/// A follower must replace an entry that conflicts with the leader's (*Raft §5.3*), but fails to do
+/// so after a snapshot.
 #[test]
 fn a_replaced_entry_is_applied() {
     let turns = || vec![append(1, 0, 4, 3), append(2, 3, 1, 4)];
@@ -36,7 +38,7 @@ fn a_replaced_entry_is_applied() {
     assert_eq!(run(3, turns()).1, [1, 1, 1, 1]);
 }
 
-/// The log whose last entry has the later term is newer, whatever its length (*Raft §5.4.1*).
+/// The log with the later last term is more up to date, regardless of length (*Raft §5.4.1*).
 #[test]
 fn a_longer_log_and_a_newer_one_get_no_vote() {
     let is_granted = |log, request| {
@@ -48,7 +50,8 @@ fn a_longer_log_and_a_newer_one_get_no_vote() {
     assert!(!is_granted(append(2, 0, 1, 0), vote_request(2, 1)));
 }
 
-/// Only a leader's message and a vote that is granted restart the election timeout (*Raft figure 2*).
+/// The election timer must only be reset by the leader's messages and by granting a vote (*Raft,
+/// figure 2*).
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the library reads the clock itself")]
 fn a_refused_vote_restarts_the_timeout() {
@@ -56,7 +59,8 @@ fn a_refused_vote_restarts_the_timeout() {
     let mut refused = Instant::now();
     let turns = [append(1, 0, 1, 0), Some(vote_request(0, 0)), None].into_iter().inspect(|turn| {
         if let Some(Message::VoteRequest { .. }) = turn {
-            // Lets the first timeout run out. A slow machine only waits longer, and still passes.
+            // Let the first timeout expire. On a slow machine this only takes longer, and the test
+            // still passes.
             std::thread::sleep(timeout);
             refused = Instant::now();
         }
@@ -65,7 +69,7 @@ fn a_refused_vote_restarts_the_timeout() {
     assert!(refused.elapsed() >= timeout, "its time was over, and it waits again");
 }
 
-/// A node that sees a later term follows (*Raft §5.1*).
+/// A node that sees a later term must become a follower (*Raft §5.1*).
 #[test]
 fn a_leader_ignores_the_leader_of_a_later_term() {
     let vote = Message::VoteResponse { from_id: 2, term: 1, vote_granted: true };
@@ -77,7 +81,8 @@ fn vote_request(last_log_index: usize, last_log_term: usize) -> Packet {
     Message::VoteRequest { from_id: 3, term: 3, last_log_index, last_log_term }
 }
 
-/// The leader of `term` sends so many entries of its own, after one of term 1.
+/// Builds an append from the leader of `term` with `count` new entries, following an entry from
+/// term 1.
 fn append(term: usize, prev_log_index: usize, count: usize, commit_index: usize) -> Option<Packet> {
     let entry = |index| LogEntry { index, term, transition: Term(term) };
     let entries = (prev_log_index + 1..).take(count).map(entry).collect();
@@ -92,7 +97,8 @@ fn append(term: usize, prev_log_index: usize, count: usize, commit_index: usize)
     })
 }
 
-/// Each turn is a message, or an election timeout. Returns the network, and the terms of what was applied.
+/// Runs one iteration per element: `Some` delivers a message, and `None` is an election timeout.
+/// Returns the network and the terms of the applied entries.
 fn run(snapshot_delta: usize, turns: Vec<Option<Packet>>) -> (Network, Vec<usize>) {
     run_with(Duration::ZERO, snapshot_delta, turns.into_iter())
 }

@@ -1,5 +1,7 @@
-//! What storms found, shown with each library alone: nothing of Squall is used here. The tests assert the defect, so
-//! one that fails means that its library has been mended. The reports are in `traces/known-bugs/zoo`.
+//! Standalone reproductions of the library bugs that Squall found. These tests use only the library
+//! in question.
+//!
+//! Each test asserts the buggy behavior, so a failure means that the bug has been fixed upstream.
 
 mod little_raft;
 mod noraft;

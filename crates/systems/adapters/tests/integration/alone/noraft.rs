@@ -1,12 +1,12 @@
-//! `noraft` 0.4.0 and 0.7.1.
+//! Bugs in `noraft` 0.4.0 and 0.7.1.
 
 use noraft_old::{
     Action, ClusterConfig, Log, LogEntries, LogEntry, LogIndex, LogPosition, Message, Node,
     NodeGeneration, NodeId, Term,
 };
 
-/// `noraft` 0.4.0 compares the lengths of logs and not their last terms, so a node with a long log of an
-/// old term wins against committed entries (*Raft §5.4.1*). If this fails, the library has been mended.
+/// Version 0.4.0 compares log lengths instead of last terms, so a candidate with a long, outdated
+/// log can win and overwrite committed entries (*Raft §5.4.1*).
 #[test]
 fn noraft_votes_for_a_log_that_ends_in_an_older_term() {
     let mut config = ClusterConfig::new();
@@ -15,7 +15,7 @@ fn noraft_votes_for_a_log_that_ends_in_an_older_term() {
     let log = Log::new(ClusterConfig::new(), LogEntries::from_iter(LogPosition::ZERO, log));
     let id = NodeId::new(1);
     let mut node = Node::restart(id, NodeGeneration::new(1), Term::new(4), None, log);
-    // The candidate's log is longer, and its last entry is of term 1.
+    // The candidate's log is longer, but its last entry is from term 1.
     let last_position = LogPosition { term: Term::new(1), index: LogIndex::new(7) };
     let (from, term) = (NodeId::new(2), Term::new(5));
     node.handle_message(&Message::RequestVoteCall { from, term, last_position });
@@ -28,8 +28,8 @@ fn noraft_votes_for_a_log_that_ends_in_an_older_term() {
     assert!(node.actions_mut().any(is_vote));
 }
 
-/// A leader of `noraft` 0.4.0 that has removed itself forgets its vote, and votes again in its term (*Raft
-/// §5.2*).
+/// In version 0.4.0, a leader that removes itself forgets its vote, and can vote again in the same
+/// term (*Raft §5.2*).
 #[test]
 fn noraft_votes_twice_after_its_removal() {
     let [id, other, third] = [1, 2, 3].map(NodeId::new);
@@ -55,7 +55,7 @@ fn noraft_votes_twice_after_its_removal() {
     assert_eq!(node.voted_for(), Some(third));
 }
 
-/// The same in 0.7.1.
+/// Version 0.7.1 still votes twice after removing itself.
 #[test]
 fn the_newest_noraft_votes_twice_after_its_removal() {
     use noraft::{Message, Node, NodeId};
@@ -73,7 +73,8 @@ fn the_newest_noraft_votes_twice_after_its_removal() {
     assert_eq!((node.current_term(), node.voted_for()), (term, Some(third)));
 }
 
-/// Only a leader's message and a vote that is granted restart the election timeout (*Raft figure 2*).
+/// The election timer must only be reset by the leader's messages and by granting a vote (*Raft,
+/// figure 2*).
 #[test]
 fn noraft_restarts_its_timeout_when_it_refuses_a_vote() {
     let term = Term::new(1);
@@ -86,7 +87,7 @@ fn noraft_restarts_its_timeout_when_it_refuses_a_vote() {
     assert!(node.voted_for().is_none() && node.actions().set_election_timeout);
 }
 
-/// A leader that is the only voter is a majority. Version 0.4.0 looks for that only when it is elected.
+/// A sole voter is a majority by itself, but version 0.4.0 only checks for that when it is elected.
 #[test]
 fn a_leader_that_is_left_alone_commits_nothing() {
     let [id, from] = [1, 2].map(NodeId::new);
@@ -102,7 +103,7 @@ fn a_leader_that_is_left_alone_commits_nothing() {
     assert_eq!(node.commit_index(), last_position.index);
 }
 
-/// A node whose removal is not committed must still stand for election (*thesis §4.2.2*).
+/// A node whose removal is uncommitted must still stand for election (*thesis §4.2.2*).
 #[test]
 fn a_leader_that_is_half_removed_neither_stands_nor_votes() {
     use noraft::{Message, Node, NodeId};
@@ -110,7 +111,7 @@ fn a_leader_that_is_half_removed_neither_stands_nor_votes() {
     let mut node = Node::start(id);
     node.create_cluster(&[id]);
     let term = node.current_term();
-    // Node 2 gets the joint configuration, so it needs the vote of node 1. The next entry is lost.
+    // Node 2 receives the joint configuration, so it needs node 1's vote. The next entry is lost.
     let last_position = node.propose_config(node.config().to_joint_consensus(&[from], &[id]));
     node.handle_message(&Message::AppendEntriesReply { from, term, last_position }).unwrap();
     let term = (term.get() + 1).into();

@@ -1,4 +1,5 @@
-//! `omnipaxos` 0.2.4 on its authors' `MemoryStorage`: three nodes, of which node 2 leads.
+//! Bugs in `omnipaxos` 0.2.4, using the library's own `MemoryStorage`. The cluster has three nodes,
+//! and node 2 is the leader.
 
 use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::PaxosMsg;
@@ -8,7 +9,7 @@ use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use omnipaxos_storage::memory_storage::MemoryStorage;
 use serde::{Deserialize, Serialize};
 
-/// A follower that catches up by a delta loses what it had decided before.
+/// A follower that catches up with a delta snapshot loses the entries that it had already decided.
 #[test]
 fn a_delta_snapshot_loses_decided_entries() {
     let mut cluster = Cluster::new();
@@ -22,7 +23,8 @@ fn a_delta_snapshot_loses_decided_entries() {
     assert_eq!((cluster.decided(2), cluster.decided(1)), (vec![1, 2], vec![2]));
 }
 
-/// A follower that holds the stop sign and is synchronized again counts it twice. It then reads no entry before it.
+/// A follower that resynchronizes while it holds a stop sign counts it twice, and can then no
+/// longer read the preceding entries.
 #[test]
 fn a_stop_sign_is_counted_twice() {
     let mut cluster = Cluster::new();
@@ -37,7 +39,8 @@ fn a_stop_sign_is_counted_twice() {
     assert!(matches!(read[..], [LogEntry::StopSign(_, true)]), "{read:?}");
 }
 
-/// Other messages are sent again after `resend_message_tick_timeout`.
+/// A lost `Decide` is never resent, although other messages are resent after
+/// `resend_message_tick_timeout`.
 #[test]
 fn the_last_decide_is_never_sent_again() {
     let mut cluster = Cluster::new();
@@ -47,7 +50,8 @@ fn the_last_decide_is_never_sent_again() {
     assert_eq!((cluster.decided(2), cluster.decided(1)), (vec![1], vec![]));
 }
 
-/// The leader repeats a stop sign that is not answered, and a follower that has it stays silent.
+/// The leader resends an unacknowledged stop sign, but a follower that already has it never
+/// acknowledges it again.
 #[test]
 fn a_stop_sign_is_answered_once() {
     let mut cluster = Cluster::new();
@@ -80,7 +84,8 @@ impl Cluster {
         }
     }
 
-    /// Delivers the messages that `arrives` lets through, until there are none.
+    /// Delivers messages until there are none left, dropping those for which `arrives` returns
+    /// false.
     fn settle(&mut self, arrives: impl Fn(&Message<Write>) -> bool) {
         let mut messages = Vec::new();
         self.0.iter_mut().for_each(|node| node.take_outgoing_messages(&mut messages));

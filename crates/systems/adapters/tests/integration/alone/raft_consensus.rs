@@ -1,5 +1,4 @@
-//! What storms found in `raft-consensus` 0.4.0, shown with the library alone. If one of these fails, the
-//! library has been mended.
+//! Bugs in `raft-consensus` 0.4.0.
 
 use std::sync::mpsc::Receiver;
 
@@ -12,7 +11,7 @@ use raft_consensus::persistent_log::MemLog;
 use raft_consensus::state_machine::ChannelStateMachine;
 use raft_consensus::{Consensus, Log, LogIndex, ServerId, Term};
 
-/// Node 1 of three.
+/// Node 1 of a three-node cluster.
 struct Node {
     raft: Consensus<MemLog, ChannelStateMachine>,
     asked: CollectHandler,
@@ -20,7 +19,8 @@ struct Node {
 }
 
 impl Node {
-    /// With entries of these terms, in the last of them.
+    /// Creates a node whose log has entries with the given terms. Its current term is the last of
+    /// them.
     fn with_log(terms: &[u64]) -> Node {
         let mut log = MemLog::new();
         log.set_current_term(Term(terms.last().copied().unwrap_or(0))).unwrap();
@@ -36,7 +36,7 @@ impl Node {
         self.raft.apply_timeout(&mut self.asked, ConsensusTimeout::Election).unwrap();
     }
 
-    /// What the node sends back.
+    /// Delivers a message, and returns the node's replies to the sender.
     fn hear(&mut self, from: u64, message: impl Into<PeerMessage>) -> Vec<PeerMessage> {
         self.asked.clear();
         self.raft.apply_peer_message(&mut self.asked, ServerId(from), message.into()).unwrap();
@@ -44,7 +44,8 @@ impl Node {
     }
 }
 
-/// A leader may count replicas for entries of its own term alone (*Raft §5.4.2, figure 8*).
+/// A leader must only commit by counting replicas for entries from its own term (*Raft §5.4.2,
+/// figure 8*).
 #[test]
 fn a_leader_commits_an_entry_of_an_earlier_term() {
     let mut node = Node::with_log(&[1, 2]);
@@ -54,7 +55,8 @@ fn a_leader_commits_an_entry_of_an_earlier_term() {
     assert_eq!(node.applied.try_iter().count(), 2);
 }
 
-/// A follower acknowledges the entries that a leader has sent it, not those that it holds (*Raft figure 2*).
+/// A follower must acknowledge only the entries that match the leader's, not its whole log (*Raft,
+/// figure 2*).
 #[test]
 fn a_follower_acknowledges_entries_of_another_leader() {
     let mut node = Node::with_log(&[1]);
@@ -62,7 +64,7 @@ fn a_follower_acknowledges_entries_of_another_leader() {
     assert_eq!(answer, [AppendEntriesResponse::Success(Term(2), LogIndex(1)).into()]);
 }
 
-/// A node votes once in a term (*Raft §5.2*).
+/// A node must vote at most once per term (*Raft §5.2*).
 #[test]
 fn a_candidate_that_follows_another_votes_again_in_its_term() {
     let mut node = Node::with_log(&[]);
@@ -73,7 +75,7 @@ fn a_candidate_that_follows_another_votes_again_in_its_term() {
     assert_eq!(answer, [RequestVoteResponse::Granted(Term(1)).into()]);
 }
 
-/// Of two logs, the one with the later term is the newer one, whatever their lengths (*Raft §5.4.1*).
+/// The log with the later last term is more up to date, regardless of length (*Raft §5.4.1*).
 #[test]
 fn a_longer_log_and_a_newer_one_refuse_each_other() {
     let (longer, newer) = (&[1, 1][..], &[2][..]);
@@ -86,7 +88,7 @@ fn a_longer_log_and_a_newer_one_refuse_each_other() {
     }
 }
 
-/// A cluster of one node has its own vote in its log, and must start again with it.
+/// The only node of a cluster has persisted a vote for itself, and must be able to restart with it.
 #[test]
 #[should_panic(expected = "voted_for")]
 fn a_lone_node_cannot_start_again() {
@@ -96,7 +98,8 @@ fn a_lone_node_cannot_start_again() {
     let _ = raft.unwrap().apply_timeout(&mut CollectHandler::new(), ConsensusTimeout::Election);
 }
 
-/// An append without entries spreads the commit index, too (*Raft §5.3, figure 2*).
+/// An append without entries must still advance the follower's commit index (*Raft §5.3, figure
+/// 2*).
 #[test]
 fn a_follower_learns_no_commit_from_a_heartbeat() {
     let mut node = Node::with_log(&[1]);
@@ -105,7 +108,8 @@ fn a_follower_learns_no_commit_from_a_heartbeat() {
     assert_eq!(node.applied.try_iter().count(), 0);
 }
 
-/// An append of a term without entries, after `index` of term 1. All up to there is committed.
+/// Builds an empty append for `term` that follows entry `index` from term 1, and marks that entry
+/// as committed.
 fn heartbeat(term: u64, index: u64) -> AppendEntriesRequest {
     let (prev_log_index, prev_log_term) = (LogIndex(index), Term(u64::from(index > 0)));
     let (leader_commit, entries) = (prev_log_index, Vec::new());

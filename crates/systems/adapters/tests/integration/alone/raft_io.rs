@@ -1,8 +1,8 @@
-//! `raft-io` 1.0.0.
+//! Bugs in `raft-io` 1.0.0.
 
 use raft_io::{Action, Event, MemoryLog, RaftConfig, RaftLog, RaftNode};
 
-/// The first entry of a leader of `raft-io` 1.0.0 says who the members are, and leaves the learners out.
+/// A new leader's first entry repeats the configuration, but omits the learners.
 #[test]
 fn a_leader_of_raft_io_drops_the_learners() {
     let mut log = MemoryLog::new();
@@ -15,7 +15,8 @@ fn a_leader_of_raft_io_drops_the_learners() {
     assert_eq!((node.learners(), first.learners()), (&[2][..], Some(Vec::new())));
 }
 
-/// Gives a node an event, and delivers all messages that follow from it to those of `nodes`.
+/// Passes an event to node `id`, and recursively delivers all resulting messages that are addressed
+/// to `nodes`.
 fn settle(nodes: &mut [RaftNode], id: u64, event: Event) {
     for action in nodes[id as usize - 1].step(event).unwrap() {
         if let Action::Send { to, message } = action
@@ -26,7 +27,8 @@ fn settle(nodes: &mut [RaftNode], id: u64, event: Event) {
     }
 }
 
-/// A leader that removes itself does not count in the new majority (*thesis §4.2.2*). For reads it does.
+/// A leader that is removing itself must not count toward the new majority (*thesis §4.2.2*), but
+/// it does for reads.
 #[test]
 fn a_leader_that_removes_itself_reads_stale() {
     let mut nodes = [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer])));
@@ -34,7 +36,7 @@ fn a_leader_that_removes_itself_reads_stale() {
         settle(&mut nodes, 1, Event::Tick);
     }
     let [mut old, mut new] = nodes;
-    // The change arrives, and from then on no message does.
+    // Deliver the change, and drop all later messages.
     for action in old.step(Event::RemoveServer(1)).unwrap() {
         if let Action::Send { message, .. } = action {
             new.step(Event::Message(message)).unwrap();
@@ -48,7 +50,8 @@ fn a_leader_that_removes_itself_reads_stale() {
     assert!(old.step(Event::Read { id: 7 }).unwrap().iter().any(is_stale));
 }
 
-/// A leader gives a transfer up after an election timeout, and takes writes again (*thesis §3.10*).
+/// A leader must abort a transfer after an election timeout and accept writes again (*thesis
+/// §3.10*).
 #[test]
 fn a_transfer_to_a_lost_node_never_ends() {
     let mut nodes =
@@ -65,8 +68,9 @@ fn a_transfer_to_a_lost_node_never_ends() {
     assert!(nodes[0].is_leader() && nodes[0].step(write()).is_err());
 }
 
-/// A follower answers a probe of an old term with its own term and the probe's number. A leader that has restarted
-/// counts from 0 again, and takes that answer for all reads up to that number.
+/// A follower responds to a read probe from an old term with its current term and the probe's
+/// number. A restarted leader numbers its probes from 0 again, so it accepts that response as
+/// confirming new reads.
 #[test]
 fn a_probe_of_an_earlier_term_confirms_reads() {
     let mut nodes = elected_pair();
@@ -88,7 +92,7 @@ fn a_probe_of_an_earlier_term_confirms_reads() {
     assert!(reads_unasked(&mut nodes[0], 8));
 }
 
-/// A node whose removal is not committed must still stand for election (*thesis §4.2.2*).
+/// A node whose removal is uncommitted must still stand for election (*thesis §4.2.2*).
 #[test]
 fn a_leader_that_restarts_during_its_removal_blocks_elections() {
     let mut nodes = elected_pair();
@@ -100,7 +104,7 @@ fn a_leader_that_restarts_during_its_removal_blocks_elections() {
     assert!(!nodes.iter().any(RaftNode::is_leader));
 }
 
-/// Two nodes. The first one leads, and has committed a write.
+/// Creates a two-node cluster in which node 1 is the leader and has committed a write.
 fn elected_pair() -> [RaftNode; 2] {
     let mut nodes = [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer])));
     while !nodes[0].is_leader() {
@@ -110,7 +114,7 @@ fn elected_pair() -> [RaftNode; 2] {
     nodes
 }
 
-/// The first of them, with all that it had saved.
+/// Restarts node 1 from its persisted state.
 fn restarted(node: &RaftNode) -> RaftNode {
     RaftNode::with_log(RaftConfig::new(1, [2]), node.log().clone())
 }

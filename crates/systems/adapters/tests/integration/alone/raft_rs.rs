@@ -1,5 +1,4 @@
-//! What storms found in `raft` 0.7.0, shown with the library alone, in the order of its documentation. If one
-//! of these fails, the library has been mended.
+//! Bugs and pitfalls in `raft` 0.7.0, when it is driven exactly as documented.
 
 use protobuf::Message as _;
 use raft::eraftpb::{
@@ -18,7 +17,8 @@ fn start(config: &Config, voters: &[u64], learners: &[u64]) -> Node {
     RawNode::new(config, storage, &Logger::root(Discard, o!())).expect("the options are valid")
 }
 
-/// All that is ready, in the seven steps of the documentation. Returns the messages.
+/// Processes all `Ready` batches using the documentation's seven steps, and returns the outgoing
+/// messages.
 fn proceed(node: &mut Node) -> Vec<Message> {
     let mut sent = Vec::new();
     while node.has_ready() {
@@ -54,7 +54,7 @@ fn message(kind: MessageType, from: u64, term: u64) -> Message {
     message
 }
 
-/// Node 1, elected by node 2.
+/// Creates node 1 and makes it the leader, with node 2's vote.
 fn leader(config: &Config, voters: &[u64]) -> Node {
     let mut node = start(config, voters, &[]);
     node.campaign().unwrap();
@@ -76,15 +76,16 @@ fn tick(node: &mut Node, times: usize) {
     }
 }
 
-/// Node 2 has the log of the leader.
+/// Delivers node 2's acknowledgment of the leader's entire log.
 fn acknowledge(node: &mut Node) {
     let index = node.raft.raft_log.last_index();
     let answer = message(MessageType::MsgAppendResponse, 2, 1);
     node.step(Message { index, ..answer }).unwrap();
 }
 
-/// A server that gets a request of an old term rejects it and names its own (*Raft §5.1*), so that the leader
-/// steps down. The library leaves that to the election which such a server begins. A learner begins none.
+/// A server must reject a request from an old term and report its own term, so that the leader
+/// steps down (*Raft §5.1*). The library relies on that server starting an election instead, which
+/// a learner never does.
 #[test]
 fn a_learner_of_a_later_term_is_lost() {
     for (check_quorum, answers) in [(false, 0), (true, 1)] {
@@ -99,7 +100,8 @@ fn a_learner_of_a_later_term_is_lost() {
     }
 }
 
-/// A leader applies its own removal, as step 3 of the documentation says, and looks for itself in step 7.
+/// A leader applies its own removal in step 3 of the documented loop, and panics when it looks up
+/// its own progress in step 7.
 #[test]
 #[should_panic(expected = "called `Option::unwrap()` on a `None` value")]
 fn a_leader_that_removes_itself_panics() {
@@ -114,8 +116,8 @@ fn a_leader_that_removes_itself_panics() {
     proceed(&mut node);
 }
 
-/// With `LeaseBased` a leader that hears nobody answers reads for almost two election timeouts. After one, others
-/// may have elected a leader. No clock is wrong.
+/// With `LeaseBased`, an isolated leader serves reads for almost two election timeouts, although a
+/// new leader can be elected after one. This requires no clock drift.
 #[test]
 fn a_lease_outlives_an_election_timeout() {
     let read_only_option = ReadOnlyOption::LeaseBased;
@@ -125,7 +127,7 @@ fn a_lease_outlives_an_election_timeout() {
     while node.raft.election_elapsed != 0 {
         tick(&mut node, 1);
     }
-    // The last that it hears.
+    // This is the last message that the leader receives.
     acknowledge(&mut node);
     let silent_ticks = 2 * config.election_tick - 1;
     tick(&mut node, silent_ticks);
@@ -133,8 +135,9 @@ fn a_lease_outlives_an_election_timeout() {
     assert_eq!(node.ready().read_states().len(), 1);
 }
 
-/// With `batch_append` entries join a message that is not sent yet. If that one has no entries, nobody looks whether
-/// they follow its index. The receiver counts from there, and acknowledges entries that it does not have.
+/// With `batch_append`, new entries are added to an unsent message. If that message is empty, the
+/// library doesn't check that they follow its index, so the receiver acknowledges entries that it
+/// doesn't have.
 #[test]
 fn batched_entries_do_not_follow_their_message() {
     let config = Config { id: 1, batch_append: true, ..Config::default() };
@@ -142,10 +145,11 @@ fn batched_entries_do_not_follow_their_message() {
     let held = node.raft.raft_log.last_index();
     node.propose(Vec::new(), b"a write".to_vec()).unwrap();
     proceed(&mut node);
-    // Node 3 has it. The message that tells node 2 of the commit has no entries.
+    // Node 3 acknowledges the entry, so the leader queues an empty append to tell node 2 about the
+    // commit.
     let answer = message(MessageType::MsgAppendResponse, 3, 1);
     node.step(Message { index: held + 1, ..answer }).unwrap();
-    // Node 2 has missed it.
+    // Node 2 missed the entry, and rejects it.
     let refusal = message(MessageType::MsgAppendResponse, 2, 1);
     let refusal = Message { index: held + 1, reject: true, reject_hint: held, ..refusal };
     node.step(refusal).unwrap();
@@ -154,8 +158,8 @@ fn batched_entries_do_not_follow_their_message() {
     assert_eq!((append.index, append.entries[0].index), (held + 1, held + 1));
 }
 
-/// A copy of a follower's request for a read index that arrives late is put behind reads that were asked
-/// since. A copy of the old answer then confirms them all, although nobody was asked for them.
+/// A late duplicate of a follower's ReadIndex request is queued behind newer reads. A duplicate of
+/// the old heartbeat response then confirms all of them, without any new quorum check.
 #[test]
 fn a_copied_request_confirms_later_reads() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
@@ -169,7 +173,7 @@ fn a_copied_request_confirms_later_reads() {
         node.step(message.clone()).unwrap();
     }
     proceed(&mut node);
-    // The heartbeats that ask for this one are lost.
+    // The heartbeats for this read are lost.
     node.read_index(name(b"new"));
     assert!(proceed(&mut node).len() == 2 && !node.has_ready());
     for message in [request, answer] {
@@ -180,7 +184,8 @@ fn a_copied_request_confirms_later_reads() {
     assert_eq!(confirmed.collect::<Vec<_>>(), [b"new"]);
 }
 
-/// The entry that leaves a joint configuration has no data, and the documentation passes over such entries.
+/// The entry that leaves a joint configuration has no data, and the documented loop skips empty
+/// entries.
 #[test]
 fn the_documented_steps_never_leave_a_joint_configuration() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
@@ -196,8 +201,9 @@ fn the_documented_steps_never_leave_a_joint_configuration() {
     assert!(!node.raft.prs().conf().to_conf_state().voters_outgoing.is_empty());
 }
 
-/// The commit index of a `LightReady` "is not required" to be saved. A node that replays its log without it has the
-/// members of two changes ago, and commits without those who may elect a leader by now.
+/// The documentation says that saving a `LightReady`'s commit index "is not required". Without it,
+/// a restarted node can use a configuration that is two changes old, and commit without nodes that
+/// may have elected another leader.
 #[test]
 fn a_node_that_forgets_a_commit_decides_alone() {
     let mut node = start(&Config::new(1), &[1], &[]);
@@ -211,7 +217,7 @@ fn a_node_that_forgets_a_commit_decides_alone() {
     }
     let needs_node_2 = node.raft.raft_log.last_index();
     assert!(node.raft.raft_log.committed < needs_node_2);
-    // It starts from its log and its hard state, with the members that it was founded with.
+    // Restart from the log and the hard state, with the initial configuration.
     let storage = node.store().clone();
     storage.wl().set_conf_state(ConfState::from((vec![1], vec![])));
     node = RawNode::new(&Config::new(1), storage, &Logger::root(Discard, o!())).unwrap();

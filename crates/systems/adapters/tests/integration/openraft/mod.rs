@@ -1,6 +1,7 @@
-//! What storms found in `openraft` 0.9.25, shown with the library and `tokio` alone.
+//! Standalone reproductions of the `openraft` 0.9.25 bugs that Squall found, using only the library
+//! and `tokio`.
 //!
-//! Each test asserts the defect. If one fails, the library has been mended.
+//! Each test asserts the buggy behavior, so a failure means that the bug has been fixed upstream.
 
 mod node;
 
@@ -17,7 +18,7 @@ use node::{State, Types, start};
 #[test]
 fn a_deposed_leader_sends_the_entries_of_its_successor() {
     run(async {
-        // Entry 2 of term 1 reaches node 2 alone.
+        // Entry 2 from term 1 reaches only node 2.
         let state = State { acknowledged: Some(id(1, 2)), cut_off: vec![3, 4, 5], ..leader() };
         let (raft, world) = start(1, state).await;
         let _second = raft.client_write_ff(()).await.unwrap();
@@ -25,21 +26,22 @@ fn a_deposed_leader_sends_the_entries_of_its_successor() {
         let disk = world.0.borrow().clone();
         let (follower, its_world) = start(2, State { applied: Vec::new(), ..disk }).await;
 
-        // A heartbeat to node 2 is slow, and the order to send entry 3 waits for it.
+        // A slow heartbeat to node 2 delays the queued command to replicate entry 3.
         world.0.borrow_mut().acknowledged = None;
         raft.trigger().heartbeat().await.unwrap();
         settle().await;
         let _third = raft.client_write_ff(()).await.unwrap();
         settle().await;
 
-        // Nodes 4 and 5 elect node 3, which replaces both entries. Then the heartbeat ends.
+        // Nodes 4 and 5 elect node 3, which overwrites both entries. Then the heartbeat completes.
         replicate(&raft, 3, id(1, 1), &[id(3, 2), id(3, 3)], id(3, 3)).await;
         world.0.borrow_mut().acknowledged = Some(id(1, 2));
         settle().await;
         let late = world.0.borrow_mut().sent.pop().unwrap();
         assert_eq!((late.prev_log_id, late.entries[0].log_id), (Some(id(1, 2)), id(3, 3)));
 
-        // Node 2 takes the message. Its last entry now fits the log of node 3.
+        // Node 2 accepts the message, so its last entry now matches node 3's log although the
+        // previous one doesn't.
         assert!(follower.append_entries(late).await.unwrap().is_success());
         replicate(&follower, 3, id(3, 3), &[], id(3, 3)).await;
         assert_eq!(world.0.borrow().applied[2..], [id(3, 2), id(3, 3)]);
@@ -59,7 +61,7 @@ fn a_higher_vote_before_a_snapshot_ends_the_leader() {
         };
         let (raft, world) = start(1, state).await;
         settle().await;
-        // Node 2 lacks the entries of the snapshot. It begins an election before the next heartbeat.
+        // Node 2 needs a snapshot, and starts an election before the next heartbeat.
         world.0.borrow_mut().refusals = vec![|| HigherVote(Vote::new(2, 2)), || Conflict];
         world.0.borrow_mut().cut_off.clear();
         settle().await;
@@ -99,7 +101,8 @@ fn a_restarted_leader_reads_before_what_it_announced_as_committed() {
         let (raft, world) = start(1, state).await;
         let _written = raft.client_write_ff(()).await.unwrap();
         settle().await;
-        // The node crashes inside `save_committed`. Its followers apply entry 2.
+        // Simulate a crash during `save_committed`, after the followers were told that entry 2 is
+        // committed.
         let disk = world.0.borrow().clone();
         assert!(disk.sent.iter().any(|sent| sent.leader_commit == Some(id(1, 2))));
         let (raft, _) = start(1, State { is_slow: false, acknowledged: None, ..disk }).await;
@@ -113,17 +116,19 @@ fn a_write_is_applied_after_forward_to_leader() {
         let (raft, world) = start(1, leader()).await;
         let written = raft.client_write_ff(()).await.unwrap();
         settle().await;
-        // Node 3 has got the entry. Nodes 4 and 5 elect node 2, which reaches this node alone.
+        // Node 3 has received the entry. Nodes 4 and 5 elect node 2, whose append reaches only this
+        // node.
         replicate(&raft, 2, id(1, 1), &[id(2, 2)], id(1, 1)).await;
         let error = written.await.unwrap().unwrap_err();
         assert!(matches!(error, openraft::error::ClientWriteError::ForwardToLeader(_)));
-        // Then they elect node 3 (Raft, figure 8).
+        // They then elect node 3, which commits the original entry (Raft, figure 8).
         replicate(&raft, 3, id(1, 1), &[id(1, 2), id(3, 3)], id(3, 3)).await;
         assert!(world.0.borrow().applied.contains(&id(1, 2)));
     });
 }
 
-/// Node 1 leads five nodes in term 1, and entry 1 is committed. Its peers acknowledge no later one.
+/// Returns the state of node 1 as the leader of five nodes in term 1. Entry 1 is committed, and the
+/// peers acknowledge nothing after it.
 fn leader() -> State {
     let first = Entry { log_id: id(0, 0), payload: EntryPayload::Membership(members()) };
     State {
@@ -139,7 +144,7 @@ fn members() -> Membership<u64, ()> {
     Membership::new(vec![(1..=5).collect()], ())
 }
 
-/// Node n leads term n.
+/// Builds a log ID, with node `n` as the leader of term `n`.
 fn id(term: u64, index: u64) -> LogId<u64> {
     LogId::new(LeaderId::new(term, term), index)
 }
@@ -149,13 +154,13 @@ fn snapshot_at(last: LogId<u64>) -> SnapshotMeta<u64, ()> {
     SnapshotMeta { last_log_id: Some(last), last_membership, ..Default::default() }
 }
 
-/// Node 2 sends a snapshot that ends at entry 9.
+/// Installs a snapshot from node 2 that ends at entry 9.
 async fn install_snapshot(raft: Raft<Types>) {
     let snapshot = Snapshot { meta: snapshot_at(id(2, 9)), snapshot: Box::default() };
     raft.install_full_snapshot(Vote::new_committed(2, 2), snapshot).await.unwrap();
 }
 
-/// The leader of a term sends entries.
+/// Delivers an append from the leader of `term`, and asserts that it succeeds.
 async fn replicate(
     raft: &Raft<Types>,
     term: u64,
@@ -174,7 +179,7 @@ async fn replicate(
     settle().await;
 }
 
-/// Lets all tasks run until they wait.
+/// Yields until every task is blocked.
 async fn settle() {
     for _ in 0..100 {
         yield_now().await;

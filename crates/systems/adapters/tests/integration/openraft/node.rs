@@ -1,4 +1,4 @@
-//! One node of the library, with a storage in memory and peers that a test controls.
+//! A single `openraft` node with in-memory storage and scripted peers.
 
 use std::cell::RefCell;
 use std::future::pending;
@@ -23,31 +23,32 @@ openraft::declare_raft_types!(pub(crate) Types: D = (), R = (), Node = ());
 type Failure = openraft::StorageError<u64>;
 type Members = openraft::StoredMembership<u64, ()>;
 
-/// The disk of the node, and how it and the peers behave.
+/// The node's storage, and the scripted behavior of its disk and peers.
 #[derive(Clone, Default)]
 pub(crate) struct State {
     pub(crate) vote: Option<Vote<u64>>,
     pub(crate) log: Vec<Entry<Types>>,
-    /// The snapshot that the node starts on. The log begins after it.
+    /// The snapshot that the node starts from. The log begins after it.
     pub(crate) snapshot: SnapshotMeta<u64, ()>,
     pub(crate) committed: Option<LogId<u64>>,
-    /// `save_committed` and `install_snapshot` do not end.
+    /// While this is set, `save_committed` and `install_snapshot` block.
     pub(crate) is_slow: bool,
-    /// The peers acknowledge messages that end at this entry or before. Others wait.
+    /// The peers acknowledge appends that end at or before this entry. Other appends block.
     pub(crate) acknowledged: Option<LogId<u64>>,
-    /// Peers for which every message waits.
+    /// The peers to which all appends block.
     pub(crate) cut_off: Vec<u64>,
-    /// Answers that peers give instead of an acknowledgement, from the last to the first.
+    /// Responses to return instead of success, taken from the end of the list.
     pub(crate) refusals: Vec<fn() -> AppendEntriesResponse<u64>>,
     pub(crate) sent: Vec<AppendEntriesRequest<Types>>,
     pub(crate) applied: Vec<LogId<u64>>,
 }
 
-/// Log, state machine and network in one. The number is the peer that messages go to.
+/// Acts as the node's log, state machine and network. The second field is the target peer when it
+/// is used as a network client.
 #[derive(Clone)]
 pub(crate) struct World(pub(crate) Rc<RefCell<State>>, u64);
 
-/// Starts a node. No timer of the library fires during a test.
+/// Starts a node, with timeouts so long that no timer fires during a test.
 pub(crate) async fn start(id: u64, state: State) -> (Raft<Types>, World) {
     let world = World(Rc::new(state.into()), 0);
     let config = Config {

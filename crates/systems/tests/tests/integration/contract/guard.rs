@@ -1,5 +1,5 @@
-//! The node of this project under a declaration of somebody else's, and a guard that sees whether the
-//! world keeps to it.
+//! A wrapper that runs the reference node under an arbitrary contract, and a monitor that detects
+//! breaches of that contract.
 
 use squall_node::{Config, RaftNode};
 use squall_system::{
@@ -14,16 +14,16 @@ type Message = <RaftNode as System>::Message;
 type Effects = squall_system::Effects<Message>;
 type Input = squall_system::Input<Message>;
 
-/// The node's options, and what is declared of it.
+/// The reference node's configuration and the contract to declare for it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Declared {
     pub(crate) node: Config,
     pub(crate) contract: Contract,
-    /// Whether the node's notes reach the host.
+    /// Whether the node's Raft events are reported to the simulator.
     pub(crate) notes: bool,
 }
 
-/// The node behind its declaration.
+/// The reference node under a substitute contract.
 pub(crate) struct Guarded {
     node: RaftNode,
     notes: bool,
@@ -63,7 +63,7 @@ impl System for Guarded {
         Ok(guarded)
     }
 
-    /// No event shows how a request asks: a wrong one ends the node.
+    /// Panics on unsupported request features, because they are not visible in events.
     fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
         let Capabilities { sessions, lease_reads, .. } = self.offers;
         match &input {
@@ -85,12 +85,12 @@ impl System for Guarded {
     forward_to_node!();
 }
 
-/// Watches whether the world keeps to a contract, as far as events show it.
+/// Detects events that a contract excludes.
 pub(crate) struct Guard {
     contract: Contract,
-    /// The last message that arrived on each link.
+    /// The last message received on each link.
     arrived: Vec<MessageId>,
-    /// The first breach.
+    /// The first event that breached the contract.
     pub(crate) breach: Option<String>,
 }
 
@@ -99,7 +99,6 @@ impl Guard {
         Guard { contract, arrived: Vec::new(), breach: None }
     }
 
-    /// Takes in one event.
     pub(crate) fn observe(&mut self, event: &Event) {
         if self.breaks(&event.kind) {
             self.breach.get_or_insert_with(|| squall_trace::text::event_line(event));

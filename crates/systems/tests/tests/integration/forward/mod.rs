@@ -1,6 +1,6 @@
-//! Systems that wrap the node of this project, to watch it or to declare something else of it.
+//! Support for test systems that wrap the reference node.
 
-/// What such a system leaves to `self.node`.
+/// Implements the `System` methods that a wrapper delegates unchanged.
 macro_rules! forward_to_node {
     () => {
         fn view(&self) -> View {

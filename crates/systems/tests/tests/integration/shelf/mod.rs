@@ -1,5 +1,5 @@
-//! A system of one node, which keeps the store in an engine that works on its disk by calls. What the
-//! engine is, is the test's business.
+//! A single-node system that serves requests from a pluggable storage engine, for testing engines
+//! on the simulated disk.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,38 +12,39 @@ use squall_system::{
 };
 use squall_trace::{Event, Kind, Verdict};
 
-/// Keys and values that survive a loss of power.
+/// A durable key-value store.
 pub(crate) trait Engine: Sized {
-    /// Opens what the disk holds. It holds something, if the node has lived.
+    /// Opens the store. If the flag is set, the node has responded to clients before, so its files
+    /// must exist.
     fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt>;
 
-    /// The value of a key.
+    /// Returns the value of `key`.
     fn get(&self, key: &Key) -> Result<Option<Value>, Trouble>;
 
-    /// Sets a key, or removes it. That is durable when the call returns.
+    /// Sets or removes a key. The change must be durable when the call returns.
     fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble>;
 }
 
-/// An operation that did not succeed.
+/// An error from a storage engine.
 #[derive(Debug)]
 pub(crate) enum Trouble {
-    /// Nothing has happened, and the engine goes on.
+    /// The operation had no effect, and the engine is still usable.
     Refused,
-    /// It is not known what has happened: the engine must be opened again, if it can.
+    /// The outcome is unknown, and the engine must be reopened.
     Broken(Halt),
 }
 
-/// An error of the disk: a new start finds out what it did.
+/// Returns the exit reason for an I/O error, after which the node is restarted.
 pub(crate) fn disk_failed(detail: impl ToString) -> Halt {
     Halt { reason: HaltReason::DiskFailed, detail: detail.to_string() }
 }
 
-/// Damage that no start repairs.
+/// Returns the exit reason for unrecoverable corruption.
 pub(crate) fn corrupt(detail: impl ToString) -> Halt {
     Halt { reason: HaltReason::Corrupt, detail: detail.to_string() }
 }
 
-/// The node.
+/// The single-node system.
 pub(crate) struct Shelf<E> {
     engine: E,
     term: u64,
@@ -126,13 +127,14 @@ impl<E: Engine> System for Shelf<E> {
     }
 }
 
-/// What the clients write: keys, and bytes of a value. A full disk strikes only an engine whose files grow.
+/// The workload as `(number of keys, value length)`. A full disk only affects an engine whose files
+/// keep growing.
 pub(crate) type Load = (u64, u64);
 
-/// Every kind of fault of a disk, with crashes at calls, over these seeds. No answer is wrong, and a node
-/// that has its data answers, but for the kinds that the engine does not bear: each of them is noticed.
+/// Tests an engine under each kind of disk fault, combined with crashes. All runs must pass, except
+/// for the listed kinds, which must each cause at least one failure.
 pub(crate) fn storms<E: Engine>(seeds: Range<u64>, load: Load, not_borne: &[DiskFaultKind]) {
-    // No engine bears the files of another time.
+    // No engine can survive being rolled back to a backup.
     let kinds = DiskFaultKind::ALL.into_iter().filter(|kind| *kind != DiskFaultKind::Restore);
     for kind in kinds {
         let Outcome { failures, struck, crashed, answered } = storm::<E>(kind, seeds.clone(), load);
@@ -144,18 +146,18 @@ pub(crate) fn storms<E: Engine>(seeds: Range<u64>, load: Load, not_borne: &[Disk
     }
 }
 
-/// The results of many runs.
+/// The aggregated results of several runs.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// The seeds in which the engine broke a promise, and how.
+    /// The seeds that did not pass, with their verdicts.
     pub(crate) failures: Vec<(u64, Verdict)>,
-    /// How often the fault struck.
+    /// The number of times the disk fault took effect.
     pub(crate) struck: u64,
     crashed: BTreeSet<&'static str>,
     answered: u64,
 }
 
-/// One kind of fault of a disk, with crashes at calls, over these seeds.
+/// Runs the seeds with one kind of disk fault, combined with crashes.
 pub(crate) fn storm<E: Engine>(kind: DiskFaultKind, seeds: Range<u64>, load: Load) -> Outcome {
     let mut outcome = Outcome::default();
     for seed in seeds {
@@ -174,7 +176,7 @@ pub(crate) fn storm<E: Engine>(kind: DiskFaultKind, seeds: Range<u64>, load: Loa
     outcome
 }
 
-/// A node whose disk fails in one way and which crashes at its calls.
+/// Returns a single-node scenario with one kind of disk fault and frequent crashes at effects.
 fn scenario(kind: DiskFaultKind, (keys, value_bytes): Load) -> Scenario {
     let text = format!(
         r#"

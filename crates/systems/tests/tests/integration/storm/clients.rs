@@ -1,11 +1,11 @@
-//! Clients that pause, hurry, or ask one node.
+//! Tests of the `load` fault.
 
 use squall_trace::{Event, Kind};
 
 const MS: u64 = 1_000_000;
 
-/// Whom clients ask first between 1 s and 1.5 s, the time of this fault, and how many operations come
-/// after it.
+/// Injects a `load` fault from 1 s to 1.5 s. Returns the first node contacted by each operation
+/// during the fault, and the number of operations after it.
 fn asked(load: &str) -> (Vec<u64>, usize) {
     let text = format!(
         "about = 'asked'\ncluster.nodes = 3\nlimits.storm = '2s'\n[[fault]]\n\

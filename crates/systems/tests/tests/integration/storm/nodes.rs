@@ -1,4 +1,4 @@
-//! Crashes, setups, budgets and knobs, seen on our own node.
+//! Tests of crashes, restarts, the availability budget and swarm knobs on the reference node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ fn scenario(lines: &str) -> Scenario {
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)))
 }
 
-/// All events of seed 3, which must pass.
+/// Runs seed 3, asserts that it passes, and returns its events.
 fn run(scenario: &Scenario) -> Vec<Event> {
     let mut events = Vec::new();
     let plan = squall_testbed::plan(scenario, 3);
@@ -24,7 +24,7 @@ fn run(scenario: &Scenario) -> Vec<Event> {
     events
 }
 
-/// When a node crashed, how, and during which effect.
+/// Returns the time, kind, interrupted effect and lost bytes of each crash.
 fn crashes(events: &[Event]) -> Vec<(u64, CrashKind, Option<EffectKind>, u64)> {
     let crashes = events.iter().filter_map(|event| match event.kind {
         Kind::Crash { how, during, lost_bytes, .. } => Some((event.at, how, during, lost_bytes)),
@@ -108,7 +108,7 @@ fn a_restart_brings_another_setup() {
     assert!(segments(2) > segments(3) + 5, "{} and {} segments", segments(2), segments(3));
 }
 
-/// The most nodes that were down or stopped at the same time.
+/// Returns the maximum number of nodes that were down or paused at the same time.
 fn most_away(events: &[Event]) -> usize {
     let (mut away, mut most) = (BTreeSet::new(), 0);
     for event in events {
@@ -178,7 +178,7 @@ fn each_seed_draws_its_own_strengths() {
     assert!((10..=30).contains(&on) && losses.len() as u64 == on, "{on} seeds, {losses:?}");
 }
 
-/// A summary of what seeds drew takes names and ranges from the scenario.
+/// Sweep summaries rely on the scenario declaring the same knob names and ranges that plans use.
 #[test]
 fn every_strength_is_drawn_from_the_range_that_the_scenario_tells() {
     let storm = scenario(

@@ -1,4 +1,4 @@
-//! What bytes cost: on links, on disks and in the nodes themselves.
+//! Tests of bandwidth and message size limits.
 
 use squall_trace::{DropReason, Event, Kind};
 

@@ -1,4 +1,4 @@
-//! Orderly ends: what a node that is asked to stop still says and writes, and when it goes.
+//! Tests of graceful stops.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ fn scenario(lines: &str) -> Scenario {
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)))
 }
 
-/// All events of a plan, which must pass, and their hash.
+/// Runs a plan, asserts that it passes, and returns its events and trace hash.
 fn run(plan: &Plan) -> (Vec<Event>, u64) {
     let mut events = Vec::new();
     let report = squall_bugs::run(plan, &mut |event| events.push(event.clone()));
@@ -27,7 +27,7 @@ fn events(lines: &str) -> Vec<Event> {
     run(&squall_testbed::plan(&scenario(lines), 3)).0
 }
 
-/// When nodes ended because they were asked to, and which.
+/// Returns the time and node of each graceful exit.
 fn stops(events: &[Event]) -> Vec<(u64, u64)> {
     let halts = events.iter().filter_map(|event| match event.kind {
         Kind::Halt { node, reason: HaltReason::Stopped, .. } => Some((event.at, node)),
@@ -36,7 +36,7 @@ fn stops(events: &[Event]) -> Vec<(u64, u64)> {
     halts.collect()
 }
 
-/// When nodes crashed, and how.
+/// Returns the time and kind of each crash.
 fn crashes(events: &[Event]) -> Vec<(u64, CrashKind)> {
     let crashes = events.iter().filter_map(|event| match event.kind {
         Kind::Crash { how, .. } => Some((event.at, how)),
@@ -45,7 +45,7 @@ fn crashes(events: &[Event]) -> Vec<(u64, CrashKind)> {
     crashes.collect()
 }
 
-/// When a node started again.
+/// Returns the times at which the given node restarted.
 fn starts(events: &[Event], wanted: u64) -> Vec<u64> {
     let starts = events.iter().filter_map(|event| match event.kind {
         Kind::Start { node, incarnation: 1.. } if node == wanted => Some(event.at),
@@ -54,7 +54,8 @@ fn starts(events: &[Event], wanted: u64) -> Vec<u64> {
     starts.collect()
 }
 
-/// The leader hears nobody from 1 s on, so that what it has proposed waits; at 1.2 s it ends.
+/// Returns a scenario in which the leader stops receiving at 1 s, so that its proposals stay
+/// pending, and is terminated 20 ms later.
 fn cut_off(how: &str) -> String {
     format!(
         "[cluster]\nnodes = 3\nclients = 4\n[node]\nforward = false\n[workload]\n\
@@ -65,7 +66,7 @@ fn cut_off(how: &str) -> String {
     )
 }
 
-/// Operations of which nobody can tell, ended within 100 ms of the moment.
+/// Counts the operations that ended with an unknown outcome within 100 ms after `moment`.
 fn unknown_at(events: &[Event], moment: u64) -> usize {
     let ends = events.iter().filter(|event| match &event.kind {
         Kind::Return { outcome, .. } => matches!(**outcome, Outcome::Unknown(_)),
@@ -110,7 +111,7 @@ fn a_stop_waits_for_the_sync_that_is_under_way() {
         let [(gone, node)] = stops(&events)[..] else { panic!("{:?}", stops(&events)) };
         assert_eq!(crashes(&events), []);
         assert_eq!(starts(&events, node), [gone + 200 * MS]);
-        // What was under way ended before the node did, and nothing of it was lost.
+        // The sync in flight must complete before the node exits.
         let is_sync = |event: &&Event| {
             (1_000 * MS..=gone).contains(&event.at)
                 && matches!(event.kind, Kind::Disk { node: n, act: EffectKind::Sync, error: None, .. } if n == node)
@@ -141,7 +142,7 @@ fn a_paused_node_stops_when_it_goes_on_and_is_killed_if_it_does_not() {
     assert_eq!(starts(&long, 2), [6_300 * MS]);
 }
 
-/// The system of `watch` does not know what a stop is.
+/// The clock probe ignores stop requests.
 #[test]
 fn a_node_that_does_not_stop_is_killed_in_its_time() {
     let stop = "[[fault]]\ncrash = { at = '1s', for = '100ms', node = 'n2', how = 'stop' }";
@@ -195,7 +196,7 @@ const STORM: &str = "[limits]\nstorm = '6s'\n[budget]\nunavailable = 2\n\
     how = ['stop', 'kill', 'power'], at-effect = 0.5 }\n\
     [[swarm]]\npause = { every = '500ms', for = ['50ms', '600ms'], target = 'any' }\n";
 
-/// Drawn stops fall on no effect, and who is about to stop counts as away.
+/// Random stops never wait for an effect, and stopping nodes count against the budget.
 #[test]
 fn stops_are_drawn_and_stay_within_the_budget() {
     let plan = squall_testbed::plan(&scenario(STORM), 3);
@@ -214,7 +215,8 @@ fn stops_are_drawn_and_stay_within_the_budget() {
     assert!(most <= 2 && leaders > 0, "{most} away, {leaders} leaders ended");
 }
 
-/// The most nodes that were away at the same time in the storm, and how many leaders ended in it.
+/// Returns the maximum number of nodes that were down at once during the fault phase, and the
+/// number of leaders terminated.
 fn most_away(events: &[Event]) -> (usize, u64) {
     let (mut away, mut most, mut leaders) = (BTreeSet::new(), 0, 0);
     let mut leads = BTreeSet::new();
@@ -244,7 +246,7 @@ fn who_is_about_to_stop_counts_as_away() {
     assert_eq!(most("[budget]\nunavailable = 1\n"), 1);
 }
 
-/// What is written down about a run with stops is enough to run it again.
+/// The trace header must contain everything that is needed to replay graceful stops.
 #[test]
 fn a_run_with_stops_is_replayed_from_its_header() {
     let plan = squall_testbed::plan(&scenario(STORM), 5);

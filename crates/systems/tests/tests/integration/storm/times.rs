@@ -1,4 +1,4 @@
-//! Clocks, ticks, pauses and links, seen by a system that sends what it takes for the time.
+//! Tests of clock, timer, pause and link faults, using a probe system that sends its local time.
 
 use squall_trace::{DropReason, Event, Kind};
 
@@ -6,7 +6,7 @@ use super::watch::{TICK, clock_of, watch};
 
 const MS: u64 = 1_000_000;
 
-/// Within the fault's second, 1 s to 1.5 s, less what borders it.
+/// Keeps the samples taken during the fault (1 s to 1.5 s), excluding a 20 ms margin at each end.
 fn during(times: &[(u64, u64)]) -> Vec<(u64, u64)> {
     times.iter().copied().filter(|(at, _)| (1_020 * MS..1_480 * MS).contains(at)).collect()
 }
@@ -88,7 +88,7 @@ fn a_paused_node_has_a_full_mailbox() {
     assert!(dropped.iter().all(|(at, to)| *to == 1 && *at > 1_000 * MS && *at < 1_500 * MS));
 }
 
-/// When messages were dropped for this reason, and whose they were.
+/// Returns the time and receiver of each message dropped for the given reason.
 fn drops(events: &[Event], wanted: DropReason) -> impl Iterator<Item = (u64, u64)> + '_ {
     events.iter().filter_map(move |event| match &event.kind {
         Kind::Drop { message, why, .. } if *why == wanted => Some((event.at, message.to)),
@@ -140,7 +140,7 @@ fn one_way_cuts_one_directed_link() {
             _ => None,
         })
         .collect();
-    // Of the six links the watchers use four.
+    // The probes don't use every link, so the cut one may carry no traffic.
     assert_eq!(cut.len(), 1);
     assert!(links.iter().all(|link| *link == cut[0]), "{cut:?}: {links:?}");
 }
@@ -167,7 +167,7 @@ fn without_a_checksum_damaged_messages_reach_nodes() {
         let taken = |kind: &Kind| matches!(kind, Kind::Receive { message: m, .. } if *m == message);
         count(&events, taken) == 1
     });
-    // Any eight bytes are a number to a watcher.
+    // The probe decodes any eight bytes successfully.
     assert!(taken.count() > 70);
     assert_eq!(drops(&events, DropReason::Corrupt).count(), 0);
 }

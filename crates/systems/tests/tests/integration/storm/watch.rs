@@ -1,5 +1,5 @@
-//! A system that shows what reaches it: every 10 ms of its own clock it sends the time that it is
-//! sent to node 1, or to node 2 if it is node 1.
+//! A probe system that makes clock and link faults observable. Every 10 ms of local time, each node
+//! sends its clock reading to n1, and n1 sends to n2.
 
 use squall_system::{
     Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, RestartContract, Summary,
@@ -60,13 +60,13 @@ impl System for Watch {
     }
 }
 
-/// A world of three nodes for two seconds, with these lines of a scenario; what happened in it
-/// before all was healed.
+/// Runs three probes for two seconds with extra scenario lines, and returns the events of the fault
+/// phase.
 pub(crate) fn watch(lines: &str) -> Vec<Event> {
     watch_for("2s", lines)
 }
 
-/// As [`watch`], for another time.
+/// Runs three probes with a fault phase of the given length, and returns its events.
 pub(crate) fn watch_for(storm: &str, lines: &str) -> Vec<Event> {
     let text = format!(
         "about = 'watched'\n[cluster]\nnodes = 3\nclients = 0\n[limits]\nstorm = '{storm}'\n\
@@ -85,7 +85,7 @@ pub(crate) fn watch_for(storm: &str, lines: &str) -> Vec<Event> {
     events
 }
 
-/// When a node sent, and what it took for the time then, in nanoseconds.
+/// Returns `(virtual time, local time)` for each message that `node` sent.
 pub(crate) fn clock_of(events: &[Event], node: u64) -> Vec<(u64, u64)> {
     let sent = events.iter().filter_map(|event| match &event.kind {
         Kind::Send { message, summary } if message.from == node => Some((event.at, summary.term)),

@@ -1,4 +1,4 @@
-//! The flags of `squall check` and `squall export`.
+//! Arguments of `squall check` and `squall export`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,38 +9,41 @@ use squall_history::foreign::{Format as FileFormat, FormatHints, Model};
 use crate::cli::args::{OutputArgs, duration};
 use crate::cli::program;
 
-/// How much time and memory an answer may take.
+/// Time and memory limits for the linearizability search.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Effort {
-    /// Stop the search for an answer after this time and report UNKNOWN: 500ms, 60s, 5m.
+    /// Give up and report UNKNOWN if the linearizability search takes longer than this, such as 60s
+    /// or 5m.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration)]
     pub(crate) check_limit: Duration,
-    /// Stop the search at this much memory and report UNKNOWN: 512MiB, 2GiB.
+    /// Give up and report UNKNOWN if the search needs more memory than this, such as 512MiB or
+    /// 2GiB.
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = bytes)]
     pub(crate) check_memory: u64,
 }
 
-/// A history to check.
+/// Arguments of `squall check`.
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
-    /// A history, a trace, a run directory, the beginning of a run id, `latest`, or `-` for stdin.
+    /// A history or trace file, a run directory, a run ID prefix, `latest`, or `-` for stdin.
     #[arg(value_name = "FILE")]
     pub(crate) target: String,
-    /// The format of the file: trace, history, jepsen-edn, jepsen-txt, jepsen-log, porcupine-kv or
-    /// porcupine; detected if not given.
+    /// The input format: trace, history, jepsen-edn, jepsen-txt, jepsen-log, porcupine-kv or
+    /// porcupine. Detected by default.
     #[arg(long, value_name = "FORMAT", value_parser = format_of)]
     pub(crate) from: Option<FileFormat>,
-    /// The model that the operations must follow: register, cas-register, kv, mutex, queue, set,
-    /// counter, lock or multi-register (see `squall list models`); detected if not given.
+    /// The model to check against: register, cas-register, kv, mutex, queue, set, counter, lock or
+    /// multi-register (see `squall list models`). Detected by default.
     #[arg(long, value_name = "MODEL", value_parser = model_of)]
     pub(crate) model: Option<Model>,
-    /// The value of every key before the first operation, such as 0; absent if not given.
+    /// The initial value of every key, such as 0. By default, keys start out absent.
     #[arg(long, value_name = "VALUE")]
     pub(crate) initial: Option<String>,
-    /// Every value is a pair of a key and its value: [key value]; detected if not given.
+    /// Treat each operation's value as a [key value] pair, like Jepsen's independent keys. Detected
+    /// by default.
     #[arg(long, conflicts_with = "plain")]
     pub(crate) keyed: bool,
-    /// All operations are on one object, and a pair is a value.
+    /// Treat all operations as acting on one object, even if their values are pairs.
     #[arg(long)]
     pub(crate) plain: bool,
     #[command(flatten)]
@@ -50,44 +53,44 @@ pub(crate) struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// What is known of the file.
+    /// Returns the parsing hints given on the command line.
     pub(crate) fn hints(&self) -> FormatHints {
         let keyed = (self.keyed || self.plain).then_some(self.keyed);
         FormatHints { format: self.from, model: self.model, initial: self.initial.clone(), keyed }
     }
 }
 
-/// A history to write in another format.
+/// Arguments of `squall export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// A trace, a history, a run directory, the beginning of a run id, `latest`, or `-` for stdin.
+    /// A trace or history file, a run directory, a run ID prefix, `latest`, or `-` for stdin.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// The format to write.
+    /// The output format.
     #[arg(long, value_name = "FORMAT")]
     pub(crate) to: ExportFormat,
-    /// The format of the target; detected if not given.
+    /// The input format. Detected by default.
     #[arg(long, value_name = "FORMAT", value_parser = format_of)]
     pub(crate) from: Option<FileFormat>,
-    /// The file to write; stdout if not given.
+    /// Write to this file instead of stdout.
     #[arg(short, long, value_name = "PATH")]
     pub(crate) out: Option<PathBuf>,
 }
 
-/// What `squall export` writes.
+/// The output formats of `squall export`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum ExportFormat {
-    /// Jepsen's EDN, for Knossos and Elle.
+    /// A Jepsen EDN history, for Knossos and Elle.
     JepsenEdn,
-    /// Porcupine's operations in JSON.
+    /// A list of Porcupine operations, as JSON.
     Porcupine,
-    /// The operations alone, as lines of JSON.
+    /// Squall's own history format: client operations as JSON Lines.
     History,
-    /// Events of a trace with vector clocks, for ShiViz.
+    /// Trace events with vector clocks, for ShiViz.
     Shiviz,
-    /// Events of a trace as a timeline, for Perfetto.
+    /// Trace events on a timeline, for Perfetto.
     Perfetto,
-    /// The last events of a trace before the violation, as a sequence diagram.
+    /// A Mermaid sequence diagram of the last events before the violation.
     Mermaid,
 }
 
@@ -114,8 +117,7 @@ fn named<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> Result<
     })
 }
 
-/// Reads `512MiB`, `2GiB`, `64KiB`.
-/// Fails if it is something else; says what was expected.
+/// Parses a size such as `64KiB`, `512MiB` or `2GiB` into bytes.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit: u64 = match &text[digits.len()..] {

@@ -1,4 +1,4 @@
-//! The result of a history that was checked.
+//! Formats the result of `squall check` as text or JSON.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,20 +13,20 @@ use squall_trace::text;
 use crate::cli::output::{self, Style, detail};
 use crate::cli::{exit, program, words};
 
-/// Operations of a counterexample that are listed.
+/// Maximum number of operations printed for a counterexample.
 const LISTED_MAX: usize = 12;
 
-/// All that is known at the end.
+/// The result of checking one history.
 pub(crate) struct CheckResult<'a> {
     pub(crate) path: &'a Path,
     pub(crate) found: &'a Foreign,
     pub(crate) explained: Explained,
-    /// What other checks of a trace found.
+    /// Violations found by checks other than linearizability.
     pub(crate) others: Vec<Violation>,
     pub(crate) wall: Duration,
 }
 
-/// What is about to be checked.
+/// Returns the line printed before the check starts, with the detected format, model and size.
 pub(super) fn banner(path: &Path, found: &Foreign, color: bool) -> String {
     let label = output::label("check", Style::Plain, color);
     let (format, model) = (found.format.name(), found.model.name());
@@ -59,7 +59,6 @@ fn size(found: &Foreign) -> String {
 }
 
 impl CheckResult<'_> {
-    /// The exit code.
     pub(crate) fn exit(&self) -> u8 {
         match &self.explained {
             Explained::No(_) => exit::FAIL,
@@ -69,7 +68,7 @@ impl CheckResult<'_> {
         }
     }
 
-    /// For people.
+    /// Formats the result as human-readable text.
     pub(crate) fn human(&self, color: bool) -> String {
         let wall = words::wall(self.wall);
         let mut out = match &self.explained {
@@ -141,7 +140,7 @@ impl CheckResult<'_> {
         self.found.history.operations.iter().find(|operation| operation.id == id)
     }
 
-    /// For programs.
+    /// Formats the result as one line of JSON.
     pub(crate) fn json(&self) -> String {
         let (verdict, reason) = match &self.explained {
             Explained::No(_) => ("fail", None),
@@ -205,13 +204,13 @@ impl CheckResult<'_> {
     }
 }
 
-/// The operations that contradict the answer of [`Proof::next`].
+/// Returns the operations that contradict the first response that can't be linearized.
 fn witnesses(proof: &Proof) -> impl Iterator<Item = OpId> {
     proof.claim.witnesses().into_iter().map(|operation| operation.id)
 }
 
-/// The operations of a counterexample that are listed, in the order of their invocations. If they
-/// are too many: first the one whose answer is wrong and its witnesses, then the latest others.
+/// Selects the operations of a counterexample to print, in invocation order. If there are too many,
+/// returns the offending operation and its witnesses, followed by the most recent of the rest.
 fn listed(proof: &Proof) -> Vec<OpId> {
     let ops = &proof.violation.ops;
     if ops.len() <= LISTED_MAX {
@@ -224,7 +223,7 @@ fn listed(proof: &Proof) -> Vec<OpId> {
     listed
 }
 
-/// `c3.4  put x=7   invoked 1.395s  ok 1.433s`.
+/// Formats an operation, such as `c3.4  put x=7   invoked 1.395s  ok 1.433s`.
 fn line(operation: &Operation, vocabulary: Vocabulary) -> String {
     let asked = vocabulary.asked(operation);
     let at = |at: u64| match at {

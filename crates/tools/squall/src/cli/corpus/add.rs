@@ -1,8 +1,8 @@
-//! `squall corpus add`: a trace or a case becomes a case that is kept.
+//! The `squall corpus add` command, which saves a trace or case in the corpus.
 //!
-//! The new case is read back and run before it is stored: a case that does not do what it expects is
-//! refused. A case that must pass may still fail, because it can be written before the bug is fixed;
-//! the command reports that.
+//! The new case is serialized, parsed again and run before it is saved, and it is rejected if it
+//! doesn't reproduce the failure that it expects. A case that expects to pass is saved even if it
+//! still fails, so that a regression test can be added before the fix.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,36 +16,36 @@ use crate::cli::case::{self, CaseOutcome};
 use crate::cli::output::{self, Color, CommandError, Style};
 use crate::cli::{exit, find, program, record, replay, runs, words};
 
-/// How a case must end.
+/// The expected verdict of a new case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Expected {
-    /// It passes: what was fixed stays fixed.
+    /// The case must pass. Use this for a regression test.
     Pass,
-    /// It fails as it was recorded: what was found is found again.
+    /// The case must fail with the recorded signature. Use this for a known bug.
     Fail,
 }
 
-/// A run that is to be kept.
+/// Arguments of `squall corpus add`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusAddArgs {
-    /// A trace file, a run directory, the beginning of a run id, `latest`, or a case file.
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// How the case must end; if not given, as it was recorded.
+    /// The expected verdict. Defaults to the recorded one.
     #[arg(long, value_name = "VERDICT")]
     pub(crate) expect: Option<Expected>,
-    /// What the case shows, in a sentence; if not given, the sentence of the checker.
+    /// A one-sentence description of the case. Defaults to the violation message.
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
 }
 
-/// The copy of the schema that editors look for.
+/// The schema file that new cases refer to, if the corpus has one.
 const SCHEMA: &str = "case.schema.json";
 
-/// Characters of a title that is made from the sentence of a checker.
+/// Maximum length in characters of a title taken from a violation message.
 const TITLE_MAX: usize = 160;
 
-/// Makes the case and prints its path.
+/// Runs `squall corpus add` and prints the path of the new case.
 pub(crate) fn add(
     args: &CorpusAddArgs,
     directory: &Path,
@@ -75,7 +75,7 @@ pub(crate) fn add(
     if path.exists() {
         return Err(CommandError::bad_input(format!("{} is there already", path.display())));
     }
-    // For editors, where the schema lies beside the cases.
+    // Editors use the `#:schema` directive for validation and completion.
     let schema = directory.join(SCHEMA).is_file();
     let head = if schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
     let text = format!("{head}{}", case.to_text());
@@ -102,7 +102,7 @@ pub(crate) fn add(
     Ok(exit::PASS)
 }
 
-/// The case of a trace.
+/// Builds a case from the trace at `path`.
 fn of_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
     let (plan, footer) = replay::ends(path)?;
     let (name, seed) = (&plan.scenario.name, plan.seed);
@@ -120,7 +120,7 @@ fn of_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
     Ok(case)
 }
 
-/// A case again, with another expectation or title.
+/// Loads the case at `path` and applies the `--expect` and `--title` flags to it.
 fn of_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Case, CommandError> {
     let mut case = case::load(path, &[], color)?;
     if args.expect.is_some() {
@@ -147,7 +147,8 @@ fn expectation(
     }
 }
 
-/// Reads the case back from its own text and runs that. It must be the run it was made from.
+/// Serializes the case, parses it again and runs it. Fails if the trace hash differs from that of
+/// the original run.
 fn proved(case: &Case, color: Color) -> Result<(CaseOutcome, Report), CommandError> {
     let read = case::parse("the new case", case.to_text().as_bytes(), &[], color)?;
     let (outcome, report) = case::run(&read)?;
@@ -168,7 +169,8 @@ fn recorded(scenario: &Scenario, report: &Report) -> Recorded {
     }
 }
 
-/// Where in the corpus it lies: `known-bugs/raftexample-stale-read-d90420.case.toml`.
+/// Returns the case's path within the corpus, such as
+/// `known-bugs/raftexample-stale-read-d90420.case.toml`.
 fn place(case: &Case, report: &Report) -> PathBuf {
     let folder = match case.expect {
         CaseExpect::Pass { .. } => REGRESSIONS,
@@ -186,7 +188,8 @@ fn place(case: &Case, report: &Report) -> PathBuf {
     Path::new(folder).join(format!("{name}-{kind}-{}{ENDING}", &hash[..6]))
 }
 
-/// Whether the case was in this corpus before, under another expectation.
+/// Returns whether `source` is a case in this corpus with the opposite expectation, which the new
+/// case replaces.
 fn moves(source: &Path, directory: &Path, case: &Case) -> bool {
     let old = match case.expect {
         CaseExpect::Pass { .. } => KNOWN_BUGS,

@@ -1,4 +1,4 @@
-//! `squall corpus list`: what is kept, one line each.
+//! The `squall corpus list` command.
 
 use std::path::Path;
 
@@ -11,14 +11,14 @@ use crate::cli::args::FormatArgs;
 use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{case, exit};
 
-/// What is kept.
+/// Arguments of `squall corpus list`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusListArgs {
     #[command(flatten)]
     pub(crate) result: FormatArgs,
 }
 
-/// Prints a line for each file.
+/// Prints one line for each case and golden trace.
 pub(crate) fn list(
     args: &CorpusListArgs,
     directory: &Path,

@@ -1,9 +1,9 @@
-//! `squall corpus prune`: which cases show the same as others?
+//! The `squall corpus prune` command, which finds redundant cases.
 //!
-//! Cases of the same scenario with the same expectation and signature are alike. Of those, the few
-//! shortest are kept: they are the quickest to run and the easiest to read. More than one, because
-//! one signature may have two causes. Golden traces are never touched, and nothing is removed
-//! without `--yes`.
+//! Cases are grouped by scenario, expected verdict and signature. The shortest few of each group
+//! are retained, because they run fastest and are easiest to read. More than one is retained
+//! because different bugs can share a signature. Golden traces are never pruned, and nothing is
+//! deleted without `--yes`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,18 +16,18 @@ use super::cases;
 use crate::cli::output::{self, Color, CommandError, Style};
 use crate::cli::{exit, words};
 
-/// What may go.
+/// Arguments of `squall corpus prune`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusPruneArgs {
-    /// How many cases of the same scenario, expectation and signature are kept.
+    /// Number of cases to keep for each combination of scenario, expected verdict and signature.
     #[arg(long, value_name = "N", default_value = "4")]
     pub(crate) keep: usize,
-    /// Remove them.
+    /// Delete the redundant cases instead of only listing them.
     #[arg(long)]
     pub(crate) yes: bool,
 }
 
-/// Lists the cases that are too many; removes them with `--yes`.
+/// Lists the redundant cases, and deletes them if `--yes` was given.
 pub(crate) fn prune(
     args: &CorpusPruneArgs,
     directory: &Path,
@@ -55,13 +55,13 @@ pub(crate) fn prune(
     Ok(exit::PASS)
 }
 
-/// The cases beyond the first `keep` of each kind, the shortest first.
+/// Returns the paths of all cases except the `keep` shortest of each group.
 fn superfluous(cases: &[(PathBuf, Case)], keep: usize) -> Vec<&PathBuf> {
     let mut kinds: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (path, case) in cases {
         let expect = &case.expect;
         let kind = (&case.scenario.name, expect.name(), expect.signature());
-        // A case without a record was written by hand: it comes first.
+        // A case without a recording was written by hand, so sort it first.
         let events = case.recorded.as_ref().map_or(0, |recorded| recorded.events);
         kinds.entry(kind).or_default().push((events, path));
     }

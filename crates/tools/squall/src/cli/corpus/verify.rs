@@ -1,7 +1,8 @@
-//! `squall corpus verify`: does every case end as it expects, does every golden trace replay?
+//! The `squall corpus verify` command.
 //!
-//! A case holds if its verdict does, even if its events have changed: the node may change, but not
-//! its promises. A golden trace holds only if its events are the same.
+//! A case is accepted if its verdict is the expected one, even if its events have changed, so cases
+//! survive changes to the system under test. A golden trace is accepted only if every event is
+//! identical.
 
 use std::path::Path;
 use std::time::Instant;
@@ -15,29 +16,29 @@ use crate::cli::case::{self, CaseOutcome};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::{exit, program, progress, replay, words};
 
-/// Everything that is kept is run.
+/// Arguments of `squall corpus verify`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusVerifyArgs {
     #[command(flatten)]
     pub(crate) result: FormatArgs,
-    /// Print only the cases that do not hold, and the sum.
+    /// Print only the unexpected results and the summary.
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }
 
-/// The result of one file.
+/// The result of verifying one corpus file.
 struct VerifiedFile {
     path: String,
-    /// What it must do.
+    /// A description of the expected result.
     expect: String,
     outcome: CaseOutcome,
-    /// What it did, if that is not the same.
+    /// The actual verdict or signature.
     now: String,
-    /// For people, after the rest.
+    /// An optional remark appended to the human-readable line.
     note: String,
 }
 
-/// Runs all cases, replays all golden traces; the exit code is the worst of theirs.
+/// Runs every case, replays every golden trace, and returns the most severe exit code.
 pub(crate) fn verify(
     args: &CorpusVerifyArgs,
     directory: &Path,
@@ -105,7 +106,7 @@ fn of_trace(path: &Path) -> Result<VerifiedFile, CommandError> {
     Ok(VerifiedFile { path: path.display().to_string(), expect, outcome, now, note: String::new() })
 }
 
-/// The exit code that counts when several apply.
+/// Returns the exit code of the most severe outcome.
 fn worst(outcomes: &[CaseOutcome]) -> u8 {
     let order = [
         CaseOutcome::Differs,

@@ -1,4 +1,4 @@
-//! The flags of `squall gauntlet`.
+//! Arguments of `squall bench-detection`.
 
 use std::path::PathBuf;
 
@@ -8,48 +8,48 @@ use squall_sweep::gauntlet::Strategy;
 
 use crate::cli::args::{OutputArgs, SetArgs};
 
-/// Which flaws, how long, and what is written.
+/// Arguments of `squall bench-detection`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct GauntletArgs {
-    /// The flaws to plant, by id; all of `squall list flaws` if not given.
+    /// The bugs to inject (see `squall list bugs`). Defaults to all of them.
     #[arg(value_name = "FLAW")]
     pub(crate) flaws: Vec<String>,
-    /// How often each flaw is searched for, each time with other seeds.
+    /// Number of independent trials per bug. Each trial uses different seeds.
     #[arg(long, value_name = "N", default_value = "1")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) bases: u64,
-    /// Give up a flaw after this many seeds; if not given, each flaw has its own limit.
+    /// Give up on a trial after this many seeds. Defaults to each bug's own limit.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) seeds: Option<u64>,
-    /// Run these scenarios; if not given, `swarm`, and where it does not find the flaw, the scenario
-    /// that fits the flaw.
+    /// The scenarios to run. Defaults to `swarm`, followed by the bug's dedicated scenario if
+    /// `swarm` misses it.
     #[arg(long, value_name = "SCENARIO")]
     pub(crate) scenario: Vec<String>,
-    /// Run the scenario that fits the flaw even if `swarm` found it.
+    /// Run the bug's dedicated scenario even if `swarm` detects it.
     #[arg(long, conflicts_with = "scenario")]
     pub(crate) both: bool,
-    /// Change every scenario in one way, to measure what that way finds.
+    /// Modify every scenario in one respect, to measure the effect on detection.
     #[arg(long, value_name = "NAME", default_value = "stock", value_parser = strategies())]
     pub(crate) strategy: Strategy,
     #[command(flatten)]
     pub(crate) keys: SetArgs,
-    /// How many searches run at the same time; one for each processor if not given.
+    /// Number of trials to run in parallel. Defaults to the number of CPUs.
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=256))]
     pub(crate) jobs: Option<u64>,
-    /// Write the table as JSON.
+    /// Write the results to this file as JSON.
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Write the table as Markdown.
+    /// Write the results to this file as a Markdown table.
     #[arg(long, value_name = "FILE")]
     pub(crate) summary_md: Option<PathBuf>,
-    /// Compare with a table that --json wrote, and list the flaws that are harder to find now.
+    /// Compare with earlier --json results, and list the bugs that have become harder to detect.
     #[arg(long, value_name = "FILE")]
     pub(crate) against: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
 
-/// The names of the strategies, which clap then lists and corrects.
+/// Returns a parser that accepts the strategy names.
 fn strategies() -> impl TypedValueParser<Value = Strategy> {
     PossibleValuesParser::new(Strategy::ALL.map(Strategy::name))
         .map(|name| Strategy::named(&name).expect("one of them"))

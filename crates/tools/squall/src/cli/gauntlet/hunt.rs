@@ -1,11 +1,9 @@
-//! One hunt: seeds one after the other, until a flaw shows.
+//! One benchmark trial: runs consecutive seeds until an injected bug is detected.
 //!
-//! Most flaws make a run fail. Those that only make recovery slower do not: of them the recoveries
-//! of all seeds so far are held to the `[expect] recovery` of the scenario, after each seed, by the
-//! rule of a sweep ([`recovery::judge`]), which judges no percentile from a few. So what a hunt
-//! finds a sweep of that scenario finds, too, and no second sample has to be drawn and compared. A
-//! bound that is checked after each seed may be broken by chance once. Therefore the same seeds are
-//! run without the flaw, and must keep it.
+//! Most bugs make a run fail. Some only slow down recovery; for those, the recovery times of all
+//! seeds so far are compared with the scenario's `[expect] recovery` bounds after each seed, using
+//! the same rule as a sweep. Testing a bound repeatedly can produce a false positive, so every
+//! detection is confirmed by running the same seeds without the bug.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
@@ -21,9 +19,13 @@ use crate::cli::output::CommandError;
 use crate::cli::program;
 use crate::cli::sweep::Signals;
 
-/// Runs the seeds of a base until the flaw shows, at most so many. `None` if a signal asks for an
-/// end.
-/// Fails if it shows without the flaw too: then it is no detection, but a finding of its own.
+/// Runs up to `seeds_max` seeds of trial number `base`, stopping at the first detection. Returns
+/// `None` if interrupted by a signal.
+///
+/// # Errors
+///
+/// Fails if the same seeds also fail without the bug, because that is a real failure rather than a
+/// detection.
 pub(super) fn hunt(
     flaw: &InjectedBug,
     scenario: &Scenario,
@@ -54,11 +56,11 @@ fn run(scenario: &Scenario, seed: u64) -> Report {
     program::of(scenario).run(&squall_testbed::plan(scenario, seed), &mut |_| {})
 }
 
-/// How a flaw was noticed.
+/// The criterion for detecting a bug.
 enum Detector {
     /// A run fails.
     Verdict,
-    /// Recoveries take longer than their bounds allow; those so far.
+    /// The recovery times collected so far exceed the scenario's bounds.
     Recovery(RecoveryBounds, Histogram),
 }
 
@@ -70,7 +72,7 @@ impl Detector {
         }
     }
 
-    /// The signature, if one more run shows it.
+    /// Adds the result of one run, and returns a signature if the bug is now detected.
     fn look(&mut self, report: &Report) -> Option<String> {
         match self {
             Detector::Verdict => match &report.verdict {
@@ -86,7 +88,8 @@ impl Detector {
     }
 }
 
-/// The same seeds show nothing when the flaw is taken out. Where one run decides, the last one does.
+/// Checks that nothing is detected without the bug. For a bug that is detected by a single failing
+/// run, only the last seed is rerun.
 fn passes_without(
     flaw: &InjectedBug,
     scenario: &Scenario,
@@ -117,7 +120,7 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// CPU time of this thread; without `/proc`, the time that has passed.
+/// Returns this thread's CPU time, or elapsed wall-clock time if `/proc` is unavailable.
 fn cpu() -> Duration {
     thread_local! {
         static START: Instant = Instant::now();

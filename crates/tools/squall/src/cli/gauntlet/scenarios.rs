@@ -1,5 +1,7 @@
-//! Where is each flaw hunted? Most first in `swarm`, which must find them, and then in the scenario
-//! that fits. A flaw that only makes recovery slower is found only where recovery has bounds.
+//! Chooses the scenarios in which each injected bug is benchmarked.
+//!
+//! Most bugs are tried in `swarm` first, and then in their dedicated scenario. A bug that only
+//! slows down recovery can be detected only in a scenario with recovery bounds.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +12,14 @@ use super::GauntletArgs;
 use crate::cli::find;
 use crate::cli::output::{self, Color, CommandError};
 
-/// Where flaws are hunted first.
+/// The scenario that is tried first.
 pub(super) const FIRST: &str = "swarm";
 
-/// Scenarios by name, as they are hunted in.
+/// The scenarios used by the benchmark, by name.
 pub(super) struct HuntScenarios(BTreeMap<String, Scenario>);
 
 impl HuntScenarios {
-    /// Reads every scenario that may be needed.
+    /// Loads every scenario that the benchmark may need.
     pub(super) fn read(
         args: &GauntletArgs,
         flaws: &[&InjectedBug],
@@ -39,13 +41,12 @@ impl HuntScenarios {
         Ok(HuntScenarios(scenarios))
     }
 
-    /// A scenario that was read.
     pub(super) fn scenario(&self, name: &str) -> &Scenario {
         &self.0[name]
     }
 
-    /// The names of the scenarios in which a flaw is hunted first; none if it can show in none of
-    /// those that were asked for.
+    /// Returns the scenarios to try first for a bug. The list is empty if none of the requested
+    /// scenarios can detect it.
     pub(super) fn first<'a>(&self, args: &'a GauntletArgs, flaw: &InjectedBug) -> Vec<&'a str> {
         let shows = |name: &&str| {
             !flaw.only_slows_recovery() || self.scenario(name).recovery != RecoveryBounds::default()
@@ -57,9 +58,11 @@ impl HuntScenarios {
         }
     }
 
-    /// The flaws that can show in the scenarios that were asked for. Others are left out with a
-    /// note.
-    /// Fails if flaws were asked for by name, and one of them cannot show.
+    /// Removes the bugs that the requested scenarios can't detect, and prints a notice about them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if such a bug was named explicitly on the command line.
     pub(super) fn huntable(
         &self,
         args: &GauntletArgs,

@@ -1,4 +1,4 @@
-//! What `squall init` asks at a terminal if no flag says what is under test. The answers are its flags.
+//! The interactive prompts of `squall init`. Each answer corresponds to a flag.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -6,14 +6,14 @@ use super::{InitArgs, NAME, crate_name, source, workflow};
 use crate::cli::output::{self, CommandError};
 use crate::cli::{program, words};
 
-/// The first question; the number of a line is its answer.
+/// The first prompt, which is answered with a number.
 const SUBJECTS: &str = "What is under test?
   1  the Raft node that comes with squall
   2  a Raft of your own, in Rust
   3  histories that tests of yours record, in any language";
 
-/// The flags as they were typed, or as somebody answers.
-/// Fails if the answers end too early.
+/// Prompts for the arguments if none were given and this is an interactive terminal; otherwise
+/// returns them unchanged.
 pub(super) fn completed(args: InitArgs) -> Result<InitArgs, CommandError> {
     let is_said = args.system.is_some() || args.histories || args.squall.is_some();
     if is_said || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
@@ -31,7 +31,7 @@ fn answered(
 ) -> Result<InitArgs, CommandError> {
     let mut ask = |question: &str, check: &dyn Fn(&str) -> Result<(), String>| loop {
         let mut line = String::new();
-        // What cannot be written is not answered.
+        // A failure to show the prompt is harmless; end of input is handled below.
         let _ = write!(output, "{question}: ").and_then(|()| output.flush());
         if input.read_line(&mut line).unwrap_or_default() == 0 {
             return Err(CommandError::bad_input("this needs an answer; nothing was written"));
@@ -76,7 +76,7 @@ fn answered(
     Ok(args)
 }
 
-/// The arguments that give the same answers.
+/// Returns the command-line flags that are equivalent to `args`.
 fn flags(args: &InitArgs) -> String {
     let named = |flag: &str, value: &Option<String>| {
         value.as_ref().map_or(String::new(), |value| format!(" --{flag} {}", words::quoted(value)))

@@ -1,4 +1,5 @@
-//! `--sut 'exec:PATH ARGUMENTS'`: the system is another program, in any language.
+//! Support for `--sut 'exec:PATH ARGUMENTS'`, which tests a subprocess adapter written in any
+//! language.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,11 +10,11 @@ use squall_subprocess::{Config, Declared, Process};
 
 use crate::Sut;
 
-/// How the name of such a system begins.
+/// The prefix that marks a system name as a command line.
 pub(super) const PREFIX: &str = "exec:";
 
-/// The program that a command starts, asked once for its name and its contract.
-/// Fails if it cannot be started, or does not say them.
+/// Returns the system under test for a command line. The first call starts the command to query its
+/// name and contract, and later calls use the cached result.
 pub(super) fn program(command: &str) -> Result<&'static Sut, String> {
     static KNOWN: Mutex<BTreeMap<String, &'static Sut>> = Mutex::new(BTreeMap::new());
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -30,7 +31,7 @@ pub(super) fn program(command: &str) -> Result<&'static Sut, String> {
         contract,
         settings: scenario.node_settings(),
     };
-    // As many as a person names in one command.
+    // The leak is bounded by the number of distinct commands in one invocation.
     let program: &'static Sut = Box::leak(Box::new(Sut::new::<Process>(&name, &version, config)));
     known.insert(command.to_owned(), program);
     Ok(program)

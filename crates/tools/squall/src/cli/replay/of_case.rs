@@ -1,4 +1,4 @@
-//! `squall replay` of a case: does it still end as it expects?
+//! Replays a case and compares the verdict with the expected one.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::cli::case::{self, CaseOutcome};
 use crate::cli::exit;
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 
-/// Runs a case and compares with what it expects. A failure that is expected is one all the same.
+/// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
 pub(super) fn replay(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {
     let case = case::load(path, &[], color)?;
     args.announce(&case.scenario.name, case.seed, &case.title, color);

@@ -1,4 +1,4 @@
-//! The result of a run for programs: one object.
+//! Formats the result of a run as JSON.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::result::{RunResult, Verified};
 use crate::cli::program;
 
 impl RunResult<'_> {
-    /// For programs.
+    /// Formats the result as one line of JSON.
     pub(crate) fn json(&self) -> Value {
         let (report, scenario) = (self.report, &self.plan.scenario);
         let (violations, reason) = match &report.verdict {
@@ -66,7 +66,7 @@ impl RunResult<'_> {
     }
 }
 
-/// A fault that did nothing.
+/// Converts a fault that had no effect to JSON.
 fn missed(fault: &MissedFault) -> Value {
     json!({
         "id": fault.id,
@@ -78,7 +78,7 @@ fn missed(fault: &MissedFault) -> Value {
     })
 }
 
-/// What the contract of the system rules out, and how often.
+/// Converts a skipped fault or operation, with its count, to JSON.
 fn left_out((left, times): (&LeftOut, &u64)) -> Value {
     json!({ "what": left.what, "why": left.why, "times": times })
 }

@@ -1,4 +1,7 @@
-//! The result of a run for people: at most 25 lines, the most important one last.
+//! Formats the result of a run as text or JSON.
+//!
+//! The text for a failure is designed to fit in 25 lines and ends with the command that reproduces
+//! it.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,33 +17,33 @@ use crate::cli::record::Difference;
 use crate::cli::words::{count, folded, grouped, quoted};
 use crate::cli::{exit, program, words};
 
-/// Characters of a checker's sentence that are shown.
+/// Maximum number of characters shown of a violation message.
 const SENTENCE_MAX: usize = 400;
 
-/// Numbers of each sort that the line with the proof shows.
+/// Maximum number of events, nodes or log indexes listed as evidence.
 const PROOF_MAX: usize = 4;
 
-/// Where the text after a label begins.
+/// The column where text starts after a status label.
 const TEXT: usize = 10;
 
-/// Where it begins in the lines below a finding.
+/// The column where text starts in a detail line.
 const DETAIL: usize = 13;
 
-/// Characters of the line of situations.
+/// Maximum length of the line that lists coverage points.
 const LINE_MAX: usize = 67;
 
-/// Whether a fresh process ran the same events.
+/// The result of rerunning a failure to check that it is deterministic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verified {
-    /// It was not asked.
+    /// The run was not repeated.
     No,
     /// It did.
     Same,
-    /// It did not.
+    /// The second run produced different events.
     Differs(Difference),
 }
 
-/// All that is known after a run.
+/// The result of a run, with everything needed to print it.
 pub(crate) struct RunResult<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) overrides: &'a [(String, String)],
@@ -48,17 +51,16 @@ pub(crate) struct RunResult<'a> {
     /// The cause of the first violation, split into lines. Empty unless the run failed.
     pub(crate) explanation: Vec<String>,
     pub(crate) verified: Verified,
-    /// The file of the trace, if it was kept.
+    /// The path of the trace, if one was saved.
     pub(crate) trace: Option<PathBuf>,
-    /// Its page, if that was written.
+    /// The path of the HTML report, if one was written.
     pub(crate) page: Option<PathBuf>,
-    /// The command that runs it again.
+    /// The command line that reproduces the run.
     pub(crate) reproduce: String,
     pub(crate) wall: Duration,
 }
 
 impl RunResult<'_> {
-    /// The exit code.
     pub(crate) fn exit(&self) -> u8 {
         match &self.verified {
             Verified::Differs(_) => exit::NONDETERMINISM,
@@ -66,13 +68,13 @@ impl RunResult<'_> {
         }
     }
 
-    /// Whether the scenario says that it may fail like this.
+    /// Returns whether the run failed with a signature that the scenario's `[expect]` table allows.
     pub(crate) fn is_expected(&self) -> bool {
         let Verdict::Fail(found) = &self.report.verdict else { return false };
         found.iter().any(|violation| self.plan.scenario.expect.allows(&violation.signature()))
     }
 
-    /// For people.
+    /// Formats the result as human-readable text.
     pub(crate) fn human(&self, color: bool) -> String {
         if let Verified::Differs(difference) = &self.verified {
             return difference.human(color) + &self.last_lines();
@@ -92,7 +94,8 @@ impl RunResult<'_> {
         }
     }
 
-    /// When it failed, or else when it ended, and how long that took.
+    /// Formats the simulated time of the failure (or of the end of the run) and the elapsed
+    /// wall-clock time.
     fn clocks(&self) -> String {
         let end = self.report.at;
         let at = match &self.report.verdict {
@@ -118,7 +121,7 @@ impl RunResult<'_> {
         )
     }
 
-    /// How much happened to the cluster.
+    /// Summarizes the run's activity: elections, faults, crashes, coverage and so on.
     fn counts(&self) -> String {
         let counters = &self.report.counters;
         let dropped = counters.lost + counters.cut + counters.undelivered;
@@ -137,7 +140,7 @@ impl RunResult<'_> {
         )
     }
 
-    /// The rare situations that the run reached; as many as fit into a line.
+    /// Lists as many of the reached coverage points as fit on one line.
     fn situations(&self) -> String {
         let reached = &self.report.situations;
         if reached.is_empty() {
@@ -156,7 +159,7 @@ impl RunResult<'_> {
         text.trim_end_matches(", ").to_owned() + "\n"
     }
 
-    /// The checks that had nothing to judge.
+    /// Lists the checks that the run gave nothing to check.
     fn not_exercised(&self) -> String {
         let excuse = &self.plan.scenario.excuse;
         let idle = self.report.exercised.iter().filter(|(_, fed)| !fed).map(|(check, _)| *check);
@@ -174,17 +177,17 @@ impl RunResult<'_> {
         text
     }
 
-    /// What was not done, because the contract of the system rules it out.
+    /// Lists the faults and operations that were skipped because the system doesn't support them.
     fn left_out(&self) -> String {
         let lines = words::left_out(&self.report.left_out);
         lines.iter().map(|line| format!("          {}\n", folded(line, TEXT, TEXT + 10))).collect()
     }
 
-    /// The scripted faults that had to happen and did not, and what can be done about it.
+    /// Lists the required scripted faults that had no effect, with a hint on making them optional.
     fn missed(&self) -> String {
         let missed = self.report.missed.iter().filter(|fault| !fault.optional && !fault.outside);
         let sentences: Vec<String> = missed.map(MissedFault::sentence).collect();
-        // The verdict may be about one of them.
+        // Don't repeat a fault that the verdict already names.
         let is_verdict = |sentence: &String| matches!(&self.report.verdict, Verdict::Unknown(why) if why == sentence);
         let others = sentences.iter().filter(|sentence| !is_verdict(sentence));
         let mut text: String =
@@ -195,7 +198,8 @@ impl RunResult<'_> {
         text
     }
 
-    /// Paragraphs: the finding, what happened, the operations, other findings, faults, what to do.
+    /// Formats a failure: the signature, the message, the operations involved, other violations,
+    /// recent faults and the next steps.
     fn failed(&self, violations: &[Violation], color: bool) -> String {
         let first = &violations[0];
         let label = output::verdict(&self.report.verdict, color);
@@ -235,7 +239,8 @@ impl RunResult<'_> {
         shown.join("\n\n")
     }
 
-    /// Where the trace is, how to look into it, and how to run it again.
+    /// Formats the paths of the saved files and the commands for inspecting and reproducing the
+    /// run.
     fn last_lines(&self) -> String {
         let mut text = String::new();
         if let Some(path) = &self.trace {
@@ -259,7 +264,7 @@ pub(crate) fn failure_time(violation: &Violation, end: Nanos) -> Nanos {
     if violation.at == 0 { end } else { violation.at }
 }
 
-/// Where the proof of a violation is: its last events, the nodes and the indexes of the log.
+/// Formats the evidence for a violation: the last few events, nodes and log indexes involved.
 fn proof(violation: &Violation) -> String {
     let mut parts = Vec::new();
     for (name, numbers, tag) in [
@@ -277,7 +282,7 @@ fn proof(violation: &Violation) -> String {
     if parts.is_empty() { String::new() } else { detail("proof", &parts.join("   ")) }
 }
 
-/// The other signatures of the same run.
+/// Summarizes the violations after the first one, or returns `None` if there are no others.
 fn others(violations: &[Violation]) -> Option<String> {
     let first = violations[0].signature();
     let mut signatures: Vec<String> =

@@ -1,5 +1,5 @@
-//! `squall.toml`: flags that a repository has agreed on. `[default]` is for every command, and
-//! `[profile.NAME]` for those with `--profile NAME`. A key is the name of a flag, or `scenarios`.
+//! Parses `squall.toml`, a project's default flags. `[default]` always applies, and
+//! `[profile.NAME]` applies with `--profile NAME`. Each key is a flag name or `scenarios`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,17 +10,17 @@ use super::Setting;
 use crate::cli::output::CommandError;
 use crate::lookup;
 
-/// The file, in the directory where `squall` is started.
+/// The settings file, which is looked up in the working directory.
 pub(super) const NAME: &str = "squall.toml";
 
-/// The arguments of `squall sweep` and `squall plan`.
+/// The key for the positional scenario arguments of `squall sweep`.
 pub(super) const SCENARIOS: &str = "scenarios";
 
-/// Every scenario of a directory, as a shell would write it.
+/// The glob suffix that selects every scenario in a directory.
 const ALL: &str = "/*.toml";
 
-/// What the file sets: by the profile first.
-/// Fails if it cannot be read, there is no such profile, or a key is no flag.
+/// Reads the settings of the selected profile, followed by the defaults. A missing file is only an
+/// error if a profile was requested.
 pub(super) fn read(
     profile: Option<&str>,
     names: &BTreeSet<String>,
@@ -65,7 +65,8 @@ fn settings(
         tables.push((table(value, "default")?, "default".to_owned(), true));
     }
     let mut found = Vec::new();
-    // A slip in a profile is seen before the night in which it is used.
+    // Validate unused profiles too, so that a typo is caught before a nightly job needs the
+    // profile.
     for (table, place, is_chosen) in tables {
         let settings = table.iter().map(|(key, value)| setting(key, value, &place, names));
         let settings = settings.collect::<Result<Vec<_>, _>>()?;
@@ -107,7 +108,7 @@ fn setting(
     Ok(Setting { name: key.to_owned(), values, origin: format!("{NAME} [{place}]") })
 }
 
-/// The scenarios that are meant: no shell has seen this text.
+/// Expands a `DIR/*.toml` pattern, as a shell would on the command line.
 fn expanded(text: &str) -> Vec<String> {
     let Some(directory) = text.strip_suffix(ALL) else { return vec![text.to_owned()] };
     let files = lookup::files(Path::new(directory)).into_iter();

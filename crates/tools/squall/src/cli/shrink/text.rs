@@ -1,4 +1,4 @@
-//! What `squall shrink` prints: how far it is, and what is left of the failure.
+//! Formats the progress and result of `squall shrink`.
 
 use serde_json::{Value, json};
 use squall_scenario::{Plan, fault_document};
@@ -8,10 +8,10 @@ use super::Smaller;
 use crate::cli::output::{self, ChangingLine, Style};
 use crate::cli::words;
 
-/// Faults and operations that are listed, each.
+/// Maximum number of faults, and of operations, to list.
 const LISTED_MAX: usize = 8;
 
-/// The progress on stderr: one line that changes on a terminal, one line for each step elsewhere.
+/// Shows shrinking progress on stderr: a status line on a terminal, or one line per pass otherwise.
 pub(super) struct Line {
     is_quiet: bool,
     color: bool,
@@ -24,7 +24,7 @@ impl Line {
         Line { is_quiet, color, step: "", line: ChangingLine::new(is_quiet) }
     }
 
-    /// Says what is shrunk.
+    /// Prints the scenario, seed and signature that are being shrunk.
     pub(super) fn begin(&self, signature: &str, plan: &Plan) {
         if !self.is_quiet {
             let label = output::label("shrink", Style::Plain, self.color);
@@ -35,7 +35,7 @@ impl Line {
         }
     }
 
-    /// Says how far the search is.
+    /// Updates the progress display.
     pub(super) fn show(&mut self, progress: &Progress<'_>) {
         if self.is_quiet {
             return;
@@ -49,7 +49,7 @@ impl Line {
         }
     }
 
-    /// Leaves an empty line to the result.
+    /// Erases the status line.
     pub(super) fn end(&self) {
         self.line.clear();
     }
@@ -65,7 +65,7 @@ fn sizes(size: &Size) -> String {
     )
 }
 
-/// The result for people.
+/// Formats the result as human-readable text.
 pub(super) fn human(result: &Smaller, color: bool) -> String {
     let label = |word| output::label(word, Style::Plain, color);
     let [before, after] = &result.shrunk.size;
@@ -113,7 +113,7 @@ pub(super) fn human(result: &Smaller, color: bool) -> String {
     text
 }
 
-/// The result as one JSON object.
+/// Returns the result as one JSON object.
 pub(super) fn json(result: &Smaller) -> Value {
     let size = |size: &Size| {
         json!({

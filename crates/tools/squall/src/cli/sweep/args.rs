@@ -1,4 +1,4 @@
-//! The flags of `squall sweep`, `plan`, `merge` and `status`.
+//! Arguments of `squall sweep` and its `plan`, `merge` and `status` subcommands.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,46 +10,49 @@ use super::reports::ReportArgs;
 use crate::cli::args::{FormatArgs, OverrideArgs, TimeoutArgs, duration};
 use crate::cli::seed::{self, Seed};
 
-/// The content of a plan: which seeds of which scenarios.
+/// The arguments that define a sweep plan.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct PlanContentArgs {
-    /// Scenario files, or names of scenarios in ./scenarios, in ./scenarios/known or built in.
+    /// Scenario names (see `squall list scenarios`) or scenario files.
     #[arg(value_name = "SCENARIO")]
     pub(crate) scenarios: Vec<String>,
-    /// The seeds to run: N of them from --seed on (default 1000), A..B, or @FILE with one on each line.
+    /// The seeds to run: a count N starting at --seed, a half-open range A..B, or @FILE with one
+    /// seed per line. Defaults to 1000.
     #[arg(long, value_name = "N|A..B|@FILE", conflicts_with = "number")]
     pub(crate) seeds: Option<String>,
-    /// The same as --seeds N.
+    /// Number of seeds to run. Same as --seeds N.
     #[arg(short, long = "number", value_name = "N", visible_alias = "n")]
     pub(crate) number: Option<u64>,
-    /// The first seed: a number, 0x..., a git hash, or `git` for HEAD; random if not given, and
-    /// always printed.
+    /// The first seed: a decimal or 0x-prefixed number, a git hash, or `git` for the hash of HEAD.
+    /// Defaults to a random seed, which is printed.
     #[arg(long, value_parser = seed::parse, allow_negative_numbers = true)]
     pub(crate) seed: Option<Seed>,
     #[command(flatten)]
     pub(crate) overrides: OverrideArgs,
-    /// How many seeds are in a chunk. Chunks are stored, resumed and shared as a whole.
+    /// Number of seeds per chunk. A chunk is the unit of saving, resuming and sharding.
     #[arg(long, value_name = "S")]
     pub(crate) chunk: Option<u64>,
-    /// Which passing seeds run again in a fresh process: sample (1 of 100), all or none.
+    /// Which passing seeds to rerun in a fresh process to check determinism: sample (1 in 100), all
+    /// or none.
     #[arg(long, value_name = "WHICH", default_value = "sample", hide_possible_values = true)]
     pub(crate) verify: VerifyArg,
-    /// The scenario that must fail, instead of the one that is built in.
+    /// Use this scenario as the canary, which must fail for the sweep to count.
     #[arg(long, value_name = "SCENARIO", hide = true)]
     pub(crate) canary: Option<String>,
-    /// Plants a mistake in the workers: abort, kill, hang, panic or differ, and the seed.
+    /// Make the workers misbehave on one seed, to test the sweep itself. HOW is abort, kill, hang,
+    /// panic or differ.
     #[arg(long, value_name = "HOW:SEED", hide = true)]
     pub(crate) worker_fault: Option<String>,
 }
 
-/// As [`Verify`].
+/// The value of `--verify`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum VerifyArg {
-    /// One of a hundred.
+    /// One seed in a hundred.
     Sample,
-    /// Every one.
+    /// Every passing seed.
     All,
-    /// None.
+    /// No passing seeds.
     None,
 }
 
@@ -63,60 +66,61 @@ impl From<VerifyArg> for Verify {
     }
 }
 
-/// Many seeds of some scenarios.
+/// Arguments of `squall sweep`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct SweepArgs {
     #[command(flatten)]
     pub(crate) what: PlanContentArgs,
-    /// Run the sweep that this file of `squall plan` describes.
+    /// Run a plan written by `squall sweep plan`.
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["scenarios", "seeds", "number", "set", "flaw", "sut", "chunk", "canary", "worker_fault"])]
     pub(crate) plan: Option<PathBuf>,
-    /// The directory of the results, which the next sweep resumes; `-` prints them instead.
+    /// The results directory, or `-` for stdout. Rerunning with the same directory resumes the
+    /// sweep.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
-    /// How many seeds run at the same time; this changes no result. Default: the number of
-    /// processors.
+    /// Number of worker processes. Doesn't affect the results. Defaults to the number of CPUs.
     #[arg(short, long, value_name = "N")]
     pub(crate) jobs: Option<usize>,
-    /// Start no new chunk after this time, such as 3m.
+    /// Stop starting new chunks after this much wall-clock time, such as 3m.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) budget: Option<Duration>,
-    /// End a seed after this much real time, and report it as sut/hung. This is for a node that
-    /// never answers; a run that loops ends by itself (limits.steps-max).
+    /// Kill a seed after this much wall-clock time and report it as sut/hung. This catches a node
+    /// that never returns; a livelock is caught by limits.steps-max.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10m")]
     pub(crate) wall_limit: Duration,
-    /// Stop after this many signatures; 0 for never. Default: 10, and never with --plan or
-    /// --worker.
+    /// Stop after this many distinct failure signatures, or 0 for no limit. Defaults to 10, or to
+    /// no limit with --plan or --worker.
     #[arg(long, value_name = "N")]
     pub(crate) max_fail: Option<u64>,
-    /// Stop after the first signature; short for --max-fail 1.
+    /// Stop at the first failure. Short for --max-fail 1.
     #[arg(short = 'x', conflicts_with = "max_fail")]
     pub(crate) exit_first: bool,
-    /// Run one of N shards: M/N, from 1/N to N/N; with `auto`, the environment of the cluster or CI
-    /// system says which.
+    /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
+    /// of the cluster or CI system.
     #[arg(long, value_name = "M/N|auto", value_parser = shard, conflicts_with = "shard_index")]
     pub(crate) shard: Option<ShardArg>,
-    /// The index of the shard, from 0.
+    /// Run only the shard with this index, counting from 0.
     #[arg(long, value_name = "I", requires = "shards")]
     pub(crate) shard_index: Option<u64>,
-    /// The number of shards.
+    /// The total number of shards, for --shard-index or --shard auto.
     #[arg(long, value_name = "N")]
     pub(crate) shards: Option<u64>,
-    /// Print the seeds that this shard would run, one on each line, and run nothing. --seeds @FILE reads
-    /// them.
+    /// Print this shard's seeds, one per line, instead of running them. The output can be passed to
+    /// --seeds @FILE.
     #[arg(long, conflicts_with_all = ["worker", "shrink"])]
     pub(crate) list_seeds: bool,
-    /// Shrink the best run of each signature when the sweep is over: see `squall shrink`.
+    /// After the sweep, minimize one failure for each signature, as `squall shrink` does.
     #[arg(long, conflicts_with = "worker")]
     pub(crate) shrink: bool,
-    /// This is one of many workers: end with 0 even if a seed fails, and let `squall merge` judge.
+    /// Run as one job of a distributed sweep: exit with 0 even if seeds fail, and leave the verdict
+    /// to `squall sweep merge`.
     #[arg(long)]
     pub(crate) worker: bool,
-    /// What to do if there is nothing to run: fail (exit 4), warn or pass.
+    /// What to do if there are no seeds to run: fail (exit code 4), warn or pass.
     #[arg(long, value_name = "HOW", default_value = "fail", hide_possible_values = true)]
     pub(crate) no_seeds: NoSeeds,
-    /// How progress is shown: auto, bar, plain or none.
+    /// How to show progress: auto, bar, plain or none.
     #[arg(long, value_name = "HOW", default_value = "auto", hide_possible_values = true)]
     pub(crate) progress: ProgressArg,
     #[command(flatten)]
@@ -128,7 +132,7 @@ pub(crate) struct SweepArgs {
 }
 
 impl SweepArgs {
-    /// After how many signatures the sweep stops; 0 for never.
+    /// Returns the number of distinct signatures after which the sweep stops, or 0 for no limit.
     pub(super) fn signatures_max(&self) -> u64 {
         let is_one_of_many = self.worker || self.plan.is_some();
         let default = if is_one_of_many { 0 } else { 10 };
@@ -136,29 +140,29 @@ impl SweepArgs {
     }
 }
 
-/// A plan for several machines.
+/// Arguments of `squall sweep plan`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     pub(crate) what: PlanContentArgs,
-    /// The file to write; stdout if not given.
+    /// Write the plan to this file instead of stdout.
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
 
-/// Results to sum up.
+/// Arguments of `squall sweep merge`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct MergeArgs {
-    /// Directories or files with results; `-` for stdin.
+    /// Result directories or files, or `-` for stdin.
     #[arg(value_name = "DIR", required = true)]
     pub(crate) from: Vec<PathBuf>,
-    /// The plan; if not given, the one in the first directory.
+    /// The plan file. Defaults to plan.json in the first directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) plan: Option<PathBuf>,
-    /// Judge the results that are there, even if chunks are missing.
+    /// Report a verdict on the available results even if some chunks are missing.
     #[arg(long)]
     pub(crate) allow_partial: bool,
-    /// What to do if there was nothing to run: fail (exit 4), warn or pass.
+    /// What to do if there were no seeds to run: fail (exit code 4), warn or pass.
     #[arg(long, value_name = "HOW", default_value = "fail", hide_possible_values = true)]
     pub(crate) no_seeds: NoSeeds,
     #[command(flatten)]
@@ -167,47 +171,47 @@ pub(crate) struct MergeArgs {
     pub(crate) result: FormatArgs,
 }
 
-/// Sweeps that may still run.
+/// Arguments of `squall sweep status`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct StatusArgs {
-    /// Directories with results; all in .squall/sweeps if none is given.
+    /// The result directories of one sweep. Defaults to showing every sweep in .squall/sweeps.
     #[arg(value_name = "DIR")]
     pub(crate) from: Vec<PathBuf>,
-    /// The plan; if not given, the one in the first directory.
+    /// The plan file. Defaults to plan.json in the first directory.
     #[arg(long, value_name = "FILE", requires = "from")]
     pub(crate) plan: Option<PathBuf>,
 }
 
-/// Which shard.
+/// The value of `--shard`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ShardArg {
-    /// As the environment says.
+    /// Detect the shard from environment variables.
     Auto,
-    /// This one.
+    /// A shard given as `M/N`.
     Explicit(Shard),
 }
 
-/// How a sweep without seeds ends.
+/// The value of `--no-seeds`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum NoSeeds {
-    /// With exit code 4.
+    /// Exit with code 4.
     Fail,
-    /// With a warning.
+    /// Print a warning and succeed.
     Warn,
-    /// As if all had passed.
+    /// Succeed silently.
     Pass,
 }
 
-/// How progress is shown.
+/// The value of `--progress`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ProgressArg {
-    /// A bar on a terminal, else plain.
+    /// A progress bar on a terminal, and plain lines otherwise.
     Auto,
-    /// A bar.
+    /// A progress bar.
     Bar,
-    /// A line from time to time.
+    /// An occasional line of text, suitable for CI logs.
     Plain,
-    /// Not at all.
+    /// No progress output.
     None,
 }
 

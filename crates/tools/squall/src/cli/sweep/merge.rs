@@ -1,4 +1,5 @@
-//! `squall merge` and `squall status`: from the records of many to the sum, and how far they are.
+//! The `squall sweep merge` and `squall sweep status` commands, which read the records of any
+//! number of shards.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use super::{result, store};
 use crate::cli::output::{self, CommandError};
 use crate::cli::{exit, words};
 
-/// Sums up, prints the result, and returns the exit code.
+/// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     let (plan, path) = plan(args.plan.as_deref(), &args.from)?;
     args.reports.check(&plan)?;
@@ -35,7 +36,7 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     Ok(result::code(&summary, false, args.no_seeds))
 }
 
-/// Says how far one or several sweeps are.
+/// Runs `squall sweep status`. The exit code is 75 if any sweep is incomplete.
 pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
     let sweeps: Vec<Vec<PathBuf>> =
         if args.from.is_empty() { kept() } else { vec![args.from.clone()] };
@@ -68,7 +69,7 @@ pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
     Ok(code)
 }
 
-/// The directories of the sweeps that are kept here.
+/// Returns the directory of each sweep in `.squall/sweeps`.
 fn kept() -> Vec<Vec<PathBuf>> {
     let entries = std::fs::read_dir(store::DIRECTORY).into_iter().flatten().flatten();
     let mut found: Vec<PathBuf> =
@@ -77,7 +78,7 @@ fn kept() -> Vec<Vec<PathBuf>> {
     found.into_iter().map(|path| vec![path]).collect()
 }
 
-/// The plan that was named, or the one in the first directory.
+/// Loads the plan given by `--plan`, or else the one in the first results directory.
 fn plan(named: Option<&Path>, from: &[PathBuf]) -> Result<(SweepPlan, PathBuf), CommandError> {
     let path = match named {
         Some(path) => path.to_owned(),
@@ -92,8 +93,8 @@ fn plan(named: Option<&Path>, from: &[PathBuf]) -> Result<(SweepPlan, PathBuf), 
     Ok((store::plan(&path)?, path))
 }
 
-/// All records of directories, files and stdin. A record of another plan is an error: the sum would
-/// be wrong and look right.
+/// Reads all records from the given directories, files and stdin. A record from a different plan is
+/// an error, because it suggests that the wrong results were collected.
 fn read<'a>(plan: &'a SweepPlan, from: &[PathBuf]) -> Result<RecordSet<'a>, CommandError> {
     let mut set = RecordSet::new(plan);
     for path in from {

@@ -1,4 +1,4 @@
-//! From the command line to a plan.
+//! Builds a sweep plan from command-line arguments.
 
 use std::io::Read;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::cli::output::{self, Color, CommandError};
 use crate::cli::seed::Seed;
 use crate::cli::{exit, find, program, record, runs};
 
-/// How many seeds by default.
+/// The default number of seeds.
 const NUMBER: u64 = 1000;
 
-/// The stock scenario that must fail.
+/// The built-in scenario used as the canary. It has a known bug that every sweep must detect.
 const CANARY: &str = "raftexample";
 
 /// The canary for systems that are not known to fail any built-in scenario.
@@ -28,16 +28,16 @@ limits.storm = "200ms"
 expect = { verdict = "fail", signatures = ["linearizable/*"], within = 5 }
 "#;
 
-/// Bytes of the program that are hashed at once.
+/// The read buffer size for hashing the executable.
 const BUILD_BLOCK: usize = 1 << 16;
 
-/// A plan, and how its seeds were chosen, in words.
+/// A newly created plan, with a description of its seeds.
 pub(crate) struct NewPlan {
     pub(crate) plan: SweepPlan,
     pub(crate) seeds: String,
 }
 
-/// `squall plan`: writes a plan.
+/// Runs `squall sweep plan`.
 pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
     let asked = plan(&args.what, color)?;
     let text = asked.plan.write();
@@ -58,7 +58,7 @@ pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
 }
 
 impl NewPlan {
-    /// `2 scenarios x 1000 seeds from base 17 (random)`.
+    /// Describes the plan, such as `2 scenarios x 1000 seeds starting at 17 (random)`.
     pub(crate) fn words(&self) -> String {
         let scenarios =
             crate::cli::words::count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
@@ -66,8 +66,7 @@ impl NewPlan {
     }
 }
 
-/// Makes the plan that was asked for.
-/// Fails if a scenario is bad or missing, or the seeds are.
+/// Loads the scenarios and creates a plan for this build.
 pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, CommandError> {
     if what.scenarios.is_empty() {
         return Err(CommandError::bad_input(
@@ -105,7 +104,7 @@ fn canary(what: &PlanContentArgs, color: Color) -> Result<PlannedScenario, Comma
     Ok(PlannedScenario::new(&scenario.name.clone(), &scenario))
 }
 
-/// The seeds, and how they were chosen.
+/// Resolves the seed flags, and returns the seeds with a description of them.
 fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     let text = what.seeds.as_deref().unwrap_or_default();
     let number: Option<u64> = text.parse().ok();
@@ -137,7 +136,8 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     Ok((Seeds::Range { first, end }, words))
 }
 
-/// The seeds of a shard, as [`list`] reads them: below the name of their scenario if there are several.
+/// Formats a shard's seeds, one per line. With several scenarios, each group starts with a `# name`
+/// comment.
 pub(super) fn seeds_of(plan: &SweepPlan, shard: Shard) -> String {
     let mut listed: Vec<Vec<u64>> = vec![Vec::new(); plan.scenarios.len()];
     for chunk in shard.order(plan) {
@@ -157,7 +157,7 @@ pub(super) fn seeds_of(plan: &SweepPlan, shard: Shard) -> String {
     lines.join("\n")
 }
 
-/// Reads seeds, one on each line; what follows `#` is a comment.
+/// Reads a seed file: one seed per line, with `#` starting a comment.
 fn list(path: &Path) -> Result<Vec<u64>, CommandError> {
     let at = path.display();
     let text = std::fs::read_to_string(path)
@@ -176,8 +176,8 @@ fn list(path: &Path) -> Result<Vec<u64>, CommandError> {
     Ok(seeds)
 }
 
-/// Which build this is: a hash of the program's own bytes. A version would not do, because two
-/// builds of one version may run other events.
+/// Returns the build ID, a hash of the running executable. The version number isn't enough, because
+/// two builds of one version can produce different runs.
 pub(crate) fn build() -> Result<String, CommandError> {
     let hashed = program::path().and_then(|path| {
         let mut file = std::fs::File::open(path)?;

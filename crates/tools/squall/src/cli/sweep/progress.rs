@@ -1,7 +1,8 @@
-//! What is shown while a sweep runs: a bar on a terminal, a line now and then elsewhere.
+//! Shows the progress of a sweep on stderr, as a bar on a terminal or as occasional lines
+//! otherwise.
 //!
-//! All of it goes to stderr. The first few failures of each kind are shown at once; the
-//! rest are in the summary.
+//! The first few failures of each signature are printed as they are found. The rest appear only in
+//! the summary.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -15,26 +16,25 @@ use super::args::ProgressArg;
 use crate::cli::output::{self, Color, Style};
 use crate::cli::words;
 
-/// The least time between two plain lines.
+/// Minimum time between plain progress lines.
 const LINE_EVERY: Duration = Duration::from_secs(30);
 
-/// A seed that takes as long as this is named in the bar.
+/// A seed that runs for this long is listed below the progress bar.
 const SLOW: Duration = Duration::from_secs(3);
 
-/// Slow seeds that are named.
+/// Maximum number of slow seeds to list.
 const SLOW_MAX: usize = 3;
 
-/// Progress of a sweep.
+/// The progress display of a running sweep.
 pub(crate) struct Progress {
     shown: ProgressDisplay,
     color: bool,
     started: Instant,
-    /// Runs asked for, and those that were found done.
+    /// The number of runs in this shard. Of these, `found` were completed by an earlier attempt.
     total: u64,
     found: u64,
-    /// Runs of chunks that are done.
+    /// The number of runs in completed chunks.
     done: u64,
-    /// How each scenario is expected to end.
     expectations: Expectations,
     signatures: BTreeMap<String, u64>,
     failing: u64,
@@ -47,7 +47,7 @@ enum ProgressDisplay {
 }
 
 impl Progress {
-    /// Nothing is done yet but what was found.
+    /// Starts the display for `total` runs, of which `found` are already complete.
     pub(crate) fn begin(
         how: ProgressArg,
         color: Color,
@@ -75,7 +75,7 @@ impl Progress {
         }
     }
 
-    /// Counts a chunk that is done, and prints its failures.
+    /// Counts a completed chunk and prints its failures. The canary chunk is ignored.
     pub(crate) fn chunk(&mut self, record: &ChunkRecord, canary: bool) {
         if canary {
             return;
@@ -86,7 +86,7 @@ impl Progress {
         }
     }
 
-    /// Counts what an earlier sweep found, and prints nothing.
+    /// Counts the failures in a record from an earlier attempt, without printing them.
     pub(crate) fn earlier(&mut self, record: &ChunkRecord) {
         for finding in self.expectations.unexpected(record) {
             self.failing += 1;
@@ -115,7 +115,7 @@ impl Progress {
         self.say(&format!("{label}  {scenario:<15} seed {seed}  {what}  {}{at}", ordinal(nth)));
     }
 
-    /// A line that stays.
+    /// Prints a line above the progress bar.
     pub(crate) fn say(&self, line: &str) {
         match &self.shown {
             ProgressDisplay::Bar(bar) => bar.suspend(|| output::note(line)),
@@ -123,7 +123,7 @@ impl Progress {
         }
     }
 
-    /// Shows how far it is. Called several times a second.
+    /// Refreshes the display. Called several times per second.
     pub(crate) fn tick(&mut self, busy: &[Busy]) {
         let begun: u64 = busy.iter().map(|worker| worker.begun.saturating_sub(1)).sum();
         let now = self.total.min(self.done + begun);
@@ -166,7 +166,8 @@ impl Progress {
         }
     }
 
-    /// Takes the bar away; returns how many runs were done here, and in what time.
+    /// Removes the bar, and returns the number of runs completed in this attempt and the elapsed
+    /// time.
     pub(crate) fn end(self) -> (u64, Duration) {
         if let ProgressDisplay::Bar(bar) = &self.shown {
             bar.finish_and_clear();
@@ -183,7 +184,8 @@ fn bar(total: u64) -> ProgressBar {
     bar.with_style(style)
 }
 
-/// Seeds that take long, in a line below the bar.
+/// Formats the line below the bar that lists slow seeds, or returns an empty string if there are
+/// none.
 fn slow(busy: &[Busy]) -> String {
     let slow: Vec<String> = busy
         .iter()
@@ -197,7 +199,7 @@ fn slow(busy: &[Busy]) -> String {
     if slow.is_empty() { String::new() } else { format!("\n          running {}", slow.join("  ")) }
 }
 
-/// 10, 100, 1000 and so on.
+/// Returns whether `number` is a power of ten.
 fn is_round(mut number: u64) -> bool {
     while number >= 10 && number.is_multiple_of(10) {
         number /= 10;
@@ -215,7 +217,7 @@ fn ordinal(number: u64) -> String {
     format!("{number}{ending}")
 }
 
-/// `0:08`, `1:02:03`.
+/// Formats a duration as `0:08` or `1:02:03`.
 fn clock(time: Duration) -> String {
     let seconds = time.as_secs();
     let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);

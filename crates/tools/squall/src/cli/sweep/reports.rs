@@ -1,6 +1,6 @@
-//! Reports of a sweep for CI, and what it must have seen.
+//! CI reports for a sweep, and the flags that adjust its requirements.
 //!
-//! A report that cannot be written is a warning: the verdict and the exit code stay.
+//! Failing to write a report is only a warning, and doesn't change the verdict or the exit code.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -15,41 +15,42 @@ use crate::cli::output::{self, CommandError};
 use crate::cli::runs;
 use crate::lookup;
 
-/// Reports that are written, and situations that are required.
+/// Flags for reports, baselines and required coverage.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ReportArgs {
-    /// Write the result as JUnit XML, with a test for each check and required situation.
+    /// Write a JUnit XML report, with one test case per check and per required coverage point.
     #[arg(long, value_name = "FILE")]
     pub(crate) junit: Option<PathBuf>,
-    /// Write the result as Markdown.
+    /// Write a Markdown summary to this file.
     #[arg(long, value_name = "FILE")]
     pub(crate) summary_md: Option<PathBuf>,
-    /// Write the result as a page. A sweep always has one in its directory, with links to its failures.
+    /// Write an HTML summary to this file, in addition to report.html in the results directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) summary_html: Option<PathBuf>,
-    /// Write annotations and a job summary for GitHub: auto, on or off.
+    /// Whether to emit GitHub Actions annotations and a job summary: auto, on or off.
     #[arg(long, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
     pub(crate) github: GitHub,
-    /// An earlier result, of --format json: failures with a signature that it has are expected, and only
-    /// new ones fail.
+    /// The --format json output of an earlier sweep. Its failure signatures are treated as
+    /// expected, so that only new ones fail this sweep.
     #[arg(long, value_name = "FILE")]
     pub(crate) baseline: Option<PathBuf>,
-    /// A situation that a seed must reach, in addition to those of the scenarios; may be repeated.
+    /// Require that some seed reaches this coverage point, in addition to the scenarios' own
+    /// requirements. Can be repeated.
     #[arg(long, value_name = "SITUATION", value_parser = situation)]
     pub(crate) require: Vec<Situation>,
-    /// Ignore the situations that the scenarios require.
+    /// Ignore the scenarios' coverage requirements.
     #[arg(long, conflicts_with = "require")]
     pub(crate) no_require: bool,
 }
 
-/// Whether GitHub gets annotations.
+/// The value of `--github`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum GitHub {
-    /// If the environment says so.
+    /// Enabled when running in GitHub Actions.
     Auto,
-    /// Yes.
+    /// Always enabled.
     On,
-    /// No.
+    /// Always disabled.
     Off,
 }
 
@@ -64,8 +65,8 @@ fn situation(name: &str) -> Result<Situation, String> {
 }
 
 impl ReportArgs {
-    /// Fails if a situation that is required can be reached in no scenario, or the earlier result cannot
-    /// be read.
+    /// Validates the flags before any seed runs: the baseline must be readable, and each required
+    /// coverage point must be reachable in at least one scenario.
     pub(crate) fn check(&self, plan: &SweepPlan) -> Result<(), CommandError> {
         self.earlier()?;
         for situation in &self.require {
@@ -84,7 +85,7 @@ impl ReportArgs {
         Ok(())
     }
 
-    /// The summary of an earlier sweep, if one is named: the last line of its result.
+    /// Reads the `--baseline` summary, which is the last line of that file.
     fn earlier(&self) -> Result<Option<Summary>, CommandError> {
         let Some(path) = &self.baseline else { return Ok(None) };
         let bad =
@@ -97,7 +98,7 @@ impl ReportArgs {
         })
     }
 
-    /// Makes the summary require what is required, and expect what was known before.
+    /// Applies the baseline and the coverage flags to a summary, updating its conclusion.
     pub(crate) fn require(&self, summary: &mut Summary) -> Result<(), CommandError> {
         if let Some(earlier) = self.earlier()? {
             summary.expect_known(&earlier);
@@ -108,7 +109,7 @@ impl ReportArgs {
         summary.require(&self.require).map_err(CommandError::bad_input)
     }
 
-    /// Writes the reports; GitHub gets its own only if `github` is true, too.
+    /// Writes the requested reports. GitHub output is suppressed unless `github` is true.
     pub(crate) fn write(&self, summary: &Summary, github: bool) {
         if let Some(path) = &self.junit {
             let checks: Vec<&str> = squall_testbed::checks().map(|(name, _)| name).collect();
@@ -140,17 +141,17 @@ impl ReportArgs {
     }
 }
 
-/// The file of a scenario, from its name or path on the command line; a stock one has none.
+/// Returns the local file for a scenario argument, or `None` for a built-in scenario.
 fn file_of(argument: &str) -> Option<String> {
     lookup::path_of(argument).map(|path| path.display().to_string())
 }
 
-/// Writes a report; if that fails, with a warning.
+/// Writes a report atomically, and prints a warning if that fails.
 pub(super) fn put(path: &Path, text: &str) {
     warn(path, runs::store(path, |out| out.write_all(text.as_bytes())));
 }
 
-/// Adds to a file that others write, too.
+/// Appends to a file that is shared with other CI steps.
 fn append(path: &Path, text: &str) -> io::Result<()> {
     OpenOptions::new().create(true).append(true).open(path)?.write_all(text.as_bytes())
 }

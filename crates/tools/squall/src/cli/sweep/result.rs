@@ -1,4 +1,4 @@
-//! The result of a sweep, and its exit code.
+//! Prints the result of a sweep and determines its exit code.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::{Sink, reports, store, traces};
 use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{exit, page, words};
 
-/// The line with which JSON begins.
+/// Returns the first line of JSON output, which describes the sweep.
 pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
     let scenarios: Vec<&str> = plan.scenarios.iter().map(|planned| &*planned.name).collect();
     let line = json!({
@@ -30,7 +30,7 @@ pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
     format!("{line}\n")
 }
 
-/// The findings of a chunk, for programs, as soon as it is done.
+/// In JSON mode, prints the findings of a chunk that has just completed.
 pub(crate) fn findings(
     args: &SweepArgs,
     plan: &SweepPlan,
@@ -47,7 +47,7 @@ pub(crate) fn findings(
     Ok(())
 }
 
-/// How fast it was, and what it took; not part of the result.
+/// Prints throughput and worker resource usage to stderr.
 pub(crate) fn pace(runs: u64, wall: Duration, used: &[Usage]) {
     if runs == 0 {
         return;
@@ -71,7 +71,7 @@ pub(crate) fn pace(runs: u64, wall: Duration, used: &[Usage]) {
     output::note(&words::folded(&text, 0, 10));
 }
 
-/// Sums up, prints the result, and returns the exit code.
+/// Merges the records, saves traces and reports, prints the summary, and returns the exit code.
 pub(crate) fn end(
     args: &SweepArgs,
     color: Color,
@@ -115,18 +115,18 @@ pub(crate) fn end(
             output::result(&text)?;
         }
     }
-    // A worker leaves it to the merge to report what was found.
+    // In a distributed sweep, only the merge step reports to GitHub.
     args.reports.write(&summary, !args.worker);
     Ok(code(&summary, args.worker, args.no_seeds))
 }
 
-/// The command that runs what is missing.
+/// Returns the command line that runs the missing chunks.
 pub(crate) fn finish(plan: &SweepPlan, file: &Path, out: &Path) -> String {
     let quoted = |path: &Path| words::quoted(&path.display().to_string());
     format!("{} sweep --plan {} --out {}", plan.program, quoted(file), quoted(out))
 }
 
-/// The summary, for people or programs.
+/// Formats the summary as text or JSON.
 pub(crate) fn text(summary: &Summary, format: Format) -> String {
     match format {
         Format::Human => squall_sweep::text::human(summary),
@@ -134,8 +134,8 @@ pub(crate) fn text(summary: &Summary, format: Format) -> String {
     }
 }
 
-/// The exit code of a summary. A worker among many ends with 0 even if it found failures: only
-/// errors that a retry cannot mend count.
+/// Returns the exit code for a summary. With `--worker`, test failures exit with 0 so that the
+/// scheduler doesn't retry the job; nondeterminism and missing chunks still produce an error code.
 pub(crate) fn code(summary: &Summary, worker: bool, no_seeds: NoSeeds) -> u8 {
     let result = |code| if worker { exit::PASS } else { code };
     match summary.conclusion {

@@ -1,5 +1,5 @@
-//! Signals: after the first one the sweep ends so that it can be resumed, the second one ends it at
-//! once.
+//! Graceful shutdown for long-running commands. The first SIGINT or SIGTERM sets a flag that the
+//! command polls, and a second one exits immediately.
 
 use std::io;
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-/// A file is larger than a limit allows. Without a handler this signal ends the process; with one,
-/// the write fails and can be reported.
+/// The signal for exceeding the file size limit. By default it kills the process; with a handler
+/// installed, the write fails with an error that can be reported.
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 const SIGXFSZ: i32 = 25;
 
-/// The exit code that a shell gives a process that a signal ended: 128 and the number of the signal.
+/// Shells report a process that was killed by a signal as this value plus the signal number.
 const ENDED_BY: i32 = 128;
 
-/// Whether a signal asked for an end.
+/// Records whether SIGINT or SIGTERM has been received.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Signals {
     came: Arc<AtomicBool>,
-    /// The number of the last one.
+    /// The number of the most recent signal.
     number: Arc<AtomicUsize>,
 }
 
 impl Signals {
-    /// Listens from now on.
+    /// Installs the signal handlers and starts the thread that acts on them.
     pub(crate) fn listen() -> io::Result<Self> {
         let signals = Signals::default();
         for signal in [SIGINT, SIGTERM] {
@@ -37,8 +37,8 @@ impl Signals {
         Ok(signals)
     }
 
-    /// As [`Signals::listen`], but no second one takes the end: it takes a moment, because others
-    /// must be ended first.
+    /// Installs signal handlers that never exit the process, for a command that must stop its child
+    /// processes first.
     pub(crate) fn gently() -> io::Result<Self> {
         let signals = Signals::default();
         for signal in [SIGINT, SIGTERM] {
@@ -48,24 +48,25 @@ impl Signals {
         Ok(signals)
     }
 
-    /// What becomes true when one comes.
+    /// Returns the flag that is set when a signal arrives.
     pub(crate) fn flag(&self) -> &AtomicBool {
         &self.came
     }
 
-    /// The exit code of a command that one has ended, as shells give it.
+    /// Returns the conventional exit code (130 or 143) if a signal has been received.
     pub(crate) fn exit(&self) -> Option<u8> {
         let number = self.number.load(Ordering::Relaxed) as i32;
         self.came().then(|| u8::try_from(ENDED_BY + number).expect("128 and 2 or 15"))
     }
 
-    /// Whether one came.
+    /// Returns whether a signal has been received.
     pub(crate) fn came(&self) -> bool {
         self.came.load(Ordering::Relaxed)
     }
 }
 
-/// A worker's end is its parent's affair: a terminal sends its signals to all of them.
+/// Makes a worker ignore SIGINT and SIGTERM. A terminal sends them to the whole process group, but
+/// the parent decides when its workers stop.
 pub(crate) fn ignore() -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
         flag::register(signal, Arc::default())?;

@@ -1,7 +1,7 @@
-//! A directory of records: `plan.json`, and one file for each chunk that is done.
+//! The results directory of a sweep: `plan.json` and one file per completed chunk.
 //!
-//! A file is written under another name, made durable and renamed: a chunk file is always whole,
-//! whatever ends this process. Two processes may write the same chunk, because they write the same
+//! Each file is written under a temporary name, fsynced and renamed, so a crash never leaves a
+//! partial chunk. Two processes can safely write the same chunk, because they write identical
 //! bytes.
 
 use std::collections::BTreeSet;
@@ -16,32 +16,35 @@ use squall_sweep::{ChunkRecord, RecordSet, SweepPlan};
 use crate::cli::output::CommandError;
 use crate::cli::{exit, runs};
 
-/// Where sweeps are kept, from the current directory.
+/// The default parent of results directories, relative to the working directory.
 pub(crate) const DIRECTORY: &str = ".squall/sweeps";
 
-/// The name of the plan in a directory of records.
+/// The file name of the plan in a results directory.
 pub(crate) const PLAN: &str = "plan.json";
 
-/// The beginning of the names of files that are being written.
+/// The name prefix of temporary files.
 const PARTIAL: &str = ".tmp-";
 
-/// A partial file that is older was left by a process that is gone.
+/// A temporary file older than this is assumed to belong to a dead process.
 const PARTIAL_AGE_MAX: Duration = Duration::from_secs(3600);
 
-/// A directory of records of one plan.
+/// A directory that holds the chunk records of one plan.
 #[derive(Debug)]
 pub(crate) struct Store {
     directory: PathBuf,
 }
 
 impl Store {
-    /// The directory of a plan if none was chosen.
+    /// Returns the directory to use when `--out` isn't given.
     pub(crate) fn default_directory(plan: &SweepPlan) -> PathBuf {
         Path::new(DIRECTORY).join(&plan.plan[..6])
     }
 
-    /// Makes the directory and puts the plan into it, or finds it there.
-    /// Fails if it cannot be written, or belongs to another plan.
+    /// Opens or creates the results directory for a plan.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the directory isn't writable or already belongs to a different plan.
     pub(crate) fn open(directory: &Path, plan: &SweepPlan) -> Result<Self, CommandError> {
         let store = Store { directory: directory.to_owned() };
         let path = directory.join(PLAN);
@@ -67,7 +70,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Removes old partial files of processes that were killed. A young one may still be written.
+    /// Deletes stale temporary files left by killed processes. Recent ones may still be in use by
+    /// another shard.
     fn sweep_out(&self) {
         for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
             let partial = entry.file_name().to_string_lossy().starts_with(PARTIAL);
@@ -79,24 +83,23 @@ impl Store {
         }
     }
 
-    /// The directory.
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Stores a record.
-    /// Fails if it cannot be written; then there is no trace of it.
+    /// Saves a chunk record atomically.
     pub(crate) fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
         self.write_whole(&name(record.footer.chunk), &record.write())
     }
 
-    /// Writes a file under another name, makes it durable and gives it its own.
+    /// Writes a file in the directory atomically and durably.
     fn write_whole(&self, name: &str, text: &str) -> Result<(), CommandError> {
         let nonce = RandomState::new().build_hasher().finish();
         let partial = format!("{PARTIAL}{name}-{}-{nonce:016x}", std::process::id());
         let (partial, path) = (self.directory.join(partial), self.directory.join(name));
         let written = runs::replace(&path, &partial, |out| out.write_all(text.as_bytes()));
-        // The name is durable when its directory is. Not every system can sync one.
+        // Fsync the directory to make the rename durable. Not every platform supports this, so
+        // ignore errors other than a full disk.
         let synced = || File::open(&self.directory).and_then(|directory| directory.sync_all());
         let written = written.and_then(|()| match synced() {
             Err(error) if is_full(&error) => Err(error),
@@ -106,13 +109,13 @@ impl Store {
     }
 }
 
-/// The name of the file of a chunk.
+/// Returns the file name for a chunk's record.
 fn name(chunk: u64) -> String {
     format!("chunk-{chunk:06}.jsonl")
 }
 
-/// The error for a file that cannot be written. After a full disk the sweep can be resumed once there
-/// is room.
+/// Builds the error for a failed write. A full disk gets the "incomplete" exit code, because the
+/// sweep can be resumed once there is space.
 fn unwritable(path: &Path, error: &io::Error) -> CommandError {
     let path = path.display();
     if is_full(error) {
@@ -132,8 +135,7 @@ fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Reads all records in a directory into a set.
-/// Fails if the directory or a file in it cannot be read.
+/// Reads every chunk file in a directory into `set`.
 pub(crate) fn load(directory: &Path, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
     for path in records(directory)? {
         load_file(&path, set)?;
@@ -141,7 +143,7 @@ pub(crate) fn load(directory: &Path, set: &mut RecordSet<'_>) -> Result<(), Comm
     Ok(())
 }
 
-/// Reads a file of records into a set.
+/// Reads the records in one file into `set`.
 pub(crate) fn load_file(path: &Path, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
     let read = File::open(path).and_then(|file| {
         let origin = path.display().to_string();
@@ -152,7 +154,7 @@ pub(crate) fn load_file(path: &Path, set: &mut RecordSet<'_>) -> Result<(), Comm
     })
 }
 
-/// The files of chunks in a directory, by name.
+/// Returns the paths of the chunk files in a directory.
 fn records(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError> {
     let unreadable =
         |error| CommandError::bad_input(format!("cannot read {}: {error}", directory.display()));
@@ -167,8 +169,7 @@ fn records(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError> {
     Ok(found)
 }
 
-/// Reads a plan.
-/// Fails if there is none, or it is damaged.
+/// Reads and validates a plan file.
 pub(crate) fn plan(path: &Path) -> Result<SweepPlan, CommandError> {
     let at = path.display();
     let text = fs::read_to_string(path)

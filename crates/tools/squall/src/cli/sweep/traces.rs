@@ -1,5 +1,7 @@
-//! The trace of the best run of each signature, and its page, beside the records: the failure as it can
-//! be looked at. This process is not the one that found the failure, so the hash must be the same.
+//! Saves a trace and an HTML report for the earliest failure of each signature.
+//!
+//! The traces are recorded by rerunning the seeds in the parent process, which doubles as a
+//! determinism check against the worker's hash.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,22 +12,23 @@ use super::store::Store;
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{page, record, words};
 
-/// The directory of the traces, in that of the sweep.
+/// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
 
-/// Signatures of which a trace is kept.
+/// Maximum number of signatures for which a trace is saved.
 const TRACES_MAX: usize = 10;
 
-/// What was kept of the failures.
+/// The result of saving the failure traces.
 #[derive(Default)]
 pub(crate) struct Kept {
-    /// Runs that did not repeat, of which there should be none.
+    /// The number of reruns whose hash differed from the worker's.
     pub(crate) differed: u64,
-    /// The page of a signature, relative to the directory of the sweep.
+    /// The HTML report for each signature, relative to the results directory.
     pub(crate) pages: BTreeMap<String, String>,
 }
 
-/// Writes the traces and pages that are not there yet, and with `shrink` a small case beside each.
+/// Writes any missing traces and reports. If `shrink` is set, also writes a shrunk case next to
+/// each trace.
 pub(crate) fn keep(
     store: &Store,
     set: &RecordSet<'_>,
@@ -58,7 +61,7 @@ pub(crate) fn keep(
         let name = words::quoted(&path.display().to_string());
         output::note(&format!("   trace  {name}  {}", signature.sig));
         if let Some(color) = shrink {
-            // A failure that does not get smaller is a failure all the same.
+            // An error while shrinking doesn't change the sweep's verdict.
             match crate::cli::shrink::at_once(&path, true, color) {
                 Ok(small) => output::note(small.trim_end()),
                 Err(stop) => output::note(&stop.message.replacen("error", "warning", 1)),
@@ -76,7 +79,8 @@ fn page_name(scenario: &str, seed: u64) -> String {
     format!("{scenario}-{seed}.html")
 }
 
-/// The hash of a run that failed; `None` if it ended its process, and would end this one.
+/// Returns the trace hash of a failed run, or `None` if the run killed its worker and is therefore
+/// unsafe to repeat in this process.
 fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<String> {
     let record = set.get(set.plan().chunk_of(scenario, seed)?)?;
     let found = record.findings.into_iter().find(|found| found.seed == seed)?;

@@ -1,8 +1,9 @@
-//! A worker of a sweep: a process that runs seeds for [`squall_sweep::workers::worker`] and answers with records.
+//! The hidden `squall __worker` command, which runs seeds for a sweep's worker pool.
 //!
-//! The first line on stdin is the plan. Each further line is a chunk and the places of the seeds to
-//! run of it. On stdout each seed is announced before it runs, and the record ends the answer. The
-//! parent owns files, messages and the clock. If a worker dies, the others go on.
+//! The first line on stdin is the plan. Each following line is a request, `CHUNK FROM TO`, where
+//! `FROM..TO` are indexes into the plan's seeds. The worker prints `seed N` before each run, so
+//! that the parent knows which seed was running if it dies, and then prints the record. The parent
+//! handles all files, messages and timeouts.
 
 use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeSet;
@@ -23,10 +24,10 @@ use crate::cli::output::CommandError;
 use crate::cli::record::Difference;
 use crate::cli::{exit, fresh, program, record, words};
 
-/// Characters of a line of an event that are kept.
+/// Maximum number of characters retained from a diverging trace line.
 const LINE_MAX: usize = 300;
 
-/// Answers until stdin is closed.
+/// Serves requests until stdin is closed.
 pub(crate) fn worker() -> Result<u8, CommandError> {
     signals::ignore().map_err(CommandError::environment)?;
     prefer_as_victim();
@@ -60,7 +61,7 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
     Ok(exit::PASS)
 }
 
-/// Writes to the parent. Without a parent there is nothing left to do.
+/// Writes to the parent, and exits if the parent is gone.
 fn send(text: &str) {
     let mut stdout = io::stdout().lock();
     if stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).is_err() {
@@ -68,8 +69,8 @@ fn send(text: &str) {
     }
 }
 
-/// When memory runs out, the kernel should end a worker, not the parent that keeps the records.
-/// Linux only: elsewhere there is no such file.
+/// Asks the Linux OOM killer to prefer this worker over the parent, which owns the results. Has no
+/// effect on other platforms.
 fn prefer_as_victim() {
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");
 }
@@ -78,7 +79,8 @@ thread_local! {
     static PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Keeps the message of a panic of the testbed. The testbed itself catches those of nodes.
+/// Saves the message and location of a panic in Squall itself. Panics in the system under test are
+/// caught by the testbed.
 fn note_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let payload = panic.payload();
     let message = payload.downcast_ref::<&str>().map(ToString::to_string);
@@ -95,7 +97,8 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    /// Runs the seeds at some places of a chunk; of the canary, until one fails.
+    /// Runs the seeds at indexes `from..to` of a chunk. The canary chunk stops at its first
+    /// failure.
     fn answer(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
         let work = self.plan.work(chunk).ok_or_else(|| CommandError::bad_input("no such chunk"))?;
         let mut record = self.plan.empty_record(chunk, from);
@@ -115,7 +118,7 @@ impl Worker<'_> {
         Ok(record)
     }
 
-    /// Runs a seed; if it fails, or is one of the sample, in a fresh process too.
+    /// Runs one seed. If it fails or is selected by `--verify`, also reruns it in a fresh process.
     fn run(
         &self,
         chunk: u64,
@@ -179,7 +182,7 @@ impl Worker<'_> {
     }
 }
 
-/// What is written of a run that did not pass.
+/// Converts a failed or inconclusive run to a finding. Returns `None` for a pass.
 fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &Report) -> Option<Finding> {
     let new = |verdict, message: &str| Finding {
         t: Some(report.at),
@@ -199,7 +202,7 @@ fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &Report) -> Optio
     }
 }
 
-/// Copies the numbers of a report.
+/// Copies a report's hash, coverage and counters into a run record.
 fn take_report(run: &mut RunRecord, hash: u64, report: &Report) {
     run.hash = Some(hash);
     run.exercised.clone_from(&report.exercised);

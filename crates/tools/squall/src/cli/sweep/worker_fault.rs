@@ -1,10 +1,11 @@
-//! Mistakes planted in a worker, so that the engine itself can be tested. They are part of the
-//! plan, which gives them a name of their own: no record of such a plan is taken for a real
-//! one.
+//! Faults that can be injected into a worker process, to test the sweep's own error handling.
+//!
+//! The fault is part of the plan and changes its ID, so these results can't be mixed up with real
+//! ones.
 
 use std::process::{Command, abort};
 
-/// What happens at which seed.
+/// An optional worker fault and the seed that triggers it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkerFault(Option<(FaultKind, u64)>);
 
@@ -12,19 +13,18 @@ pub(crate) struct WorkerFault(Option<(FaultKind, u64)>);
 enum FaultKind {
     /// The process aborts.
     Abort,
-    /// The process is killed, as one that takes too much memory is.
+    /// The process receives SIGKILL, as it would from the OOM killer.
     Kill,
-    /// The run never ends.
+    /// The run blocks forever.
     Hang,
-    /// The testbed panics.
+    /// Squall itself panics.
     Panic,
-    /// The run depends on the process.
+    /// The worker reports a different hash than a fresh process would.
     Differ,
 }
 
 impl WorkerFault {
-    /// Reads `HOW:SEED`.
-    /// Fails if it is not that.
+    /// Parses the `HOW:SEED` value of `--worker-fault`.
     pub(crate) fn read(text: Option<&str>) -> Result<Self, String> {
         let Some(text) = text else { return Ok(WorkerFault(None)) };
         let expected =
@@ -41,7 +41,7 @@ impl WorkerFault {
         Ok(WorkerFault(Some((how, seed.parse().map_err(|_| expected())?))))
     }
 
-    /// Strikes, if this is the seed.
+    /// Aborts, kills, hangs or panics if `seed` is the trigger.
     pub(crate) fn strike(&self, seed: u64) {
         match self.0 {
             Some((FaultKind::Abort, at)) if at == seed => abort(),
@@ -56,7 +56,8 @@ impl WorkerFault {
         }
     }
 
-    /// The hash of a run, which may depend on the process.
+    /// Returns the hash to report for a run, which is corrupted if `seed` triggers a `differ`
+    /// fault.
     pub(crate) fn hash(&self, seed: u64, hash: u64) -> u64 {
         match self.0 {
             Some((FaultKind::Differ, at)) if at == seed => !hash,

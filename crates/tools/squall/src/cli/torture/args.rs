@@ -1,4 +1,4 @@
-//! The flags of `squall torture`.
+//! Arguments of `squall torture`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,61 +11,61 @@ use crate::cli::args::{OutputArgs, SeedArgs, SetArgs, duration};
 use crate::cli::check::Effort;
 use crate::cli::output::CommandError;
 
-/// A storm on real processes.
+/// Arguments of `squall torture`.
 #[derive(Debug, Args)]
 pub(crate) struct TortureArgs {
-    /// A scenario file, or the name of a scenario in ./scenarios or built in; `processes` if not
-    /// given.
+    /// A scenario name or file. Defaults to `processes`.
     #[arg(value_name = "SCENARIO")]
     pub(crate) scenario: Option<String>,
     #[command(flatten)]
     pub(crate) seed: SeedArgs,
-    /// How long clients work and faults happen; short for --set limits.storm=DURATION.
+    /// Length of the fault phase. Short for --set limits.duration=DURATION.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) time: Option<Duration>,
-    /// How many nodes the cluster starts with; short for --set cluster.nodes=N.
+    /// Initial number of nodes. Short for --set cluster.nodes=N.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=63))]
     pub(crate) nodes: Option<u64>,
-    /// The program to start; if not given, the `raftkv` in the directory of squall or in PATH.
+    /// The server executable to test. Defaults to `raftkv`, next to squall or in PATH.
     #[arg(long, alias = "raftkv", value_name = "PATH")]
     pub(crate) program: Option<PathBuf>,
-    /// The flags and the HTTP interface of --program: raftkv, raftexample (etcd's), or those that FILE.toml
-    /// describes.
+    /// The command line and HTTP API of --program: raftkv, raftexample (from etcd), or a TOML file
+    /// that describes them.
     #[arg(long, value_name = "WHOSE", default_value = "raftkv", requires = "program", value_parser = interface)]
     pub(crate) interface: NamedInterface,
-    /// Run nodes that behave like another program: raftexample (etcd, 2018) loses acknowledged
+    /// Make raftkv imitate another implementation. `raftexample` (etcd, 2018) loses acknowledged
     /// writes.
     #[arg(long, value_name = "WHOSE")]
     pub(crate) compat: Option<Compat>,
-    /// Clients of raftkv use TLS and a token; needs a build with the feature `tls`.
+    /// Connect to raftkv with TLS and a bearer token. Requires a build with the `tls` feature.
     #[arg(long, conflicts_with = "interface")]
     pub(crate) client_tls: bool,
-    /// Write so many MiB before the storm and read them after it: a large state for snapshots and restarts.
+    /// Write N MiB of filler data before the fault phase and read it back afterwards, to test
+    /// snapshots and restarts with a large state.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=4_000))]
     pub(crate) ballast_mib: u64,
-    /// Keep data, logs and history in this new directory; if not given, only the history and the
-    /// logs of a failure are kept.
+    /// Keep the data, logs and history in this directory, which must be empty. By default, only the
+    /// history and logs of a failure are saved.
     #[arg(long, value_name = "DIR")]
     pub(crate) keep: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) keys: SetArgs,
     #[command(flatten)]
     pub(crate) effort: Effort,
-    /// Print the faults and operations that are planned, and run nothing.
+    /// Print the planned faults and operations without running them.
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
 
-/// The program whose semantics the processes have.
+/// An implementation that raftkv can imitate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Compat {
-    /// Those of etcd's raftexample in 2018.
+    /// etcd's raftexample, as of 2018.
     Raftexample,
 }
 
-/// The command line and the HTTP interface of a program, and how the user names them.
+/// A server's command line and HTTP API, together with the `--interface` value that selected them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NamedInterface {
     name: String,
@@ -88,8 +88,8 @@ fn interface(name: &str) -> Result<NamedInterface, String> {
 }
 
 impl TortureArgs {
-    /// How the processes are run.
-    /// Fails if TLS is asked for, and this build has none.
+    /// Returns the options for running the processes. Fails if TLS was requested but isn't compiled
+    /// in.
     pub(crate) fn options(&self) -> Result<Options, CommandError> {
         if self.client_tls && !squall_torture::HAS_TLS {
             return Err(CommandError::bad_input(
@@ -100,8 +100,8 @@ impl TortureArgs {
         Ok(Options { interface, client_tls: self.client_tls, ballast_mib: self.ballast_mib })
     }
 
-    /// The flags that change the run, each with the keys that it sets; those of --set come last,
-    /// and win.
+    /// Returns each flag that affects the run, with the scenario keys that it overrides. `--set`
+    /// flags come last, so that they take precedence.
     fn changes(&self) -> Vec<(String, Vec<(String, String)>)> {
         let set = |keys: &[(&str, &str)]| {
             keys.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -125,7 +125,7 @@ impl TortureArgs {
         let is_described = self.interface.interface != Interface::Raftkv;
         let is_raftexample = name == "raftexample" || self.compat == Some(Compat::Raftexample);
         if is_described || is_raftexample {
-            // Such a store has no other operations.
+            // Third-party stores are only assumed to support get and put.
             let mix = ("workload.mix", "{ get = 50, put = 50 }");
             let mut keys = vec![("workload.sessions", "false"), mix];
             if is_raftexample {
@@ -148,12 +148,12 @@ impl TortureArgs {
         changes
     }
 
-    /// The keys of the scenario that the flags set.
+    /// Returns the scenario overrides implied by the flags.
     pub(crate) fn overrides(&self) -> Vec<(String, String)> {
         self.changes().into_iter().flat_map(|(_, keys)| keys).collect()
     }
 
-    /// The command that makes the same plan.
+    /// Returns the command line that produces the same plan.
     pub(crate) fn command(&self, program: &str, seed: u64) -> String {
         let scenario = self.scenario.iter().map(|name| crate::cli::words::quoted(name));
         let flags = self.changes().into_iter().map(|(flag, _)| flag);

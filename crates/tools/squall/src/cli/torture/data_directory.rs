@@ -1,12 +1,11 @@
-//! Where the processes of a torture keep their data: a directory that is removed at the end, unless
-//! it is to be kept.
+//! The data directory for the processes of a torture test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::cli::output::CommandError;
 
-/// A directory of our own.
+/// A directory that is deleted on drop, unless it was given with `--keep`.
 #[derive(Debug)]
 pub(super) struct DataDirectory {
     path: PathBuf,
@@ -14,8 +13,8 @@ pub(super) struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// A new directory: the one that is to be kept, or a temporary one.
-    /// Fails if it cannot be made, or the one to be kept holds something.
+    /// Creates the `--keep` directory, which must be empty if it exists, or else a temporary
+    /// directory.
     pub(super) fn new(keep: Option<&Path>) -> Result<Self, CommandError> {
         let fail = |path: &Path, error| {
             CommandError::environment(format!("cannot make {}: {error}", path.display()))
@@ -53,7 +52,7 @@ impl DataDirectory {
 impl Drop for DataDirectory {
     fn drop(&mut self) {
         if !self.is_kept {
-            // What cannot be removed is in the system's hands.
+            // Best effort: the operating system eventually cleans up temporary files.
             let _ = fs::remove_dir_all(&self.path);
         }
     }

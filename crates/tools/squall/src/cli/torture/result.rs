@@ -1,5 +1,5 @@
-//! The result of a torture: the result of `squall check` on its history, and what happened to the
-//! processes meanwhile.
+//! Formats the result of a torture test: the verdict on its history, followed by statistics about
+//! the processes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use crate::cli::{program, words};
 /// The maximum number of faults listed before a violation.
 const FAULTS_SHOWN: usize = 5;
 
-/// All that is known at the end.
+/// The result of a torture test, with everything needed to print it.
 pub(super) struct TortureResult<'a> {
     pub(super) args: &'a TortureArgs,
     pub(super) plan: &'a Plan,
@@ -31,13 +31,13 @@ pub(super) struct TortureResult<'a> {
     pub(super) found: &'a Foreign,
     pub(super) explained: Explained,
     pub(super) wall: Duration,
-    /// Where the history was written, if it was.
+    /// The path of the history, if it was saved.
     pub(super) history: Option<PathBuf>,
-    /// The exit code that a signal gave it, if one came.
+    /// The exit code for the signal that interrupted the test, if any.
     pub(super) interrupted: Option<u8>,
 }
 
-/// What happened, in numbers.
+/// Statistics about a torture test.
 #[derive(Debug, Default)]
 struct Counts {
     ok: u64,
@@ -45,16 +45,16 @@ struct Counts {
     unknown: u64,
     kills: u64,
     starts: u64,
-    /// Nodes that left in good order.
+    /// Nodes that shut down cleanly after being removed from the cluster.
     left: u64,
-    /// Changes of the cluster that were made, and that were not.
+    /// The numbers of membership changes that succeeded and failed.
     changes: (u64, u64),
-    /// Faults that struck, by kind.
+    /// The number of injected faults of each kind.
     faults: BTreeMap<Word, u64>,
 }
 
 impl TortureResult<'_> {
-    /// The exit code: that of a signal if nothing was decided before it came.
+    /// Returns the exit code. A signal's code is used only if the check was inconclusive.
     pub(super) fn exit(&self) -> u8 {
         let is_open = matches!(self.explained, Explained::Unknown(_));
         self.interrupted.filter(|_| is_open).unwrap_or_else(|| self.checked().exit())
@@ -70,7 +70,7 @@ impl TortureResult<'_> {
         }
     }
 
-    /// For people.
+    /// Formats the result as human-readable text.
     pub(super) fn human(&self, color: bool) -> String {
         let mut text = self.checked().human(color);
         let counts = counts(self.report);
@@ -118,7 +118,7 @@ impl TortureResult<'_> {
         }
     }
 
-    /// For programs: one object.
+    /// Returns the result as one JSON object.
     pub(super) fn json(&self) -> Value {
         let counts = counts(self.report);
         let check: Value =

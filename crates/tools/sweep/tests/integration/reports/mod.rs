@@ -1,4 +1,4 @@
-//! Every rendering of a summary, recorded. `SQUALL_RECORD=1` writes the files anew.
+//! Golden tests for every report format. Set `SQUALL_RECORD=1` to update the golden files.
 #![allow(clippy::disallowed_methods, reason = "these tests are of files")]
 
 mod summaries;
@@ -15,7 +15,7 @@ use summaries::{blind, failing, passing};
 
 const CHECKS: [&str; 5] = ["linearizable", "election-safety", "lease", "sut", "determinism"];
 
-/// Compares with a recorded file.
+/// Compares `text` with the golden file `name`.
 fn golden(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reports").join(name);
     if std::env::var_os("SQUALL_RECORD").is_some() {
@@ -40,7 +40,7 @@ fn people_read_the_summary() {
 fn markdown_is_the_summary_of_a_job() {
     let text = markdown(&failing());
     golden("failing.md", &text);
-    // What a value holds neither ends a table nor a block, and is no HTML.
+    // Untrusted values must not end a table cell or code block, or be interpreted as HTML.
     let rows = text.lines().filter(|line| line.starts_with('|'));
     assert!(rows.clone().all(|row| !row.contains("<img")), "{text}");
     assert!(rows.clone().any(|row| row.contains("&lt;img src=x> \\| was spent")), "{text}");
@@ -173,7 +173,7 @@ fn failures_are_set_beside_what_was_drawn() {
     let strongest = &found[0];
     assert_eq!(strongest.knob, "partition shape=isolate-leader");
     assert_eq!((strongest.with, strongest.without), ((30, 400), (1, 9_600)));
-    // Of the other signature there are too few to say anything.
+    // The other signature has too few failures for correlations.
     assert!(found.iter().all(|one| one.sig == "linearizable/stale-read"), "{found:?}");
 }
 
@@ -190,7 +190,8 @@ fn the_schema_knows_every_field() {
     assert!(fits(&schema, &wrong, "").is_err());
 }
 
-/// As much of a validator as the schema needs; a field that it does not name does not fit.
+/// A minimal JSON Schema validator. Unlike a standard one, it rejects fields that the schema
+/// doesn't declare.
 fn fits(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     let any = schema.get("anyOf").or(schema.get("oneOf"));
     if let Some(any) = any.and_then(Value::as_array) {
@@ -225,7 +226,7 @@ fn fits(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     fields.iter().try_for_each(|(name, value)| {
         let at = format!("{at}/{name}");
         let own = schema.get("properties").and_then(|properties| properties.get(name));
-        // Keys that are numbers have a pattern.
+        // Maps with numeric keys are described by `patternProperties`.
         let numbered =
             schema.get("patternProperties").and_then(|all| all.as_object()?.values().next());
         let others = numbered.or(schema.get("additionalProperties"));

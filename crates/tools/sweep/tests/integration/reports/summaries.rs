@@ -1,11 +1,13 @@
-//! Three sweeps: one in which seeds fail, one that has not seen what it must, and a good one.
+//! Sample summaries for the report tests: one failing, one that misses required coverage, and one
+//! passing.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 use squall_sweep::{Recovery, Summary};
 
-/// A summary from its text, with the situations that cannot come about in its scenarios.
+/// Deserializes a summary, and marks the disk-related coverage points as unreachable in its
+/// scenarios.
 fn summary(value: serde_json::Value) -> Summary {
     let mut summary: Summary = serde_json::from_value(value).unwrap();
     let disks = ["halted-by-disk", "damage-found", "disk-full"];
@@ -13,7 +15,7 @@ fn summary(value: serde_json::Value) -> Summary {
     for scenario in &mut summary.scenarios {
         scenario.impossible = disks.iter().map(|name| needs(name)).collect();
     }
-    // What is derived is derived again.
+    // Recompute the conclusion.
     summary.require(&[]).unwrap();
     summary
 }
@@ -73,7 +75,8 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
     })
 }
 
-/// Seeds fail in two ways, one run is unknown, and a required situation was not reached.
+/// Returns a summary with two failure signatures, one inconclusive run and a missed coverage
+/// requirement.
 pub(crate) fn failing() -> Summary {
     let mut chaos = scenario("chaos", 10_000, 0, 1);
     chaos["situations"].as_object_mut().unwrap().remove("joint-survives-leader");
@@ -103,14 +106,14 @@ pub(crate) fn failing() -> Summary {
     summary(value)
 }
 
-/// Nothing failed, and one of two scenarios has not seen what it must.
+/// Returns a summary without failures, in which one scenario misses a required coverage point.
 pub(crate) fn blind() -> Summary {
     let mut chaos = scenario("chaos", 10_000, 0, 0);
     chaos["situations"].as_object_mut().unwrap().remove("joint-survives-leader");
     summary(sweep(&[chaos, scenario("lease-read", 10_000, 0, 0)]))
 }
 
-/// Nothing failed, and all was seen.
+/// Returns a summary in which every run passes and all required coverage is reached.
 pub(crate) fn passing() -> Summary {
     summary(sweep(&[scenario("chaos", 10_000, 0, 0), scenario("lease-read", 10_000, 0, 0)]))
 }
