@@ -23,10 +23,10 @@ fn main() {
     println!("cargo::rerun-if-changed=build");
     revision::set("SQUALL_VERSION", &CRATES);
     toolchain();
-    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo names it"));
+    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     println!("cargo::rerun-if-changed={SCENARIOS}");
     let stock = stock(&revision::package().join(SCENARIOS));
-    fs::write(out.join("stock.rs"), stock).expect("OUT_DIR can be written");
+    fs::write(out.join("stock.rs"), stock).expect("cannot write to OUT_DIR");
 }
 
 /// Exports the target, the compiler version and a hash of `Cargo.lock`. Together with the source
@@ -37,7 +37,7 @@ fn toolchain() {
         println!("cargo::rustc-env=SQUALL_{name}={value}");
     };
     set("TARGET", env::var("TARGET").ok());
-    let rustc = env::var_os("RUSTC").expect("cargo names it");
+    let rustc = env::var_os("RUSTC").expect("cargo sets RUSTC");
     let said = Command::new(rustc).arg("--version").output().ok();
     let said = said.and_then(|output| String::from_utf8(output.stdout).ok());
     set("RUSTC", said.and_then(|said| said.split(' ').nth(1).map(str::to_owned)));
@@ -54,16 +54,18 @@ fn toolchain() {
 /// Generates a Rust slice with the name and source of each scenario. The paths are relative to
 /// `CARGO_MANIFEST_DIR`, so that output cached from another checkout remains valid.
 fn stock(directory: &Path) -> String {
-    let entries = fs::read_dir(directory).expect("the repository has scenarios");
+    let entries = fs::read_dir(directory).expect("cannot read the scenarios directory");
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     files.sort();
     let mut code = String::from("&[\n");
     for file in files {
-        let name = file.file_stem().expect("it has an extension").to_string_lossy().into_owned();
+        let name =
+            file.file_stem().expect("a .toml file has a stem").to_string_lossy().into_owned();
         let path = format!("/{SCENARIOS}/{name}.toml");
         let path = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), {path:?})");
-        writeln!(code, "    ({name:?}, include_str!({path})),").expect("a string takes all");
+        writeln!(code, "    ({name:?}, include_str!({path})),")
+            .expect("writing to a String cannot fail");
     }
     code.push_str("]\n");
     code

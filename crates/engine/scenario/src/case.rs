@@ -155,7 +155,7 @@ impl Case {
         if self.scenario.about != self.title {
             line(&mut out, "about", &self.scenario.about.as_str().into());
         }
-        let document = document.as_object().expect("a scenario is a table");
+        let document = document.as_object().expect("a scenario serializes to a table");
         let own = |key: &str| {
             !["name", "about", "expect", "op", "draw", "swarm", "fault", "require"].contains(&key)
         };
@@ -218,7 +218,7 @@ fn recorded_document(recorded: &Recorded) -> Value {
 
 /// Writes a TOML table, omitting the keys that have their default value.
 fn section(out: &mut String, name: &str, fields: &Map<String, Value>, defaults: &Value) {
-    write!(out, "\n[{name}]\n").expect("a String");
+    write!(out, "\n[{name}]\n").expect("writing to a String cannot fail");
     for (key, value) in fields.iter().filter(|(key, value)| defaults.get(key) != Some(value)) {
         line(out, key, value);
     }
@@ -226,9 +226,9 @@ fn section(out: &mut String, name: &str, fields: &Map<String, Value>, defaults: 
 
 /// Writes a TOML array of tables, with each entry's `id` first.
 fn entries(out: &mut String, name: &str, list: &Value) {
-    for entry in list.as_array().expect("a list of tables") {
-        write!(out, "\n[[{name}]]\n").expect("a String");
-        let fields = entry.as_object().expect("a table");
+    for entry in list.as_array().expect("the value is an array") {
+        write!(out, "\n[[{name}]]\n").expect("writing to a String cannot fail");
+        let fields = entry.as_object().expect("each entry is a table");
         let (first, rest): (Vec<_>, Vec<_>) = fields.iter().partition(|(key, _)| *key == "id");
         for (key, value) in first.into_iter().chain(rest) {
             line(out, key, value);
@@ -237,8 +237,8 @@ fn entries(out: &mut String, name: &str, list: &Value) {
 }
 
 fn line(out: &mut String, key: &str, value: &Value) {
-    let value = toml::Value::try_from(value).expect("a document has no null");
-    writeln!(out, "{key} = {value}").expect("a String");
+    let value = toml::Value::try_from(value).expect("scenario documents contain no nulls");
+    writeln!(out, "{key} = {value}").expect("writing to a String cannot fail");
 }
 
 #[cfg(test)]
@@ -267,7 +267,7 @@ mod tests {
               { membership = { at = "4s", kind = "add", draw = "18446744073709551615" } },
             ]
         "#;
-        let scenario = parse_scenario("odd.toml", text, &[]).expect("a scenario");
+        let scenario = parse_scenario("odd.toml", text, &[]).expect("valid scenario");
         let recorded = Recorded {
             squall: "0.1.0".to_owned(),
             system: "raft-rs 0.7.0".to_owned(),
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_run_without_faults_stays_without() {
-        let scenario = parse_scenario("s.toml", "about = \"x\"", &[]).expect("a scenario");
+        let scenario = parse_scenario("s.toml", "about = \"x\"", &[]).expect("valid scenario");
         let recorded = Recorded {
             squall: String::new(),
             system: String::new(),

@@ -85,8 +85,8 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBo
     if fails != Some(true) {
         for key in ["signatures", "within"] {
             if let (Some(span), Some(false)) = (table.key_span(key), fails) {
-                let message = format!("`{key}` belongs to the verdict \"fail\"");
-                reader.problem("S014", message, span, "but \"pass\" is expected");
+                let message = format!("`{key}` requires `verdict = \"fail\"`");
+                reader.problem("S014", message, span, "the verdict is \"pass\"");
             }
         }
         return (Expect::Pass, bounds);
@@ -102,7 +102,7 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
     let keys = ["p50", "p99", "max"];
     let table = reader.table(node, "`recovery`", &keys);
     if keys.iter().all(|key| table.get(key).is_none()) && matches!(node.value, Value::Table(_)) {
-        let message = "this recovery has no bounds".to_owned();
+        let message = "`recovery` sets no bounds".to_owned();
         reader.problem("S024", message, node.span, "expected `p50`, `p99` or `max`");
     }
     let mut bound = |key| reader.optional(table, key, |r, n| r.duration_from(n, 1_000_000));
@@ -122,7 +122,7 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
     };
     let good = text.split_once('/').is_some_and(|(check, rest)| word(check) && kind(rest));
     if !good {
-        let message = format!("`{text}` is not a failure signature");
+        let message = format!("invalid failure signature `{text}`");
         reader.problem("S028", message, node.span, "expected \"check/kind\" or \"check/*\"");
     }
     Some(text)
@@ -147,19 +147,21 @@ pub(crate) fn expect_schema() -> Json {
     let signature = json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+|\\*)$" });
     let bound = |about: &str| described(reference("duration"), about);
     let recovery = [
-        ("p50", bound("Half of the recoveries take no longer.")),
-        ("p99", bound("99 of 100 recoveries take no longer.")),
-        ("max", bound("No recovery takes longer.")),
+        ("p50", bound("Upper bound on the median recovery time.")),
+        ("p99", bound("Upper bound on the 99th percentile of recovery times.")),
+        ("max", bound("Upper bound on the longest recovery time.")),
     ];
-    let about = "Bounds for a sweep: the time from the moment in which a quorum can decide again to \
-                 the first answer to a client.";
-    let signatures = "The failures that the seeds must find, each as check/kind.";
-    let within = "How many seeds, from 0, it may take to find them. Default: 50.";
+    let about = "Bounds on recovery time across a sweep, measured from the moment a quorum is available \
+         again to the first client response.";
+    let signatures =
+        "The failure signatures that the sweep must find, each as check/kind or check/*.";
+    let within = "The number of seeds, starting at 0, within which all signatures must appear. Default: \
+         50.";
     let fields = [
         ("verdict", one_of(&["pass", "fail"])),
         ("recovery", described(table_of(&[], recovery), about)),
         ("signatures", described(one_or_more(signature), signatures)),
         ("within", int(1, INT_MAX, within)),
     ];
-    described(table_of(&[], fields), "How a run is expected to end. Default: pass.")
+    described(table_of(&[], fields), "The expected result. By default, every seed must pass.")
 }

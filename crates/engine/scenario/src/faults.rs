@@ -205,7 +205,7 @@ pub struct FaultKind {
 
 impl FaultKind {
     fn named(name: &str) -> &'static FaultKind {
-        FAULTS.iter().find(|kind| kind.name == name).expect("the name was checked")
+        FAULTS.iter().find(|kind| kind.name == name).expect("the fault name was validated")
     }
 
     /// Returns the names of all kinds, or only of those that `[[swarm]]` supports.

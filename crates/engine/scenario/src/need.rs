@@ -154,7 +154,7 @@ mod tests {
     fn a_need_is_met_by_what_the_scenario_says() {
         let unmet = |situation: Situation, more: &str| {
             let text = format!("about = \"A test.\"\n{more}");
-            let scenario = parse_scenario("t.toml", &text, &[]).expect("a scenario");
+            let scenario = parse_scenario("t.toml", &text, &[]).expect("valid scenario");
             scenario.lacks(situation).map(|need| need.to_string())
         };
         let links = |own: &str| {

@@ -59,7 +59,7 @@ fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Problems> {
     std::str::from_utf8(bytes).map_err(|error| {
         let at = error.valid_up_to();
         let message = format!(
-            "this file is not UTF-8: byte {at} is 0x{:02x}",
+            "file is not valid UTF-8: byte {at} is 0x{:02x}",
             bytes.get(at).copied().unwrap_or_default()
         );
         only(file_name, "", problem("S001", message, at..at + 1))
@@ -107,7 +107,7 @@ fn finish<T>(
         Some(read) if reader.problems.is_empty() => Ok(read),
         _ => {
             let mut list = reader.problems;
-            assert!(!list.is_empty(), "a file is read, or it is said why not");
+            assert!(!list.is_empty(), "parsing failed without a diagnostic");
             list.sort_by_key(|problem| (problem.source, problem.span.start, problem.span.end));
             list.dedup();
             let flags = overrides.iter().map(set::flag_text).collect();
@@ -145,13 +145,13 @@ fn parse_tree(text: &str) -> Result<Node, Box<Problem>> {
 fn parse_tree_of(text: &str, origin: Origin) -> Result<Node, Box<Problem>> {
     if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
-            let message = format!("this is not JSON: {}", error.message);
+            let message = format!("invalid JSON: {}", error.message);
             Box::new(problem("S004", message, error.at..error.at + 1))
         })
     } else {
         DeTable::parse(text).map(|table| origin.toml_table(table)).map_err(|error| {
             let span = error.span().unwrap_or(0..0);
-            let message = format!("this is not TOML: {}", error.message());
+            let message = format!("invalid TOML: {}", error.message());
             Box::new(problem("S003", message, span))
         })
     }
@@ -168,8 +168,7 @@ fn problem(code: &'static str, message: String, span: std::ops::Range<usize>) ->
 }
 
 fn too_large(file_name: &str, bytes: usize) -> Problems {
-    let message =
-        format!("this file is too large: {bytes} bytes, at most {SCENARIO_BYTES_MAX} are read");
+    let message = format!("file is too large: {bytes} bytes (the limit is {SCENARIO_BYTES_MAX})");
     only(file_name, "", problem("S002", message, 0..0))
 }
 

@@ -12,93 +12,127 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 pub const CODES: &[(&str, &str)] = &[
     (
         "S001",
-        "The file is not UTF-8 text.\nScenario files are TOML or JSON in UTF-8. The message names the first byte that is not.",
+        "The file is not valid UTF-8.\nScenario files must be UTF-8 encoded TOML or JSON. \
+             The error gives the offset of the first invalid byte.",
     ),
     (
         "S002",
-        "The file is too large.\nA scenario is at most 1 MiB; this is probably another file, such as a trace.",
+        "The file is too large.\nScenario files are limited to 1 MiB. Check that you did \
+             not pass another kind of file, such as a trace.",
     ),
     (
         "S003",
-        "The file is not TOML.\nOnly the first mistake of syntax is shown. A file that begins with `{` is read as JSON.",
+        "The file is not valid TOML.\nOnly the first syntax error is shown. A file that \
+             starts with `{` is parsed as JSON instead.",
     ),
     (
         "S004",
-        "The file is not JSON.\nA file that begins with `{` is read as JSON. Only the first mistake of syntax is shown.",
+        "The file is not valid JSON.\nA file that starts with `{` is parsed as JSON. Only \
+             the first syntax error is shown.",
     ),
     (
         "S010",
-        "There is no such key.\nA misspelt key would silently keep its default, so it is an error. `squall schema` lists all keys.",
+        "A table contains an unknown key.\nUnknown keys are rejected because a misspelled \
+             option would otherwise silently keep its default. Run `squall schema` to see all \
+             keys.",
     ),
     (
         "S011",
-        "A key that must be given is missing.\nEvery scenario needs `about`; every fault needs `at`, and most need `for` and what they do.",
+        "A required key is missing.\nEvery scenario requires `about`. Every scripted fault \
+             requires `at` or `when`, and most also require `for`.",
     ),
     (
         "S012",
-        "There is no such kind of fault.\n`squall list faults` names them. Those that it calls scripted cannot be drawn, and have no [[swarm]].",
+        "The kind of fault is unknown.\nRun `squall list faults` to see all kinds. Some can \
+             only be used under [[fault]], not under [[swarm]].",
     ),
     (
         "S013",
-        "A value has the wrong type, or a key is there twice.\nThe message says what is expected.",
+        "A value has the wrong type, or a key is duplicated.\nThe error states the expected \
+             type.",
     ),
     (
         "S014",
-        "An entry has two kinds, or none.\nEach [[fault]], [[swarm]] and [[op]] has exactly one kind; write a second entry for a second one. Some keys exclude each other as well.",
+        "A combination of keys is invalid.\nEach [[fault]], [[swarm]] and [[op]] entry must \
+             contain exactly one kind of fault or operation; use a separate entry for each. Some \
+             other keys also require or exclude each other.",
     ),
     (
         "S015",
-        "This is not a duration.\nDurations are a number and a unit: \"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\". They are whole nanoseconds, and at most a year.",
+        "A duration is invalid.\nWrite a number with a unit, in quotes: \"100ns\", \"5us\", \
+             \"10ms\", \"1.5s\" or \"2m\". The value must be a whole number of nanoseconds and \
+             at most one year.",
     ),
     (
         "S016",
-        "This is not a probability.\nProbabilities are 0 to 1 (0.02), per cent (\"2%\") or per million (\"20000ppm\"). They are whole millionths.",
+        "A probability is invalid.\nWrite a number from 0 to 1 (0.02), a percentage \
+             (\"2%\") or parts per million (\"20000ppm\"). The smallest step is one millionth.",
     ),
-    ("S017", "This word is not one of the choices.\nThe message lists them."),
-    ("S018", "A number or duration is out of its range.\nThe message names the range."),
+    (
+        "S017",
+        "A value is not one of the allowed keywords.\nThe error lists the allowed values or \
+         suggests the closest one.",
+    ),
+    ("S018", "A number or duration is out of range.\nThe error states the allowed range."),
     (
         "S019",
-        "A range is reversed.\n`min` <= `median` <= `max`, and the first item of `for` is not above the second.",
+        "The bounds of a range are out of order.\nWrite ranges as [min, max]. In a delay \
+             distribution, `min` <= `median` <= `max` must hold.",
     ),
-    ("S020", "A text that must not be empty is empty."),
+    ("S020", "A required string is empty."),
     (
         "S021",
-        "There is no such node.\nNodes are n1, n2, ...: first the voters (`nodes`), then the learners, then the spares of [cluster].",
+        "A node does not exist.\nNodes are named n1, n2 and so on. The voters \
+             (`cluster.nodes`) come first, followed by the learners and then the spares.",
     ),
     (
         "S022",
-        "A cluster has 1 to 63 nodes.\nVoters, learners and spares count together, and at least one must be a voter.",
+        "The cluster size is invalid.\nA cluster must have at least one voter, and at most \
+             63 voters, learners and spares in total.",
     ),
     (
         "S023",
-        "This is not a target.\nA target is a node (\"n2\"), \"leader\", \"follower\", \"any\" or \"all\".",
+        "A fault target is invalid.\nA target is a node name such as \"n2\", or one of \
+             \"leader\", \"follower\", \"any\" and \"all\".",
     ),
-    ("S024", "A list that must not be empty is empty."),
-    ("S025", "There is no such client.\nClients are numbered from 1 to `clients` of [cluster]."),
+    ("S024", "A list or table that requires at least one item is empty."),
+    ("S025", "A client does not exist.\nClients are numbered from 1 to `cluster.clients`."),
     (
         "S026",
-        "A --set flag cannot be applied.\nIt is `--set key.path=value`, such as `--set workload.keys=3` or `--set fault.0.crash.at=2s`; items of lists are counted from 0.",
+        "A --set flag cannot be applied.\nThe syntax is `--set key.path=value`, as in \
+             `--set workload.keys=3` or `--set fault.0.crash.at=2s`. List indices start at 0.",
     ),
-    ("S027", "A node is in two groups of a partition, or twice in one."),
+    (
+        "S027",
+        "A node appears more than once in `groups`, or a pair does not consist of two different \
+         nodes.",
+    ),
     (
         "S028",
-        "This is not a failure signature.\nSignatures are `check/kind`, such as `linearizable/stale-read`, or `check/*` for every kind.",
+        "A failure signature is invalid.\nA signature has the form `check/kind`, such as \
+             `linearizable/stale-read`. Use `check/*` to match any violation of a check.",
     ),
     (
         "S029",
-        "Two faults have the same id.\nFaults without an id are f1, f2, ... by their place in the file.",
+        "Two faults have the same id.\nFaults without an explicit id are named f1, f2 and \
+             so on, by their position in the file.",
     ),
     (
         "S030",
-        "There is no such situation.\n`squall list situations` names those that a sweep can be required to reach.",
+        "A coverage point is unknown.\nRun `squall list coverage` to see all coverage points.",
     ),
     (
         "S031",
-        "This cannot be drawn.\nAn entry of [[draw]] has keys such as \"node.snapshot-every\", each with a list of values; with several keys, the lists are equally long, and a seed takes the n-th of each.",
+        "A [[draw]] entry is invalid.\nAn entry maps quoted key paths, such as \
+             \"cluster.nodes\", to lists of values. All lists in an entry must have the same \
+             length, because a seed uses the same index in each.",
     ),
     (
         "S032",
-        "This scripted fault cannot happen.\nIt begins after the storm, strikes a node that another fault keeps down, or [budget] does not allow it. A run in which a scripted fault does nothing shows less than its scenario promises. With `optional = true` beside the fault it may do nothing.",
+        "A scripted fault can never take effect.\nThe fault starts after the fault phase, \
+             targets a node that another fault keeps down, exceeds the [budget], or has an \
+             invalid trigger. The run would then test less than the scenario describes. If a \
+             fault may have no effect, add `optional = true` to its entry.",
     ),
     (
         "S033",
@@ -106,15 +140,19 @@ pub const CODES: &[(&str, &str)] = &[
     ),
     (
         "S040",
-        "A case names a scenario that cannot be used.\n`scenario` is a file, or the stem of one in ./scenarios or ./scenarios/known, or of one that is built in. Without it, the case must be a whole scenario itself.",
+        "The base scenario of a case cannot be loaded.\n`scenario` must be a file path, the \
+             name of a file in ./scenarios or ./scenarios/known, or the name of a built-in \
+             scenario. A case without this key must be a complete scenario itself.",
     ),
     (
         "S041",
-        "This version of the case format is not known.\n`squall-case` is the version of the format, not of the program: \"1.0\".",
+        "The case format version is not supported.\n`squall-case` gives the version of the \
+             file format, not of Squall. The current version is \"1.0\".",
     ),
     (
         "S042",
-        "This is not the hash of a run.\nHashes of events are 12 hex digits, as `squall run` prints them.",
+        "A trace hash is invalid.\nA hash consists of 12 lowercase hexadecimal digits, as \
+             printed by `squall run`.",
     ),
 ];
 

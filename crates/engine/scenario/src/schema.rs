@@ -23,14 +23,14 @@ use crate::workload::{Workload, op_schema};
 pub use case::case_schema;
 use definitions::definitions;
 
-const PROFILE: &str = "How the nodes behave: as this project's own Raft (correct), or as etcd's \
-                       raftexample of 2018, which loses acknowledged writes (raftexample).";
+const PROFILE: &str = "The behavior of the reference node: `correct`, or `raftexample` to imitate etcd's \
+     raftexample as of 2018, which loses acknowledged writes.";
 
-const SUT: &str = "The system under test: a name of `squall list systems`. Default: the \
-                   first of that list.";
+const SUT: &str =
+    "The system under test. See `squall list systems`; the default is the first one listed.";
 
-const DRAW: &str = "Options of which each seed draws a value: a key such as \"node.snapshot-every\" \
-                    with a list of values. With several keys, their n-th values go together.";
+const DRAW: &str = "Options that each seed samples. An entry maps quoted key paths, such as \"cluster.nodes\", \
+     to lists of values. With several keys, a seed uses the same index in every list.";
 
 /// Returns the JSON Schema of scenario files for a system with the given system-specific `options`.
 ///
@@ -42,28 +42,53 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         [
             (
                 "name",
-                described(text(), "Its name. Default: the name of the file without its extension."),
+                described(
+                    text(),
+                    "The scenario's name. Default: the file name without its extension.",
+                ),
             ),
-            ("about", described(text(), "What it shows, in a sentence or two.")),
+            (
+                "about",
+                described(text(), "A one- or two-sentence description of what the scenario tests."),
+            ),
             ("profile", described(one_of(&["correct", "raftexample"]), PROFILE)),
             (
                 "flaw",
                 described(
                     text(),
-                    "A mistake that is planted in the nodes: an id of `squall list flaws`.",
+                    "The id of a bug to inject into the system under test. See `squall list \
+                         bugs`.",
                 ),
             ),
             ("sut", described(text(), SUT)),
             ("cluster", ClusterOptions::schema()),
             ("node", PortableSettings::schema()),
             ("workload", Workload::schema()),
-            ("op", list(op_schema(), "The operations of the clients. With them, none is drawn.")),
+            (
+                "op",
+                list(
+                    op_schema(),
+                    "Scripted client operations. If there are any, they replace the random workload.",
+                ),
+            ),
             ("net", LinkOptions::network_schema()),
             ("disk", DiskOptions::schema()),
             ("budget", Budget::schema()),
             ("draw", draw()),
-            ("swarm", list(swarm_schema(), "Random faults: each seed draws its own from these.")),
-            ("fault", list(fault_schema(), "Faults that begin at a given time.")),
+            (
+                "swarm",
+                list(
+                    swarm_schema(),
+                    "Random faults. Each seed samples its own schedule from these entries.",
+                ),
+            ),
+            (
+                "fault",
+                list(
+                    fault_schema(),
+                    "Scripted faults, which start at a fixed time or on a trigger.",
+                ),
+            ),
             ("require", require()),
             ("limits", Limits::schema()),
             ("expect", expect_schema()),
@@ -114,7 +139,7 @@ fn require() -> Value {
     let names: Vec<&str> = Situation::ALL.iter().map(|situation| situation.name()).collect();
     let situations = list(
         one_of(&names),
-        "Situations that a sweep must reach: names of `squall list situations`.",
+        "The coverage points that a sweep must reach. See `squall list coverage`.",
     );
     table(&[], [("situations", situations)])
 }
@@ -123,7 +148,8 @@ fn excuse() -> Value {
     json!({
         "type": "object",
         "additionalProperties": { "type": "string", "minLength": 1 },
-        "description": "Checks that may find nothing to judge in a sweep, each with the reason. A violation that they find still counts.",
+        "description": "Checks that a sweep need not exercise, each mapped to the reason. Violations of \
+             these checks still fail the run.",
     })
 }
 

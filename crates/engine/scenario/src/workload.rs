@@ -91,7 +91,7 @@ section! {
         /// node that responded last.
         pub roam: Ppm = 0, Kind::Chance, if changed;
         /// The read mode that clients request.
-        pub read: ReadMode = ReadMode::ReadIndex, Choice::new("way to read");
+        pub read: ReadMode = ReadMode::ReadIndex, Choice::new("read mode");
         /// Whether writes use client sessions, which makes it safe to retry them.
         pub sessions: bool = true, Kind::Flag;
         /// How long a client waits for a response before it tries another node.

@@ -129,6 +129,6 @@ impl Client {
 
     /// Returns the operation in flight. Panics if the client is idle.
     fn operation(&mut self) -> &mut Operation {
-        self.operation.as_mut().expect("an operation is open")
+        self.operation.as_mut().expect("an operation is in flight")
     }
 }

@@ -125,13 +125,13 @@ impl Demand {
         let Requests { answered, refused, .. } = &self.kinds[access as usize];
         let name = if access == Access::Read { "read" } else { "write" };
         let since = match answered.at {
-            0 => "from the beginning".to_owned(),
+            0 => "since the start of the run".to_owned(),
             at => format!("since {}", squall_trace::text::time(at)),
         };
         let last = refused.as_ref().map_or(String::new(), |(id, why)| {
-            format!("; c{}.{} was the last to end without an answer ({why})", id.client, id.number)
+            format!(" (last failure: operation c{}.{}, {why})", id.client, id.number)
         });
-        format!("no client completed a {name} {since}{last}")
+        format!("no {name} has completed {since}{last}")
     }
 
     /// Updates the stall markers. `events` is the number of events recorded so far.
@@ -148,7 +148,7 @@ impl Demand {
 
 /// Converts a client id to an index.
 fn place(client: ClientId) -> usize {
-    assert!(client > 0, "c0 is the nemesis, which is no client");
+    assert!(client > 0, "client id 0 is reserved for the nemesis");
     client as usize - 1
 }
 
@@ -200,8 +200,14 @@ mod tests {
     #[test]
     fn a_read_is_no_answer_to_a_writer() {
         let demand = only_reads(4, SECOND / 10);
-        assert_eq!(demand.unmet(4 * SECOND, 3 * SECOND).expect("no write").kind, Liveness::NoWrite);
-        assert_eq!(demand.message(Access::Write), "no client completed a write from the beginning");
+        assert_eq!(
+            demand.unmet(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
+            Liveness::NoWrite
+        );
+        assert_eq!(
+            demand.message(Access::Write),
+            "no write has completed since the start of the run"
+        );
     }
 
     #[test]
@@ -228,11 +234,14 @@ mod tests {
         let writer = OpId { client: 2, number: 1 };
         let mut demand = only_reads(4, SECOND / 10);
         end(&mut demand, 3 * SECOND, writer, Outcome::Unknown("timeout".into()));
-        assert_eq!(demand.unmet(4 * SECOND, 3 * SECOND).expect("no write").kind, Liveness::NoWrite);
+        assert_eq!(
+            demand.unmet(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
+            Liveness::NoWrite
+        );
         let words = demand.message(Access::Write);
-        assert!(words.ends_with("c2.1 was the last to end without an answer (timeout)"), "{words}");
+        assert!(words.ends_with("(last failure: operation c2.1, timeout)"), "{words}");
         end(&mut demand, 3 * SECOND, writer, Outcome::Failed(Refusal::TooLarge.name().into()));
         assert!(demand.unmet(4 * SECOND, 3 * SECOND).is_none());
-        assert_eq!(demand.message(Access::Write), "no client completed a write since 3.000s");
+        assert_eq!(demand.message(Access::Write), "no write has completed since 3.000s");
     }
 }

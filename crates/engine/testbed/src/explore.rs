@@ -181,7 +181,7 @@ mod tests {
             known.insert(at, Share { failed, of: 64 });
             assert!(known.len() <= MOMENTS_MAX);
         }
-        let after = known.keys().find(|at| **at >= decided).expect("a moment after it");
+        let after = known.keys().find(|at| **at >= decided).expect("a later time was sampled");
         assert!(after - decided <= CLOSE, "{after}");
     }
 }

@@ -95,7 +95,7 @@ pub struct PlannedOp {
 #[must_use]
 pub fn operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
     let (workload, clients) = (&plan.scenario.workload, plan.scenario.cluster.clients);
-    assert!((1..=clients).contains(&client), "there are the clients c1 to c{clients}");
+    assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
     let id = |number| OpId { client, number };
     if !workload.script.is_empty() {
         let own = workload.script.iter().filter(|op| op.client == client);

@@ -49,7 +49,7 @@ mod tests {
         assert_eq!(progress.still, None);
         progress.check(STILL, 11);
         progress.check(2 * STILL, 12);
-        assert_eq!(progress.still, Some(10), "the first event counts");
+        assert_eq!(progress.still, Some(10), "the first stall marker should be kept");
         progress.made(3 * STILL);
         assert_eq!(progress.still, None);
         progress.check(4 * STILL, 21);

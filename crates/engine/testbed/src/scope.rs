@@ -73,7 +73,7 @@ impl<'a> Scope<'a> {
                 }
             }
         }
-        assert_eq!(scope.plan.faults.len(), plan.faults.len(), "a fault lost its number");
+        assert_eq!(scope.plan.faults.len(), plan.faults.len(), "fault numbers must not change");
         scope
     }
 

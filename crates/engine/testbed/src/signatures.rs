@@ -33,8 +33,11 @@ check! {
 }
 
 /// A check that compares two runs, and therefore has no violation kinds of its own.
-const DETERMINISM: Check =
-    Check { name: "determinism", about: "a failure is the same in a fresh process", kinds: &[] };
+const DETERMINISM: Check = Check {
+    name: "determinism",
+    about: "a failure reproduces identically in a new process",
+    kinds: &[],
+};
 
 fn all() -> impl Iterator<Item = Check> {
     squall_checker::checks().chain([Liveness::CHECK, DETERMINISM])

@@ -33,7 +33,7 @@ impl Stage {
 
     /// Advances to `phase`. Panics if it precedes the current phase.
     pub(crate) fn enter(&mut self, phase: Phase) {
-        assert!(phase >= self.phase, "{phase:?} after {:?}", self.phase);
+        assert!(phase >= self.phase, "cannot enter {phase:?} after {:?}", self.phase);
         self.phase = phase;
     }
 

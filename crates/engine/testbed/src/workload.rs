@@ -101,7 +101,7 @@ impl Generator {
     }
 
     fn draw_key(&mut self) -> usize {
-        let total = *self.weights.last().expect("a workload has a key");
+        let total = *self.weights.last().expect("a workload has at least one key");
         let at = self.stream.below(total);
         self.weights.partition_point(|&sum| sum <= at)
     }
@@ -118,7 +118,8 @@ impl Generator {
             at = at.wrapping_sub(share.1);
             inside
         };
-        let kind = shares.into_iter().find(falls_in).expect("one of the shares").0;
+        let kind =
+            shares.into_iter().find(falls_in).expect("the sample is below the total weight").0;
         if let Some(model) = model_of(workload) {
             return self.call(model, name, kind == OpKind::Get, number);
         }
@@ -179,7 +180,7 @@ impl Generator {
             return if number.is_multiple_of(2) { Value::new() } else { Bytes::from(byte) };
         }
         let mut text = Vec::with_capacity(self.value_bytes);
-        write!(text, "{}.{number}", self.client).expect("memory can be written");
+        write!(text, "{}.{number}", self.client).expect("writing to a Vec cannot fail");
         text.resize(text.len().max(self.value_bytes), b'_');
         Bytes::from(text)
     }

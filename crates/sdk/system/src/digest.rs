@@ -57,7 +57,8 @@ impl Digest {
         let mut digest = self.u64(bytes.len() as u64);
         let mut chunks = bytes.chunks_exact(8);
         for chunk in &mut chunks {
-            digest = digest.u64(u64::from_le_bytes(chunk.try_into().expect("eight bytes")));
+            digest =
+                digest.u64(u64::from_le_bytes(chunk.try_into().expect("chunks are 8 bytes long")));
         }
         let rest = chunks.remainder();
         if !rest.is_empty() {
@@ -138,8 +139,16 @@ mod tests {
         for (a, b) in [(0, 0), (u64::MAX, 7), (1 << 40, MULTIPLIER)] {
             let base = start.pair(a, b).finish();
             for bit in 0..64 {
-                assert_ne!(start.pair(a ^ 1 << bit, b).finish(), base, "bit {bit} of the first");
-                assert_ne!(start.pair(a, b ^ 1 << bit).finish(), base, "bit {bit} of the second");
+                assert_ne!(
+                    start.pair(a ^ 1 << bit, b).finish(),
+                    base,
+                    "bit {bit} of the first word"
+                );
+                assert_ne!(
+                    start.pair(a, b ^ 1 << bit).finish(),
+                    base,
+                    "bit {bit} of the second word"
+                );
             }
         }
     }

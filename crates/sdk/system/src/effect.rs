@@ -248,7 +248,7 @@ impl<M> Effect<M> {
             | Effect::Rename { to: path, .. }
             | Effect::SyncDir { dir: path } => path,
             Effect::Called(called) => called.effect.path(),
-            other => panic!("{} touches no file", other.name()),
+            other => panic!("`{}` is not a file effect", other.name()),
         }
     }
 
@@ -274,7 +274,7 @@ fn of_files<M, N>(effect: Effect<M>) -> Effect<N> {
         Effect::Remove { path } => Effect::Remove { path },
         Effect::SyncDir { dir } => Effect::SyncDir { dir },
         Effect::Called(called) => Effect::Called(called),
-        other => panic!("{} touches no file", other.name()),
+        other => panic!("`{}` is not a file effect", other.name()),
     }
 }
 

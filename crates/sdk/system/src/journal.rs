@@ -111,7 +111,11 @@ impl<M> Effects<M> {
     /// Panics if any of `effects` is not a file effect.
     pub fn submit(&self, token: u64, effects: Vec<FileEffect>) {
         let other = effects.iter().find(|effect| !effect.is_disk());
-        assert!(other.is_none(), "{} is submitted to a disk", other.map_or("", Effect::name));
+        assert!(
+            other.is_none(),
+            "cannot submit `{}`: only file effects can run in the background",
+            other.map_or("", Effect::name)
+        );
         self.push(Effect::Submit { token, effects });
     }
 

@@ -216,7 +216,10 @@ pub trait System: Sized {
     ///
     /// Returns a description of the problem if `bytes` is not a valid message.
     fn decode(bytes: &[u8]) -> Result<Self::Message, String> {
-        Err(format!("{} bytes, and this system has no wire form", bytes.len()))
+        Err(format!(
+            "cannot decode a message of {} bytes: this system does not implement `System::decode`",
+            bytes.len()
+        ))
     }
 }
 

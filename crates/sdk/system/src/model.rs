@@ -201,7 +201,7 @@ mod tests {
         };
         let mut answers: Vec<String> = Vec::new();
         for call in calls {
-            let call = Call::parse(call.as_bytes()).expect("a call");
+            let call = Call::parse(call.as_bytes()).expect("call is valid");
             let (after, answer) = call.step(held.as_ref());
             held = after;
             answers.push(text(answer.filter(|_| call.kind.answers)));

@@ -270,7 +270,11 @@ mod tests {
             let is_same = |other: &OpKind| {
                 (other.method(), other.takes_expect()) == (kind.method(), kind.takes_expect())
             };
-            assert_eq!(OpKind::ALL.into_iter().filter(is_same).count(), 1, "{kind:?} over HTTP");
+            assert_eq!(
+                OpKind::ALL.into_iter().filter(is_same).count(),
+                1,
+                "{kind:?} is ambiguous over HTTP"
+            );
         }
     }
 

@@ -157,7 +157,7 @@ macro_rules! key {
         const KEY: [u8; NAME.len()] = $crate::options::with_hyphens(NAME);
         match std::str::from_utf8(&KEY) {
             Ok(key) => key,
-            Err(_) => panic!("names of fields are ASCII"),
+            Err(_) => panic!("field names must be ASCII"),
         }
     }};
 }
@@ -169,7 +169,7 @@ macro_rules! key {
 /// Panics if `name` is not `LENGTH` bytes long.
 #[must_use]
 pub const fn with_hyphens<const LENGTH: usize>(name: &str) -> [u8; LENGTH] {
-    assert!(name.len() == LENGTH, "a name of another length");
+    assert!(name.len() == LENGTH, "LENGTH must equal the length of the name");
     let mut key = [0; LENGTH];
     let mut at = 0;
     while at < LENGTH {

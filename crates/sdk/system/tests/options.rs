@@ -20,7 +20,7 @@ options! {
 #[test]
 fn a_declaration_is_a_struct_and_a_table() {
     assert_eq!(Thing::ABOUT, "A thing with options.");
-    let [takes, count] = Thing::FIELDS else { panic!("two fields are in the table") };
+    let [takes, count] = Thing::FIELDS else { panic!("expected two configurable fields") };
     assert_eq!((takes.key, takes.about), ("takes-long", "How long it takes."));
     assert_eq!((takes.if_changed, count.if_changed), (false, true));
     let mut thing = Thing::default();

@@ -63,7 +63,7 @@ impl Applied {
 
     /// Replaces the state with the snapshot's, and returns its digest.
     fn restore(&mut self, snapshot: &Snapshot) -> u64 {
-        self.machine.restore(&snapshot.data).expect("a state is read as it was written");
+        self.machine.restore(&snapshot.data).expect("the snapshot was encoded by this adapter");
         self.index = snapshot.index;
         self.machine.digest()
     }

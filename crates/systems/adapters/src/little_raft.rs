@@ -11,7 +11,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the library asks for `Arc<Mutex>`, and one thread runs"
+    reason = "the library requires `Arc<Mutex>`, but everything runs on one thread"
 )]
 
 use std::cell::Cell;
@@ -96,7 +96,7 @@ impl System for Node {
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
         let Start::Found { voters, .. } = boot.start else {
-            return Err(Halt::library(&"nobody can join"));
+            return Err(Halt::library(&"the library does not support adding nodes"));
         };
         let peers = voters.iter().filter(|peer| *peer != boot.id).map(|peer| peer as usize);
         let (network, store) = (Arc::default(), Arc::default());
@@ -184,7 +184,7 @@ impl Node {
     /// the iteration is an election timeout.
     fn turn(&mut self, signal: Option<usize>, effects: &Effects<Packet>) {
         if let Some(signal) = signal {
-            self.signals[signal].send(()).expect("the node holds both ends");
+            self.signals[signal].send(()).expect("the node owns the receiver");
         }
         lock(&self.network).turns.set(1);
         let [messages, proposals] = self.heard.clone();
@@ -209,7 +209,9 @@ impl Node {
         for (data, reason) in std::mem::take(&mut store.abandoned) {
             let reply = match reason {
                 TransitionAbandonedReason::NotLeader => Reply::Failed(Refusal::Dropped),
-                TransitionAbandonedReason::ConflictWithLeader => Reply::Unknown("it was replaced"),
+                TransitionAbandonedReason::ConflictWithLeader => {
+                    Reply::Unknown("overwritten by another leader")
+                }
             };
             self.applied.abandon(&data, reply, effects);
         }
@@ -226,7 +228,7 @@ impl Node {
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().expect("a node that panicked runs no more")
+    shared.lock().expect("a node is never used after it panics")
 }
 
 /// The library's message queues, and its view of the current leader.

@@ -3,7 +3,7 @@
 
 #![expect(
     clippy::duplicate_mod,
-    reason = "the types of the two versions have only names in common"
+    reason = "the two versions have distinct types with the same names"
 )]
 
 #[path = "noraft"]

@@ -90,7 +90,7 @@ impl System for Node {
         let settings = config.settings;
         let (journal, past) = Journal::open(effects)?;
         if past.is_none() && boot.has_lived {
-            let detail = "the disk is empty, and this node has made promises".to_owned();
+            let detail = "the disk is empty, but this node has run before".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let Recovered { snapshot: mut origin, log, .. } = past.unwrap_or_default();
@@ -99,7 +99,10 @@ impl System for Node {
         }
         let (held, records) = (Held::default(), origin.index + log.len() as u64);
         for record in log {
-            held.0.borrow_mut().replay(Reader::new(record.data)).expect("it is read as written");
+            held.0
+                .borrow_mut()
+                .replay(Reader::new(record.data))
+                .expect("the record was encoded by this adapter");
         }
         let (id, applied) = (boot.id, Applied::recover(&mut boot, &origin, effects));
         let mut node = Node {
@@ -197,7 +200,7 @@ impl Node {
         let done = self.applied.len() - self.origin.index as usize;
         let since_snapshot = done.saturating_sub(paxos.get_compacted_idx()) as u64;
         if HAS_SNAPSHOTS.get() && is_snapshot_due(&self.settings, since_snapshot) {
-            paxos.snapshot(None, true).expect("only what is decided is compacted");
+            paxos.snapshot(None, true).expect("the snapshot covers only decided entries");
         }
         for entry in paxos.read_decided_suffix(done).into_iter().flatten() {
             self.apply(entry, done, effects);
@@ -211,7 +214,8 @@ impl Node {
             LogEntry::Snapshotted(entry) => {
                 let (held, all) = (entry.snapshot.0.len(), entry.trimmed_idx);
                 if held != all {
-                    let detail = format!("a snapshot of {all} entries holds {held}");
+                    let detail =
+                        format!("a snapshot that should cover {all} entries contains {held}");
                     return effects.halt(Halt::library(&detail));
                 }
                 for Proposal(data) in entry.snapshot.0.into_iter().skip(done) {
@@ -258,7 +262,9 @@ impl Node {
                 ..ServerConfig::default()
             };
             let cluster = cluster(self.origin.term as u32, voters.iter().collect());
-            cluster.build_for_server(server, self.held.clone()).expect("it has two members")
+            cluster
+                .build_for_server(server, self.held.clone())
+                .expect("the configuration has at least two members")
         });
     }
 

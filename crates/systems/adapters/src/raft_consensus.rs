@@ -181,7 +181,7 @@ impl Node {
             let entry = held.log.get(*kept).map(Entry::mark);
             entry.is_some() && self.replica.entry(*kept as u64 + 1) == entry
         };
-        *kept = (*kept..).find(|kept| !is_same(kept)).expect("a log has an end");
+        *kept = (*kept..).find(|kept| !is_same(kept)).expect("the log is finite");
         let raft_state = RaftState { role, term: held.term, vote: held.vote, leader: 0 };
         self.replica.save(raft_state, *kept as u64, held.log[*kept..].to_vec(), effects);
         *kept = held.log.len();

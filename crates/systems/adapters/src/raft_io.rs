@@ -179,7 +179,7 @@ impl Node {
         };
         let restored = |action: &Action| matches!(action, Action::RestoreSnapshot { .. });
         if actions.iter().any(restored) {
-            let snapshot = self.raft.log().snapshot().expect("it was restored");
+            let snapshot = self.raft.log().snapshot().expect("a snapshot was just restored");
             let context = bytes(&snapshot.config);
             let Snapshot { index, term, data, .. } = snapshot;
             let (data, log) = (data.into(), self.entries(index));
@@ -200,7 +200,7 @@ impl Node {
         if wants_snapshot {
             let (index, data) = (self.raft.commit_index(), self.replica.state().into());
             self.step(Event::Snapshot { index, data }, effects);
-            let held = self.raft.log().snapshot().expect("the step has taken it");
+            let held = self.raft.log().snapshot().expect("a snapshot was just taken");
             self.replica.take_snapshot(bytes(&held.config), effects);
         }
     }
@@ -267,7 +267,8 @@ fn log(past: Recovered) -> raft_io::Result<raft_io::MemoryLog> {
     let mut log = raft_io::MemoryLog::new();
     let squall_kit::Snapshot { index: base, term, context, data } = past.snapshot;
     if base > 0 {
-        let word = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("eight bytes"));
+        let word =
+            |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("a node ID is eight bytes"));
         let config = context.chunks(8).map(word).collect();
         log.apply_snapshot(&Snapshot::with_config(base, term, config, data.into()))?;
     }

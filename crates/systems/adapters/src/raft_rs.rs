@@ -184,7 +184,7 @@ impl Node {
         self.leaving = if self.is_removed() { self.leaving + 1 } else { 0 };
         let leaving_ticks = LEAVING_ELECTION_TIMEOUTS * self.settings.election_ticks;
         if self.leaving > leaving_ticks && self.habits.has(Care::Leave) {
-            let detail = "the cluster has removed this node".to_owned();
+            let detail = "removed from the cluster".to_owned();
             return effects.halt(Halt { reason: HaltReason::Removed, detail });
         }
         let raft = &mut self.raft.raft;
@@ -267,7 +267,7 @@ impl Node {
     }
 
     fn conf_state(&self) -> ConfState {
-        self.raft.store().initial_state().expect("it is in memory").conf_state
+        self.raft.store().initial_state().expect("MemStorage cannot fail").conf_state
     }
 
     fn raft_state(&self) -> RaftState {

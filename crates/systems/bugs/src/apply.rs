@@ -13,10 +13,10 @@ use squall::InjectedBug;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "ack-before-apply",
-        about: "a write is acknowledged when it is committed, and a read is answered when its \
-                index is confirmed, before the entries are applied",
-        origin: "a trap of designs with a thread that applies; etcd raftexample before 2021",
-        trigger: "entries are applied slowly",
+        about: "writes are acknowledged on commit, and reads are served without waiting for \
+             committed entries to be applied",
+        origin: "etcd raftexample before 2021; a pitfall of applying entries on a separate thread",
+        trigger: "applying entries lags behind committing them",
         expected: &["read-freshness", "linearizable"],
         scenario: "steady",
         max_seeds: 10,
@@ -31,10 +31,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "read-before-applied",
-        about: "a read is answered as soon as its index is confirmed, without waiting until that \
-                index is applied",
-        origin: "the step of ReadIndex that is forgotten most (thesis 6.4, step 4)",
-        trigger: "a follower that lags serves a read",
+        about: "a read is served as soon as its read index is confirmed, before that index has \
+             been applied",
+        origin: "a commonly omitted step of ReadIndex (Raft thesis 6.4, step 4)",
+        trigger: "a lagging follower serves a read",
         expected: &["read-freshness", "linearizable"],
         scenario: "follower-reads",
         max_seeds: 30,
@@ -42,10 +42,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "empty-entry-skipped",
-        about: "entries without data are skipped, whatever their kind, so a joint configuration is \
-                never left",
+        about: "entries with no data are skipped regardless of their type, so the cluster never \
+             leaves a joint configuration",
         origin: "raft-rs, examples/five_mem_node",
-        trigger: "a joint change of the configuration",
+        trigger: "a membership change uses joint consensus",
         expected: &["liveness", "config-safety"],
         scenario: "membership-storm",
         max_seeds: 20,
@@ -53,8 +53,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "session-not-in-snapshot",
-        about: "a node that installs a snapshot loses the client sessions",
-        origin: "thesis 6.3: the session table is replicated state, too",
+        about: "installing a snapshot discards the client sessions",
+        origin: "Raft thesis 6.3, which requires the session table to be part of the replicated state",
         trigger: "a snapshot is installed",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",

@@ -11,9 +11,9 @@ use squall_node::semantics::Acknowledge;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "ack-on-propose",
-        about: "a write is acknowledged when it is proposed, and may never be committed",
+        about: "a write is acknowledged as soon as it is proposed, although it may never commit",
         origin: "etcd raftexample httpapi.go; raft-java's asyncWrite",
-        trigger: "a leader loses power or its followers, or a proposal is dropped",
+        trigger: "the leader crashes or loses its quorum, or a proposal is dropped",
         expected: &["durability", "linearizable"],
         scenario: "crashes",
         max_seeds: 5,
@@ -21,8 +21,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "retry-without-session",
-        about: "the session of a request is ignored, so a write that is retried happens twice",
-        origin: "Jepsen on jetcd, 2024; thesis 6.3",
+        about: "client sessions are ignored, so a retried write is applied twice",
+        origin: "Jepsen's 2024 analysis of jetcd; Raft thesis 6.3",
         trigger: "a reply is late or lost, and the client retries",
         expected: &["linearizable", "exactly-once"],
         scenario: "chaos",
@@ -31,9 +31,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "forwarded-without-session",
-        about: "a follower forwards requests without their sessions, so one that arrives twice is done twice",
-        origin: "thesis 6.3, for the leader's own clients alone",
-        trigger: "a forwarded request is copied on its way, or its client asks again",
+        about: "followers drop the session from requests that they forward, so a duplicate is \
+             applied twice",
+        origin: "an incomplete implementation of Raft thesis 6.3",
+        trigger: "a forwarded request is duplicated by the network or retried by the client",
         expected: &["linearizable", "exactly-once"],
         scenario: "chaos",
         max_seeds: 20,
@@ -45,9 +46,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "unbounded-uncommitted",
-        about: "a leader accepts proposals without limit while nothing can be committed",
+        about: "a leader accepts unlimited proposals while it is unable to commit",
         origin: "etcd before f89b06dc6",
-        trigger: "there is no quorum for long, and clients keep writing",
+        trigger: "clients keep writing during a long loss of quorum",
         expected: &["liveness"],
         scenario: "overload",
         max_seeds: 5,

@@ -13,10 +13,10 @@ use squall_scenario::RecoveryBounds;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "same-random-timeouts",
-        about: "all nodes seed their random numbers alike, so nodes that start together draw the \
-                same election timeouts and split the votes",
+        about: "all nodes use the same random seed, so nodes that start together pick the same \
+             election timeouts and split the vote",
         origin: "canonical/raft #197; etcd #15784",
-        trigger: "a majority of the nodes starts at the same time",
+        trigger: "a majority of the nodes start at the same time",
         expected: &[RecoveryBounds::BROKEN],
         scenario: "power-cuts",
         max_seeds: 40,
@@ -24,10 +24,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "probe-entry-by-entry",
-        about: "a follower that rejects entries does not report where its log ends, so a new \
-                leader goes back one entry per round trip",
+        about: "a follower's append rejection has no hint about its log, so the leader backs up \
+             only one entry per round trip",
         origin: "etcd #2002, fixed in #2021",
-        trigger: "a quorum needs a follower that has missed many entries",
+        trigger: "the quorum depends on a follower that is many entries behind",
         expected: &[RecoveryBounds::BROKEN],
         scenario: "power-cuts",
         max_seeds: 40,
@@ -35,10 +35,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "reconnect-backoff",
-        about: "a node waits longer after each failed connection to a peer, up to many election \
-                timeouts, and does not notice that the peer is back",
+        about: "reconnection backoff grows to several election timeouts and isn't reset when the \
+             peer comes back",
         origin: "CockroachDB #10643; hashicorp/raft #494",
-        trigger: "a node that a quorum needs returns after a while",
+        trigger: "a node that the quorum depends on returns after a long outage",
         expected: &[RecoveryBounds::BROKEN],
         scenario: "power-cuts",
         max_seeds: 40,

@@ -12,9 +12,9 @@ use squall_node::{Config, RaftNode};
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "persist-error-ignored",
-        about: "a node continues after a failed write or sync as if it had succeeded",
-        origin: "etcd raftexample still ignores what wal.Save returns",
-        trigger: "a disk error, and then a restart",
+        about: "a failed write or fsync is ignored, and the node continues as if it had succeeded",
+        origin: "etcd raftexample, which ignores the error from wal.Save",
+        trigger: "a disk error is followed by a restart",
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "disk-storm",
         max_seeds: 20,
@@ -22,9 +22,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "fsync-retry",
-        about: "a failed sync is repeated, and its success is taken for durability",
+        about: "a failed fsync is retried, and the data is assumed to be durable if the retry \
+             succeeds",
         origin: "fsyncgate, PostgreSQL 2018",
-        trigger: "a failed sync drops the dirty pages, and power is lost later",
+        trigger: "a failed fsync drops the dirty pages, and a power failure follows",
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "disk-storm",
         max_seeds: 50,
@@ -32,9 +33,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "torn-tail-fatal",
-        about: "a node does not start if power loss tore the last record of its log",
+        about: "a node refuses to start if the last record of its log is torn",
         origin: "etcd #5230, fixed in bd9f1584d",
-        trigger: "power is lost during a write",
+        trigger: "the power fails during a write",
         expected: &["sut/halt", "liveness"],
         scenario: "crashes",
         max_seeds: 5,
@@ -42,9 +43,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "release-before-sync",
-        about: "old log segments are removed before the data that replaces them is durable",
+        about: "old log segments are deleted before the data that replaces them is durable",
         origin: "etcd #7628, fixed in 50517039a",
-        trigger: "power is lost while the log is compacted",
+        trigger: "the power fails during log compaction",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 100,
@@ -54,9 +55,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "segment-name-not-synced",
-        about: "the content of a new log segment is synced, but never its name",
+        about: "a new log segment is fsynced, but its directory is not",
         origin: "All File Systems Are Not Created Equal, OSDI'14",
-        trigger: "power is lost after a new segment of the log was begun",
+        trigger: "the power fails after a new log segment is created",
         expected: &["durability", "vote-kept", "log-kept", "sut"],
         scenario: "crashes",
         max_seeds: 20,
@@ -127,7 +128,8 @@ impl Filter for NoTornTail {
         match torn {
             None => Ok(node),
             Some(bytes) => {
-                let detail = format!("unexpected end of the log: {bytes} bytes of no record");
+                let detail =
+                    format!("unexpected end of log: {bytes} trailing bytes are not a valid record");
                 Err(Halt { reason: HaltReason::Corrupt, detail })
             }
         }

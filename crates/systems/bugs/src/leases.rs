@@ -13,9 +13,9 @@ use squall::InjectedBug;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "lease-read-drift",
-        about: "a leader serves reads by its lease without a bound on clock drift",
-        origin: "raft-rs read_only.rs warns of it; etcd-io/raft #166",
-        trigger: "the leader's clock runs slower than the lease allows",
+        about: "the leader serves lease reads although clock drift is unbounded",
+        origin: "a warning in raft-rs's read_only.rs; etcd-io/raft #166",
+        trigger: "the leader's clock runs slower than the lease assumes",
         expected: &["linearizable", "read-freshness", "lease"],
         scenario: "clock-storm",
         max_seeds: 200,
@@ -23,11 +23,11 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "vote-within-lease",
-        about: "a node votes although it promised its vote to a leader, because it has forgotten \
-                the leader or was restarted",
-        origin: "this project before c8c9c58; raft-rs keeps check_quorum's lease like this",
-        trigger: "a restart or a message of a higher term, and then an election, while a lease \
-                  lasts",
+        about: "a node votes during the leader's lease, because it has restarted or forgotten the \
+             leader",
+        origin: "Squall's reference node before c8c9c58; the check_quorum lease in raft-rs",
+        trigger: "a node restarts or sees a higher term, and an election follows before the lease \
+             expires",
         expected: &["lease", "read-freshness", "linearizable"],
         scenario: "lease-storm",
         max_seeds: 600,
@@ -35,10 +35,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "lease-over-transfer",
-        about: "a leader keeps its lease during a transfer of leadership and a change of the \
-                configuration",
-        origin: "this project before c8c9c58; etcd-io/raft #166",
-        trigger: "leadership is transferred while a lease lasts, and the old leader serves reads",
+        about: "the leader keeps its lease during a leadership transfer or a membership change",
+        origin: "Squall's reference node before c8c9c58; etcd-io/raft #166",
+        trigger: "the old leader serves reads after transferring leadership, before its lease expires",
         expected: &["lease", "read-freshness", "linearizable"],
         scenario: "lease-storm",
         max_seeds: 100,

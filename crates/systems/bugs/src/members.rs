@@ -10,7 +10,7 @@ use squall_node::{Config, RaftNode};
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "join-with-peers",
-        about: "a node that joins starts as a founding member",
+        about: "a joining node bootstraps itself as if it were an initial member",
         origin: "etcd raftexample before 1b1be43d6",
         trigger: "a node is added",
         expected: &[
@@ -26,9 +26,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "removed-node-stops-early",
-        about: "a removed node stops before it has sent its last messages",
-        origin: "tikv PR #2184; this project before 8918ac0 and 3f69fa5",
-        trigger: "a leader is removed, or the last message to a member is lost",
+        about: "a removed node shuts down before sending its last messages",
+        origin: "tikv PR #2184; Squall's reference node before 8918ac0 and 3f69fa5",
+        trigger: "the leader is removed, or the last message to a member is lost",
         expected: &["liveness"],
         scenario: "membership-storm",
         max_seeds: 20,
@@ -36,9 +36,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "no-prevote-no-checkquorum",
-        about: "pre-vote and check-quorum are off",
+        about: "pre-vote and check-quorum are disabled",
         origin: "the etcd outage at Cloudflare, 2020-11-02",
-        trigger: "a one-way or partial partition that lasts",
+        trigger: "a one-way or partial partition persists",
         expected: &["liveness"],
         scenario: "lasting-cuts",
         max_seeds: 20,
@@ -49,9 +49,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "overlapping-conf-changes",
-        about: "a change of the configuration is proposed before the previous one is applied",
+        about: "a membership change is proposed before the previous one has been applied",
         origin: "Ongaro 2015, raft-dev: bug in single-server membership changes; etcd #4203",
-        trigger: "two changes, and a new leader between them",
+        trigger: "the leader changes between two membership changes",
         expected: &["config-safety", "election-safety", "leader-completeness"],
         scenario: "membership-storm",
         max_seeds: 50,
@@ -59,10 +59,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "joiner-knows-nobody",
-        about: "a change of the configuration does not carry the one before it, so a new node that \
-                replays the log believes that it is the only member",
-        origin: "this project before c8c9c58: raft-rs has no entries for founding members",
-        trigger: "a node joins while the log still begins with its first entry",
+        about: "a membership change entry omits the previous configuration, so a new node that \
+             replays the log believes it is the only member",
+        origin: "Squall's reference node before c8c9c58; raft-rs doesn't log the initial members",
+        trigger: "a node joins before the log has been compacted",
         expected: &["election-safety", "config-safety", "sut", "log-matching", "liveness"],
         scenario: "grow-and-shrink",
         max_seeds: 10,
@@ -97,7 +97,7 @@ impl Filter for StopsEarly {
         let members = view.voters.union(view.outgoing).union(view.learners);
         if !members.is_empty() && !members.contains(self.id) {
             effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Halt(_)));
-            let detail = "no member any more".to_owned();
+            let detail = "removed from the cluster".to_owned();
             effects.push(Effect::Halt(Halt { reason: HaltReason::Removed, detail }));
         }
     }

@@ -16,7 +16,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         id: "read-local",
         about: "every node serves reads from its own state, without a quorum check",
         origin: "etcd raftexample kvstore.Lookup; raft-java",
-        trigger: "a node lags behind the leader",
+        trigger: "a node that is behind the leader serves a read",
         expected: &["linearizable", "read-freshness"],
         scenario: "partitions",
         max_seeds: 20,
@@ -24,9 +24,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "read-local-leader",
-        about: "a node that believes it is leader serves reads locally, without a quorum check",
+        about: "a node that believes it is the leader serves reads locally, without a quorum check",
         origin: "etcd before 2.0 (Jepsen 2014); Consul's default mode",
-        trigger: "a leader is deposed and has not noticed",
+        trigger: "a deposed leader hasn't yet noticed its successor",
         expected: &["linearizable", "read-freshness"],
         scenario: "partitions",
         max_seeds: 50,
@@ -38,11 +38,11 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "read-ctx-reused",
-        about: "requests for a read index are numbered from zero after every start, and nodes use \
-                the same numbers",
-        origin: "raft-rs ReadOnly::add_request ignores a context that it knows; etcd's numbers are \
-                 unique over members and starts",
-        trigger: "a reply to a request from before a restart arrives late",
+        about: "ReadIndex request IDs restart from zero in each incarnation, and aren't unique \
+             across nodes",
+        origin: "a pitfall of raft-rs, whose ReadOnly::add_request ignores duplicate contexts; etcd \
+             uses globally unique IDs",
+        trigger: "the reply to a request from before a restart arrives late",
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "read-storm",
         max_seeds: 200,
@@ -50,7 +50,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "read-never-retried",
-        about: "a request for a read index is sent once, and the read waits for its reply for ever",
+        about: "a ReadIndex request is never retried and never times out",
         origin: "etcd #11483, raft-rs #569",
         trigger: "the leader changes during a read, or a message is lost",
         expected: &["liveness/no-answer"],
@@ -60,9 +60,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "learner-confirms-reads",
-        about: "a leader that asks whether it still leads counts the answers of learners",
-        origin: "thesis 4.2.1: a learner counts for no majority",
-        trigger: "a leader answers a read while only learners hear it",
+        about: "the leader counts learners toward the quorum that confirms a read",
+        origin: "Raft thesis 4.2.1, which excludes learners from every majority",
+        trigger: "a leader that can only reach learners serves a read",
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "membership-storm",
         max_seeds: 100,
@@ -70,9 +70,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "half-confirms-reads",
-        about: "in a joint configuration a majority of the new voters alone confirms a read",
-        origin: "Raft 6: a joint configuration needs both majorities for every decision",
-        trigger: "a leader answers a read while a majority of the old voters does not hear it",
+        about: "in a joint configuration, a read is confirmed by a majority of the new voters only",
+        origin: "Raft section 6, which requires both majorities for every decision",
+        trigger: "a leader that can't reach a majority of the old voters serves a read",
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "membership-storm",
         max_seeds: 200,
@@ -80,9 +80,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "answered-requests-kept",
-        about: "a node remembers every request that it was ever sent, to know one that comes twice",
-        origin: "common: a table of requests from which nothing is removed",
-        trigger: "clients have asked for long enough",
+        about: "the table used to detect duplicate requests grows without bound",
+        origin: "a common memory leak",
+        trigger: "clients send enough requests",
         expected: &["liveness/backlog"],
         scenario: "steady",
         max_seeds: 5,
@@ -152,7 +152,7 @@ impl Filter for KeepsRequests {
 
     fn tables(&self, node: &RaftNode) -> Vec<Table> {
         let mut tables = node.tables();
-        tables.push(Table::of_requests("requests that may come twice", self.0.len()));
+        tables.push(Table::of_requests("request IDs retained for deduplication", self.0.len()));
         tables
     }
 }

@@ -13,10 +13,10 @@ use squall::InjectedBug;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "older-release-skips",
-        about: "a node of the older release passes over commands that only the newer one knows, with a line in \
-                its log",
-        origin: "common in rolling upgrades: an unknown kind of command is logged and ignored",
-        trigger: "a cluster has nodes of both releases",
+        about: "a node running the older version skips commands that only the newer version \
+             understands",
+        origin: "a common rolling-upgrade bug, where unknown commands are logged and ignored",
+        trigger: "the cluster runs a mix of both versions",
         expected: &[
             "state-machine-safety",
             "snapshot-prefix",
@@ -30,10 +30,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "snapshot-before-apply",
-        about: "a snapshot is labelled with the committed index, but holds the state at the \
-                applied index",
+        about: "a snapshot is labeled with the commit index, but contains the state at the applied \
+             index",
         origin: "etcd raftexample, fixed by cb14cdd77 and be2167eba (2020, 2021)",
-        trigger: "a snapshot is taken under load, and then a node restarts or installs it",
+        trigger: "a snapshot is taken under load, and a node later restarts from it or installs it",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
         max_seeds: 20,
@@ -44,10 +44,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "double-apply",
-        about: "the stored applied index is one lower than that of the stored state, so a restart \
-                applies an entry twice",
+        about: "the persisted applied index is one behind the persisted state, so a restart \
+             applies an entry twice",
         origin: "etcd #14685",
-        trigger: "a crash after an entry that must not be applied twice",
+        trigger: "a node crashes after applying an entry that isn't idempotent",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
         max_seeds: 5,
@@ -55,10 +55,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "restore-after-replay",
-        about: "a restart applies the entries of the log first, and then overwrites the state with \
-                the older snapshot",
+        about: "recovery replays the log first, and then overwrites the result with the older \
+             snapshot",
         origin: "etcd raftexample, fixed by cb14cdd77 (2020)",
-        trigger: "a restart with a snapshot and committed entries after it",
+        trigger: "a node restarts with committed entries after its snapshot",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "crashes",
         max_seeds: 10,
@@ -66,9 +66,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "replay-ignores-snapshot",
-        about: "a restart replays the log from its beginning and ignores the snapshot",
+        about: "recovery ignores the snapshot and replays the log from the beginning",
         origin: "etcd raftexample, fixed by 0af1679b6 (etcd #7056)",
-        trigger: "a restart after the log was compacted",
+        trigger: "a node restarts after its log has been compacted",
         expected: &["sut"],
         scenario: "snapshots",
         max_seeds: 10,
@@ -76,9 +76,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "big-entry-unreadable",
-        about: "a restart takes long log records for damage, although the node may write them",
-        origin: "etcd, fixed by ccf477d12 (the decoder refused entries above 10 MB)",
-        trigger: "many or large entries in one record, and a restart",
+        about: "recovery rejects large log records as corrupt, although the node is allowed to \
+             write them",
+        origin: "etcd, fixed by ccf477d12 (the decoder rejected entries above 10 MB)",
+        trigger: "a node restarts after writing a record with many or large entries",
         expected: &["sut"],
         scenario: "large-values",
         max_seeds: 10,
@@ -86,10 +87,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "bitrot-as-torn-tail",
-        about: "a restart truncates the log at the first bad checksum, even in the middle of the \
-                log",
+        about: "recovery truncates the log at the first bad checksum, even in the middle of the log",
         origin: "Protocol-Aware Recovery, FAST '18: LogCabin, etcd and others",
-        trigger: "bit rot in the middle of a log",
+        trigger: "bit rot corrupts the middle of a log",
         expected: &[
             "log-kept",
             "leader-completeness",
@@ -106,10 +106,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "commit-not-saved",
-        about: "the commit index is not saved, so a restarted node knows only the configuration of \
-                its snapshot",
+        about: "the commit index isn't persisted, so a restarted node reverts to the configuration \
+             in its snapshot",
         origin: "etcd #7625, #11284",
-        trigger: "a node that had applied a change of the configuration restarts",
+        trigger: "a node restarts after applying a membership change",
         expected: &["election-safety", "leader-completeness", "commit-monotonic"],
         scenario: "grow-and-shrink",
         max_seeds: 100,
@@ -117,10 +117,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "applied-ahead-of-commit",
-        about: "a commit index without new entries is not saved, but a snapshot of the state that \
-                it allows is",
+        about: "the commit index is only persisted along with new entries, so a snapshot can be \
+             ahead of it",
         origin: "tikv #4560",
-        trigger: "a crash right after a snapshot",
+        trigger: "a node crashes right after taking a snapshot",
         expected: &["sut", "commit-monotonic"],
         scenario: "snapshots",
         max_seeds: 10,
@@ -128,11 +128,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "doubtful-tail-trusted",
-        about: "after a failed sync, a restart reads the end of the log and relies on it after one \
-                more sync",
-        origin: "this project before 698394f; Rebello et al., ATC '20",
-        trigger: "a sync fails and drops the dirty pages, the node restarts, and then power is \
-                  lost",
+        about: "after a failed fsync, recovery trusts the log's tail from the page cache instead \
+             of rewriting it",
+        origin: "Squall's reference node before 698394f; Rebello et al., ATC '20",
+        trigger: "a failed fsync drops the dirty pages, the node restarts, and then the power fails",
         expected: &["log-kept", "durability", "vote-kept", "leader-completeness", "sut"],
         scenario: "disk-storm",
         max_seeds: 100,
@@ -140,8 +139,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "blank-disk-accepted",
-        about: "a node whose disk is empty starts as a new node under its old id",
-        origin: "this project before 698394f; etcd asks for a new member id",
+        about: "a node that has lost its disk starts from scratch under its old ID",
+        origin: "Squall's reference node before 698394f; etcd requires a new member ID instead",
         trigger: "a disk is replaced",
         expected: &["vote-kept", "term-monotonic", "log-kept", "durability", "commit-monotonic"],
         scenario: "disk-storm",

@@ -11,9 +11,9 @@ use squall_node::RaftNode;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "wal-mark-before-snap-file",
-        about: "the log refers to a snapshot before the file of that snapshot is durable",
+        about: "the log refers to a snapshot before the snapshot file is durable",
         origin: "etcd raftexample 74e020b71, fixed in 1302e1edb",
-        trigger: "power is lost between the log record and the file",
+        trigger: "the power fails between writing the log record and the file",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,
@@ -23,7 +23,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         id: "hardstate-before-snapshot",
         about: "the hard state is written before the snapshot and the entries that it refers to",
         origin: "etcd raftexample 3152dc817 (2022); etcd #10219",
-        trigger: "power is lost during one Ready",
+        trigger: "the power fails while a Ready is being persisted",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,
@@ -31,10 +31,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "rename-before-sync",
-        about: "a snapshot file is renamed before its content is synced, and the rename is never \
-                synced",
-        origin: "ext4's empty files of 2009; All File Systems Are Not Created Equal, OSDI'14",
-        trigger: "power is lost after a snapshot",
+        about: "a snapshot file is renamed into place without an fsync of the file or its directory",
+        origin: "ext4's zero-length files in 2009; All File Systems Are Not Created Equal, OSDI '14",
+        trigger: "the power fails after a snapshot is taken",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 50,
@@ -42,9 +41,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "stale-confstate",
-        about: "a snapshot is sent with the configuration from when the last snapshot was taken",
+        about: "a snapshot is sent with an outdated configuration",
         origin: "etcd raftexample before 793218ed2 and e8d06d8e4",
-        trigger: "the configuration changes, and then a node needs a snapshot",
+        trigger: "a node needs a snapshot after a membership change",
         expected: &["liveness", "election-safety", "config-safety", "snapshot-prefix"],
         scenario: "membership-storm",
         max_seeds: 50,
@@ -52,9 +51,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "two-snapshots-race",
-        about: "a snapshot that arrives deletes the older snapshot files before it is accepted",
+        about: "receiving a snapshot deletes the older snapshot files before the new one has been \
+             accepted",
         origin: "etcd #18055, #20133",
-        trigger: "two snapshots arrive one after the other, and the second is no longer needed",
+        trigger: "two snapshots arrive in quick succession, and the second is rejected as unnecessary",
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,
@@ -62,10 +62,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "snapshot-keeps-tail",
-        about: "a node that gets a snapshot tells the leader that it still has the entries of its own log after \
-                it",
-        origin: "common: the log is cut at its front, and nobody compares the term at the cut (Raft 7)",
-        trigger: "a snapshot arrives at a node whose log is longer and contradicts it",
+        about: "after installing a snapshot, a follower reports the rest of its old log as \
+             matching the leader's",
+        origin: "a common omission: not comparing the term at the snapshot's index (Raft section 7)",
+        trigger: "a snapshot arrives at a node that has a longer, conflicting log",
         expected: &["commit-quorum", "log-matching", "durability", "liveness", "sut"],
         scenario: "long-tails",
         max_seeds: 50,
@@ -73,10 +73,11 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "snapshot-above-frame",
-        about: "a snapshot that is larger than a frame of the transport never leaves, and the leader tries \
-                for ever",
-        origin: "raftkv of this project before it sent snapshots in pieces, above 256 MiB; here above 1 500 bytes",
-        trigger: "a node needs a snapshot of a large state",
+        about: "a snapshot that exceeds the transport's frame size is dropped, and the leader \
+             retries forever",
+        origin: "raftkv before it supported chunked snapshots (the limit was 256 MiB; here it is \
+             1,500 bytes)",
+        trigger: "a node needs a large snapshot",
         expected: &["liveness"],
         scenario: "snapshot-storm",
         max_seeds: 100,

@@ -10,8 +10,8 @@ use squall::InjectedBug;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "wrong-crc-accepted",
-        about: "damaged messages are accepted although their checksum is wrong",
-        origin: "common; Stone and Partridge, When The CRC and TCP Checksum Disagree, 2000",
+        about: "corrupt messages are accepted despite a checksum mismatch",
+        origin: "Stone and Partridge, When the CRC and TCP Checksum Disagree, 2000",
         trigger: "bits flip in a message",
         expected: &["log-matching", "state-machine-safety", "sut", "commit-quorum", "linearizable"],
         scenario: "network-storm",
@@ -20,9 +20,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "snapshot-loss-unreported",
-        about: "the leader never learns that a snapshot was lost, and waits for ever",
+        about: "the leader isn't told that a snapshot was lost, and waits for it forever",
         origin: "etcd raftexample before 2d25f7f3d; etcd #10225",
-        trigger: "a snapshot is lost on its way to a follower",
+        trigger: "a snapshot is lost in transit",
         expected: &["liveness"],
         scenario: "snapshot-storm",
         max_seeds: 100,

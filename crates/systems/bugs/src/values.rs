@@ -9,8 +9,8 @@ use squall::InjectedBug;
 pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     InjectedBug {
         id: "empty-value-deletes",
-        about: "a key to which an empty value is written counts as deleted",
-        origin: "common: a tombstone that is an empty value",
+        about: "writing an empty value deletes the key",
+        origin: "a common design error: using the empty value as a tombstone",
         trigger: "a client writes an empty value",
         expected: &["linearizable"],
         scenario: "bounds",
@@ -26,8 +26,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
     },
     InjectedBug {
         id: "key-length-in-a-byte",
-        about: "the length of a key is stored in one byte, so a key of 300 bytes loses all but its first 44",
-        origin: "common: a length field that is too narrow",
+        about: "the key length is stored in one byte, so a 300-byte key is truncated to 44 bytes",
+        origin: "a common overflow of a narrow length field",
         trigger: "a key is longer than 255 bytes",
         expected: &["linearizable", "durability"],
         scenario: "bounds",

@@ -8,11 +8,11 @@ use squall_bugs::Plant;
 use squall_scenario::Scenario;
 use squall_trace::{Histogram, Verdict};
 
-#[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
+#[expect(clippy::disallowed_methods, reason = "the tests read the scenario files")]
 fn scenario(name: &str) -> Scenario {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     let file = format!("{name}.toml");
-    let text = std::fs::read_to_string(root.join(&file)).expect("the scenario is there");
+    let text = std::fs::read_to_string(root.join(&file)).expect("cannot read the scenario");
     squall_scenario::parse_scenario(&file, &text, &[])
         .unwrap_or_else(|p| panic!("{}", p.render(false)))
 }
@@ -44,7 +44,10 @@ fn is_found(flaw: &InjectedBug<Plant>) -> Result<(), String> {
     }
     others.sort();
     others.dedup();
-    Err(format!("{} is not found within {} seeds; but {others:?}", flaw.id, flaw.max_seeds))
+    Err(format!(
+        "{} was not detected within {} seeds; other signatures: {others:?}",
+        flaw.id, flaw.max_seeds
+    ))
 }
 
 #[test]
@@ -72,8 +75,13 @@ fn a_flaw_that_only_slows_breaks_the_bounds_of_recovery_and_nothing_else() {
         let sound = scenario(flaw.scenario);
         let flawed = Scenario { flaw: Some(flaw.id.to_owned()), ..sound.clone() };
         let seeds = slow_after(&flawed, flaw.max_seeds);
-        assert!(seeds.is_some(), "{} is not found within {} seeds", flaw.id, flaw.max_seeds);
-        assert_eq!(slow_after(&sound, seeds.unwrap() + 1), None, "without {}", flaw.id);
+        assert!(seeds.is_some(), "{} was not detected within {} seeds", flaw.id, flaw.max_seeds);
+        assert_eq!(
+            slow_after(&sound, seeds.unwrap() + 1),
+            None,
+            "the bounds should hold without {}",
+            flaw.id
+        );
     }
 }
 
@@ -101,7 +109,7 @@ fn the_flaw_of_a_scenario_is_planted() {
 #[test]
 fn a_flaw_that_is_not_there_is_said_to_be_none() {
     let error = squall_bugs::reference_node().injected_bug("no-fsink").unwrap_err().to_string();
-    assert_eq!(error, "no flaw `no-fsink`; there is one named `no-fsync`");
+    assert_eq!(error, "unknown bug `no-fsink`; did you mean `no-fsync`?");
 }
 
 #[test]
@@ -130,7 +138,7 @@ fn frames_that_are_too_short_for_a_snapshot_take_its_pieces() {
         });
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
     }
-    assert!(sent > 40, "{sent} snapshots were installed");
+    assert!(sent > 40, "only {sent} snapshots were installed");
 }
 
 #[test]

@@ -168,8 +168,8 @@ impl Config {
 
     /// Builds the `raft` crate's configuration.
     pub(crate) fn raft(&self, id: u64, applied: u64) -> raft::Config {
-        assert!(self.tick > 0, "a timer without a duration would fire for ever");
-        assert!(self.read_retry_ticks > 0, "a round of reads would be tried again for ever");
+        assert!(self.tick > 0, "`tick` must be positive");
+        assert!(self.read_retry_ticks > 0, "`read_retry_ticks` must be positive");
         raft::Config {
             id,
             election_tick: self.election_ticks as usize,

@@ -142,7 +142,7 @@ impl ReadWait {
 impl Label {
     /// Returns the index to record in a snapshot taken now.
     pub(crate) fn of(self, applied: u64, committed: u64) -> u64 {
-        assert!(applied <= committed, "{applied} is applied, but {committed} is committed");
+        assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
         match self {
             Label::Applied => applied,
             Label::Committed => committed,

@@ -17,7 +17,7 @@ const DIGITS: usize = 12;
 /// `crates` lists the directories, under `crates`, whose changes mark the build as dirty.
 pub(crate) fn set(variable: &str, crates: &[&str]) {
     let root = package().join("../../..");
-    let version = env::var("CARGO_PKG_VERSION").expect("cargo sets it");
+    let version = env::var("CARGO_PKG_VERSION").expect("cargo sets CARGO_PKG_VERSION");
     let revision = packaged().or_else(|| of_repository(&root, crates));
     let revision = revision.unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env={variable}={version}+{revision}");
@@ -26,7 +26,7 @@ pub(crate) fn set(variable: &str, crates: &[&str]) {
 /// Returns the package directory. This is read at run time rather than with `env!`, because the
 /// compiled build script may be reused in another checkout.
 pub(crate) fn package() -> PathBuf {
-    env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it").into()
+    env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_PKG_VERSION").into()
 }
 
 /// Returns the revision recorded by `cargo package`, if this is a packaged crate.

@@ -13,7 +13,7 @@ use squall_scenario::Problems;
 #[non_exhaustive]
 pub enum Error {
     /// No scenario file or built-in scenario has the requested name.
-    #[error("no scenario file `{name}`{hint}")]
+    #[error("cannot find scenario `{name}`{hint}")]
     #[non_exhaustive]
     ScenarioNotFound {
         /// The requested name.
@@ -22,7 +22,7 @@ pub enum Error {
         hint: String,
     },
     /// The scenario path refers to a directory.
-    #[error("{name} is a directory, and a scenario is a file: name one of those in it")]
+    #[error("{name} is a directory; specify a scenario file inside it")]
     #[non_exhaustive]
     ScenarioIsDirectory {
         /// The requested path.

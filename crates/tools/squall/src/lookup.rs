@@ -46,7 +46,7 @@ impl ScenarioFile {
         let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
         let hint = match squall_trace::nearest(name, &stems) {
             Some(near) => format!("; did you mean `{near}`?"),
-            None => "; `squall list scenarios` shows what there is".to_owned(),
+            None => "; see `squall list scenarios`".to_owned(),
         };
         Err(Error::ScenarioNotFound { name: name.to_owned(), hint })
     }
@@ -56,7 +56,7 @@ impl ScenarioFile {
 pub(crate) fn base_of_case(name: &str) -> Result<(String, Vec<u8>), String> {
     let ScenarioFile { file, bytes, .. } = ScenarioFile::find(name).map_err(|e| e.to_string())?;
     if squall_scenario::is_case(&file, &bytes) {
-        return Err(format!("{file} is a case itself"));
+        return Err(format!("expected a scenario, but {file} is a case"));
     }
     Ok((file, bytes))
 }

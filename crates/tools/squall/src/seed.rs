@@ -23,7 +23,7 @@ impl fmt::Display for Seed {
 impl Seed {
     /// Creates a seed that was read from a case file.
     pub(crate) fn of_case(value: u64) -> Self {
-        Seed { value, origin: " (of the case)" }
+        Seed { value, origin: " (from the case)" }
     }
 
     /// Generates a random seed. It has only 32 bits, to keep it easy to copy.
@@ -52,8 +52,8 @@ pub(crate) fn parse(text: &str) -> Result<Seed, String> {
 
 fn refusal(text: &str) -> String {
     format!(
-        "`{text}` is not a seed: expected a number below 2^64, 0x and up to 16 hex digits, \
-         a git hash of 40 hex digits, or `git`"
+        "invalid seed `{text}`: expected a number below 2^64 (decimal or 0x hex), a \
+             40-digit git hash, or `git`"
     )
 }
 
@@ -69,9 +69,9 @@ fn head() -> Result<String, String> {
     let output = Command::new("git")
         .args(["rev-parse", "HEAD"])
         .output()
-        .map_err(|error| format!("`git` as a seed needs git: {error}"))?;
+        .map_err(|error| format!("cannot run git to resolve the seed `git`: {error}"))?;
     if !output.status.success() {
-        return Err("`git` as a seed needs a repository with a commit here".to_owned());
+        return Err("the seed `git` requires a git repository with at least one commit".to_owned());
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn what_is_no_seed_is_refused() {
         for text in ["", "-1", "1.5", "0x", "0x1ffffffffffffffff", "seed", "18446744073709551616"] {
-            assert!(parse(text).is_err_and(|message| message.contains("is not a seed")), "{text}");
+            assert!(parse(text).is_err_and(|message| message.contains("invalid seed")), "{text}");
         }
     }
 }

@@ -43,12 +43,16 @@ mod tests {
     #[test]
     fn every_file_of_the_repository_is_in_the_program() {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scenarios");
-        let entries = std::fs::read_dir(directory).expect("the repository has scenarios");
+        let entries = std::fs::read_dir(directory).expect("cannot read the scenarios directory");
         let mut seen = 0;
         for path in entries.flatten().map(|entry| entry.path()) {
-            let name = path.file_name().expect("a file").to_string_lossy().into_owned();
+            let name = path
+                .file_name()
+                .expect("a directory entry has a name")
+                .to_string_lossy()
+                .into_owned();
             let Some(stem) = name.strip_suffix(".toml") else { continue };
-            let text = std::fs::read_to_string(&path).expect("it can be read");
+            let text = std::fs::read_to_string(&path).expect("cannot read the scenario");
             assert_eq!(named(stem), Some(text.as_str()), "{name}");
             seen += 1;
         }

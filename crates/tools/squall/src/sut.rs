@@ -180,9 +180,9 @@ impl Sut {
         self.injected_bugs().find(|bug| bug.id == id).ok_or_else(|| {
             let ids: Vec<&str> = self.injected_bugs().map(|bug| bug.id).collect();
             let help = match squall_trace::nearest(id, &ids) {
-                Some(near) => format!("there is one named `{near}`"),
+                Some(near) => format!("did you mean `{near}`?"),
                 None if ids.is_empty() => format!("{} declares no injected bugs", self.name),
-                None => "`squall list flaws` shows what there is".to_owned(),
+                None => "see `squall list bugs`".to_owned(),
             };
             Error::UnknownBug { id: id.to_owned(), help }
         })

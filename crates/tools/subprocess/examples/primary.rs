@@ -29,7 +29,7 @@ impl Node {
         if self.id != PRIMARY {
             return json!({ "id": request["id"], "refused": "not-leader", "leader": PRIMARY });
         }
-        let key = request["key"].as_str().expect("a key").to_owned();
+        let key = request["key"].as_str().expect("requests have a key").to_owned();
         let held = self.store.entry(key).or_default();
         if request["op"] == "get" {
             let place = usize::from(self.mistake == "stale");
@@ -45,7 +45,8 @@ fn main() {
     let mistake = std::env::args().nth(1).unwrap_or_default();
     let mut node = Node { id: 0, mistake, store: BTreeMap::new() };
     for line in stdin().lines() {
-        let line: Value = serde_json::from_str(&line.expect("a line")).expect("it is JSON");
+        let line: Value = serde_json::from_str(&line.expect("stdin is readable"))
+            .expect("the host writes valid JSON");
         let answer = if line.get("describe").is_some() {
             json!({ "name": "primary", "version": "1", "links": "streams", "offers": ["answers"] })
         } else {
@@ -60,7 +61,7 @@ fn main() {
             let role = if node.id == PRIMARY { "leader" } else { "follower" };
             json!({ "effects": effects, "view": { "role": role, "term": 1, "leader": PRIMARY } })
         };
-        serde_json::to_writer(stdout(), &answer).expect("somebody reads");
+        serde_json::to_writer(stdout(), &answer).expect("stdout is writable");
         println!();
     }
 }

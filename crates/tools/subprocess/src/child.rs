@@ -63,9 +63,9 @@ impl Child {
     pub(crate) fn of(command: &mut Command) -> std::io::Result<Child> {
         let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = pipes.spawn()?;
-        let stdin = process.stdin.take().expect("it is a pipe");
-        let stdout = process.stdout.take().expect("it is a pipe");
-        let stderr = process.stderr.take().expect("it is a pipe");
+        let stdin = process.stdin.take().expect("stdin is piped");
+        let stdout = process.stdout.take().expect("stdout is piped");
+        let stderr = process.stderr.take().expect("stderr is piped");
         let stdout = BufReader::new(TimedPipe { pipe: stdout, deadline: Instant::now() });
         let (ended, words) = channel();
         thread::spawn(move || {
@@ -146,8 +146,8 @@ mod tests {
 
     #[test]
     fn half_a_line_is_awaited_until_the_deadline() {
-        let mut child =
-            Child::of(Command::new("sh").args(["-c", "printf half; read x"])).expect("a shell");
+        let mut child = Child::of(Command::new("sh").args(["-c", "printf half; read x"]))
+            .expect("sh can be started");
         child.stdout.get_mut().deadline = Instant::now() + Duration::from_millis(50);
         let read = child.stdout.read_line(&mut String::new());
         assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::TimedOut));
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn bytes_that_are_no_text_are_reported() {
-        let mut child = Child::of(&mut Command::new("cat")).expect("a program");
+        let mut child = Child::of(&mut Command::new("cat")).expect("cat can be started");
         assert_eq!(child.ask(b"text\n").as_deref(), Ok("text"));
         assert!(child.ask(b"\xff\n").is_err_and(|why| why.contains("no line of text")));
     }

@@ -30,7 +30,7 @@ impl Declared {
             .map_err(|error| format!("cannot start `{program}`: {error}"))?;
         let answer = child.ask(b"{\"describe\":{}}\n").and_then(|line| {
             let answer = serde_json::from_str(&line);
-            let answer = answer.map_err(|error| format!("answers no JSON ({error}): {line}"))?;
+            let answer = answer.map_err(|error| format!("wrote invalid JSON ({error}): {line}"))?;
             read(&answer)
         });
         answer.map_err(|problem| format!("`{program}` {problem}{}", child.last_words()))
@@ -40,21 +40,21 @@ impl Declared {
 fn read(answer: &Value) -> Result<Declared, String> {
     let text = |key: &str| {
         let text = answer[key].as_str().filter(|text| !text.is_empty());
-        text.map(str::to_owned).ok_or_else(|| format!("does not say its `{key}`"))
+        text.map(str::to_owned).ok_or_else(|| format!("did not include `{key}` in its description"))
     };
     let mut contract = Contract::LEAST;
     contract.link = match answer["links"].as_str() {
         Some("datagrams") => LinkContract::DATAGRAMS,
         Some("streams") | None => LinkContract::STREAMS,
         Some(other) => {
-            return Err(format!("has `links` \"{other}\": expected datagrams or streams"));
+            return Err(format!("declared `links` as \"{other}\"; expected datagrams or streams"));
         }
     };
     contract.restart = match answer["restart"].as_str() {
         Some("durable") => RestartContract::Durable,
         Some("volatile") | None => RestartContract::Volatile,
         Some(other) => {
-            return Err(format!("has `restart` \"{other}\": expected durable or volatile"));
+            return Err(format!("declared `restart` as \"{other}\"; expected durable or volatile"));
         }
     };
     for offered in answer["offers"].as_array().into_iter().flatten() {
@@ -64,7 +64,10 @@ fn read(answer: &Value) -> Result<Declared, String> {
             continue;
         }
         *capability(&mut contract.capabilities, offered).ok_or_else(|| {
-            format!("offers `{offered}`: expected some of call, {}", NAMES.join(", "))
+            format!(
+                "declared an unknown capability `{offered}` in `offers`; expected one of call, {}",
+                NAMES.join(", ")
+            )
         })? = true;
     }
     contract.settings = crate::settings::read(answer)?;
@@ -98,27 +101,28 @@ mod tests {
 
     #[test]
     fn what_is_not_said_is_the_least() {
-        let least = read(&json!({ "name": "x", "version": "1" })).expect("it is enough");
+        let least =
+            read(&json!({ "name": "x", "version": "1" })).expect("name and version are sufficient");
         assert_eq!(least.contract, Contract::LEAST);
         let more = json!({ "name": "x", "version": "1", "links": "datagrams", "offers": ["cas"] });
-        let more = read(&more).expect("it is sound").contract;
+        let more = read(&more).expect("the description is valid").contract;
         assert!(more.capabilities.cas && more.link.loss && !more.capabilities.delete);
     }
 
     #[test]
     fn a_slip_is_told_with_what_was_expected() {
         for (answer, expected) in [
-            (json!({ "version": "1" }), "does not say its `name`"),
+            (json!({ "version": "1" }), "did not include `name`"),
             (
                 json!({ "name": "x", "version": "1", "links": "tcp" }),
                 "expected datagrams or streams",
             ),
             (
                 json!({ "name": "x", "version": "1", "offers": ["sessions"] }),
-                "expected some of call, delete",
+                "expected one of call, delete",
             ),
         ] {
-            let problem = read(&answer).expect_err("it is wrong");
+            let problem = read(&answer).expect_err("the description is invalid");
             assert!(problem.contains(expected), "{problem}");
         }
     }

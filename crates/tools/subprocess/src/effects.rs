@@ -179,9 +179,11 @@ mod tests {
         let members = |voters: Value| {
             let asked =
                 serde_json::from_value(json!({ "members": { "index": 7, "voters": voters } }));
-            effect_of(asked.expect("an effect"))
+            effect_of(asked.expect("the effect is well-formed"))
         };
-        let Ok(Effect::Note(note)) = members(json!([1, 2])) else { panic!("no note") };
+        let Ok(Effect::Note(note)) = members(json!([1, 2])) else {
+            panic!("expected a Raft event")
+        };
         let (voters, none) = (NodeSet::first(2), NodeSet::EMPTY);
         assert_eq!(note, Note::Conf { index: 7, voters, outgoing: none, learners: none });
         for wrong in [json!([0]), json!([1000])] {

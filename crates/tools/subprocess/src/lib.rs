@@ -153,7 +153,7 @@ impl Process {
     /// Panics if the process doesn't respond with a valid line. The host reports this as a bug in
     /// the system under test.
     fn step(&mut self, line: &impl Serialize, effects: &Effects<Message>) {
-        let mut line = serde_json::to_vec(line).expect("all keys are texts");
+        let mut line = serde_json::to_vec(line).expect("all map keys are strings");
         line.push(b'\n');
         let answer = self.child.ask(&line).and_then(|answer| answer::read(&answer));
         let taken = answer.and_then(|answer| effects::take(answer, &mut self.view, effects));

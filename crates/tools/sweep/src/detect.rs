@@ -110,14 +110,15 @@ fn plain(
         (Some(count), _) | (None, Some(count)) => count,
         (None, None) => {
             return Err(format!(
-                "{variable} is set ({name}), but not how many there are: --shards N"
+                "{variable} is set ({name}), but the number of shards is unknown; pass \
+                     --shards N"
             ));
         }
     };
     let base = engine.base;
     let index = index
         .checked_sub(base)
-        .ok_or_else(|| format!("{variable} is {index}, and {name} counts from {base}"))?;
+        .ok_or_else(|| format!("{variable} is {index}, but {name} counts from {base}"))?;
     let shard = Shard::new(index, count).map_err(|why| format!("{variable}: {why}"))?;
     Ok(Detected { engine: name, variable, shard })
 }
@@ -127,8 +128,9 @@ fn plain(
 /// the index, and `shards` is required.
 fn slurm(env: Lookup<'_>, task: u64, shards: Option<u64>) -> Result<Detected, String> {
     let need = |name| {
-        number(env, name)?
-            .ok_or_else(|| format!("SLURM_ARRAY_TASK_ID is set, {name} is not: use --shard M/N"))
+        number(env, name)?.ok_or_else(|| {
+            format!("SLURM_ARRAY_TASK_ID is set, but {name} is not; pass --shard M/N")
+        })
     };
     let (least, most) = (need("SLURM_ARRAY_TASK_MIN")?, need("SLURM_ARRAY_TASK_MAX")?);
     let count = need("SLURM_ARRAY_TASK_COUNT")?;
@@ -139,8 +141,8 @@ fn slurm(env: Lookup<'_>, task: u64, shards: Option<u64>) -> Result<Detected, St
         None if regular => ((task - least) / step, count),
         None => {
             return Err(format!(
-                "this Slurm array has gaps ({count} tasks from {least} to {most}): give the \
-                 number of shards with --shards N; the index is then SLURM_ARRAY_TASK_ID, from 0"
+                "this Slurm array has gaps ({count} tasks from {least} to {most}); pass \
+                     --shards N to use SLURM_ARRAY_TASK_ID as the zero-based shard index"
             ));
         }
         Some(shards) if regular && shards == count => ((task - least) / step, count),
@@ -160,7 +162,7 @@ pub fn jobs(env: Lookup<'_>) -> Option<usize> {
 
 fn number(env: Lookup<'_>, name: &str) -> Result<Option<u64>, String> {
     let Some(text) = env(name).filter(|text| !text.is_empty()) else { return Ok(None) };
-    text.trim().parse().map(Some).map_err(|_| format!("{name} is `{text}`, not a number"))
+    text.trim().parse().map(Some).map_err(|_| format!("{name} is `{text}`, which is not a number"))
 }
 
 #[cfg(test)]
@@ -226,7 +228,7 @@ mod tests {
     fn gitlab_counts_from_one_and_must_be_gitlab() {
         let node = [("CI_NODE_INDEX", "1"), ("CI_NODE_TOTAL", "5"), ("GITLAB_CI", "true")];
         assert_eq!(ask(&node, None), Ok(Some((0, 5))));
-        assert_eq!(ask(&node[..2], None), Ok(None), "others set these two as well");
+        assert_eq!(ask(&node[..2], None), Ok(None), "other CI systems use the same two variables");
         let zero = [("CI_NODE_INDEX", "0"), ("CI_NODE_TOTAL", "5"), ("GITLAB_CI", "true")];
         assert!(ask(&zero, None).unwrap_err().contains("counts from 1"));
         let last = [("CI_NODE_INDEX", "5"), ("CI_NODE_TOTAL", "5"), ("GITLAB_CI", "true")];
@@ -250,7 +252,7 @@ mod tests {
         let sparse = slurm_array("7", "3", "7", "1", "2");
         assert!(ask_slurm(&sparse, None).unwrap_err().contains("--shards N"));
         assert_eq!(ask_slurm(&sparse, Some(8)), Ok(Some((7, 8))));
-        assert!(ask_slurm(&sparse, Some(2)).unwrap_err().contains("not below"));
+        assert!(ask_slurm(&sparse, Some(2)).unwrap_err().contains("out of range"));
         let unsaid = [("SLURM_ARRAY_TASK_ID", "3"), ("SLURM_ARRAY_TASK_MIN", "0")];
         assert!(ask(&unsaid, None).unwrap_err().contains("SLURM_ARRAY_TASK_MAX"));
     }
@@ -261,7 +263,7 @@ mod tests {
         assert!(ask(&aws, Some(5)).unwrap_err().contains("--shards is 5"));
         assert_eq!(ask(&aws, Some(4)), Ok(Some((1, 4))));
         let beyond = [("AWS_BATCH_JOB_ARRAY_INDEX", "4"), ("AWS_BATCH_JOB_ARRAY_SIZE", "4")];
-        assert!(ask(&beyond, None).unwrap_err().contains("not below"));
+        assert!(ask(&beyond, None).unwrap_err().contains("out of range"));
         assert!(ask(&[("JOB_COMPLETION_INDEX", "4")], Some(4)).is_err());
         let words = [("BATCH_TASK_INDEX", "first"), ("BATCH_TASK_COUNT", "4")];
         assert!(ask(&words, None).unwrap_err().contains("not a number"));

@@ -185,7 +185,10 @@ impl Table {
     /// Returns the geometric mean of the rows' median CPU times in microseconds, or 0 if there are
     /// no rows. A trial that missed the bug contributes the time that it used.
     #[must_use]
-    #[expect(clippy::float_arithmetic, reason = "a mean for people, in no event and no record")]
+    #[expect(
+        clippy::float_arithmetic,
+        reason = "the mean is only displayed, and never affects a run"
+    )]
     pub fn geometric_mean_us<'a>(rows: impl Iterator<Item = &'a FlawHunts>) -> u64 {
         let used = |row: &FlawHunts| {
             MedianRange::of(row.hunts.iter().map(|hunt| Some(hunt.cpu_us))).median
@@ -200,7 +203,7 @@ impl Table {
     /// Serializes the results as JSON.
     #[must_use]
     pub fn write(&self) -> String {
-        let mut text = serde_json::to_string(self).expect("a table has no odd keys");
+        let mut text = serde_json::to_string(self).expect("the results are serializable");
         // Put each row and trial on its own line, to keep diffs readable.
         for (from, to) in [("{\"flaw\"", "\n{\"flaw\""), ("{\"base\"", "\n  {\"base\"")] {
             text = text.replace(from, to);

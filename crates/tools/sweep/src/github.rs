@@ -37,10 +37,10 @@ pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) 
     if summary.conclusion == Conclusion::Blind {
         for (scenario, name) in summary.not_reached() {
             let message = format!("{name} was not reached in {} runs", grouped(scenario.run));
-            found.push(("situation not reached".to_owned(), scenario.name.clone(), message));
+            found.push(("coverage point not reached".to_owned(), scenario.name.clone(), message));
         }
         if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {
-            let message = format!("{} must fail and did not", canary.scenario);
+            let message = format!("{} has a known bug, but did not fail", canary.scenario);
             found.push(("canary not caught".to_owned(), canary.scenario.clone(), message));
         }
     }
@@ -58,7 +58,7 @@ pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) 
         .collect();
     if more > 0 {
         let noun = if more == 1 { "finding" } else { "findings" };
-        lines.push(format!("::error::... and {more} more {noun}; see the summary of the job"));
+        lines.push(format!("::error::... and {more} more {noun}; see the job summary"));
     }
     lines
 }

@@ -26,7 +26,7 @@ pub fn junit(summary: &Summary, checks: &[&str]) -> String {
         report.add_test_suite(suite(summary, scenario, checks));
     }
     report.add_test_suite(sweep(summary));
-    report.to_string().expect("a report is text")
+    report.to_string().expect("serializing to a string cannot fail")
 }
 
 /// Builds the suite for one scenario: its checks, recovery bounds, required coverage points and
@@ -69,7 +69,7 @@ fn suite(summary: &Summary, scenario: &ScenarioSummary, checks: &[&str]) -> Test
             format!("{name} was not reached in {} runs{needs}", grouped(scenario.run))
         });
         let found: Vec<String> = missing.into_iter().collect();
-        let name = format!("situation {name}");
+        let name = format!("coverage {name}");
         suite.add_test_case(case(&name, &scenario.name, signatures::NOT_REACHED, &found));
     }
     let unknown = summary
@@ -108,7 +108,7 @@ const DETERMINISM: &str = "determinism";
 fn sweep(summary: &Summary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
     let alive = summary.canary.iter().filter(|canary| !canary.caught).map(|canary| {
-        format!("{} must fail and did not, in {} seeds", canary.scenario, canary.seeds)
+        format!("{} has a known bug, but passed all {} seeds", canary.scenario, canary.seeds)
     });
     let alive: Vec<String> = alive.collect();
     suite.add_test_case(case("canary", "sweep", signatures::CANARY, &alive));

@@ -72,7 +72,8 @@ mod tests {
                     for = '100ms', loss = [0.1, 0.3] }\n[[swarm]]\nlinks = { every = '1s', \
                     for = '100ms', reorder = [0, '1ppm'] }\n[[fault]]\n\
                     crash = { at = '1s', for = '1s', target = 'leader', how = 'power' }\n";
-        let scenario = squall_scenario::parse_scenario("storm", text, &[]).expect("a scenario");
+        let scenario =
+            squall_scenario::parse_scenario("storm", text, &[]).expect("the scenario is valid");
         let knobs = drawn.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
         Plan { seed: 1, faults: scenario.faults.clone(), scenario, knobs, reseed: None }
     }

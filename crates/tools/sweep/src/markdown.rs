@@ -52,7 +52,7 @@ fn unexercised(text: &mut String, summary: &Summary) {
         text.push_str(&format!("\nExcused: {check}: {}\n", cell(reason)));
     }
     for sentence in view::left_out(summary) {
-        text.push_str(&format!("\nLeft out: {}\n", cell(&sentence)));
+        text.push_str(&format!("\nSkipped: {}\n", cell(&sentence)));
     }
 }
 
@@ -62,7 +62,8 @@ fn slow(text: &mut String, summary: &Summary) {
         let rerun = scenario.rerun.as_deref().unwrap_or_default();
         for sentence in &scenario.slow {
             text.push_str(&format!(
-                "\n**{}: recovery: {sentence}**; the slowest: `{rerun}`\n",
+                "\n**{}: slow recovery: {sentence}**. Reproduce the slowest run with \
+                     `{rerun}`\n",
                 scenario.name
             ));
         }
@@ -92,12 +93,12 @@ fn verdict(text: &mut String, summary: &Summary) {
     let missing = summary.not_reached().len();
     let missing = match missing {
         0 => String::new(),
-        n => format!(" **{n} required not reached** ·"),
+        n => format!(" **required coverage points missed: {n}** ·"),
     };
     text.push_str(&format!(
-        "## squall sweep: {word}\n\n**{word}** ·{signatures}{missing} {} of {} runs: {} pass, \
-         {} fail{}, {} unknown · {scenarios} · squall {squall} ({build}) · {system} \
-         {system_version}\n\n",
+        "## squall sweep: {word}\n\n**{word}** ·{signatures}{missing} {} of {} runs: {} \
+             passed, {} failed{}, {} unknown · {scenarios} · squall {squall} ({build}) · \
+             {system} {system_version}\n\n",
         grouped(summary.run),
         grouped(summary.planned),
         grouped(summary.pass),
@@ -111,17 +112,20 @@ fn verdict(text: &mut String, summary: &Summary) {
         }
         Some(canary) => write!(
             text,
-            "**Canary not caught**: {} must fail and did not, in {} seeds. ",
+            "**Canary not caught**: {} has a known bug, but passed all {} seeds. ",
             canary.scenario, canary.seeds
         ),
         None => write!(text, "No canary was run. "),
     }
-    .expect("a String");
+    .expect("writing to a String cannot fail");
     let twice = match summary.differed {
         0 => "all identical".to_owned(),
         n => format!("**{} differed**", grouped(n)),
     };
-    text.push_str(&format!("{} runs were done twice, {twice}.\n", grouped(summary.twice)));
+    text.push_str(&format!(
+        "{} runs were repeated to check determinism, {twice}.\n",
+        grouped(summary.twice)
+    ));
     slow(text, summary);
     for (_, sentence) in summary.missed() {
         text.push_str(&format!("\n**Missed**: {}.\n", cell(sentence)));
@@ -142,7 +146,7 @@ fn signatures(text: &mut String, summary: &Summary) {
         return;
     }
     text.push_str("\n### Failures\n\n");
-    text.push_str("| signature | seeds | share | scenarios | earliest | best seed |\n");
+    text.push_str("| signature | seeds | share | scenarios | earliest failure | its seed |\n");
     text.push_str("|---|---:|---:|---|---:|---:|\n");
     for signature in &summary.signatures {
         let scenarios: Vec<&str> = signature.scenarios.keys().map(String::as_str).collect();
@@ -189,7 +193,7 @@ fn nondeterminism(text: &mut String, summary: &Summary) {
         let message = cell(&one.message);
         text.push_str(&format!("- {} seed {}: {message}\n", place.scenario, place.seed));
         if let Some(diverged) = &one.diverged {
-            let line = |line: &Option<String>| line.clone().unwrap_or("nothing, it is over".into());
+            let line = |line: &Option<String>| line.clone().unwrap_or("(end of trace)".into());
             let at = squall_trace::text::time(diverged.t);
             let lines = format!(
                 "event {} (sim {at})\nfirst   {}\nsecond  {}",
@@ -210,7 +214,7 @@ fn times(text: &mut String, summary: &Summary) {
     if timed.is_empty() {
         return;
     }
-    text.push_str("\n### Virtual time to failure\n");
+    text.push_str("\n### Simulated time to failure\n");
     for signature in timed.into_iter().take(DETAILS_MAX) {
         let most = signature.times.values().copied().max().unwrap_or(0);
         let mut lines = String::new();
@@ -229,7 +233,7 @@ fn unknowns(text: &mut String, summary: &Summary) {
     if summary.unknowns.is_empty() {
         return;
     }
-    text.push_str("\n### Unknown\n\n| runs | why | first |\n|---:|---|---|\n");
+    text.push_str("\n### Inconclusive runs\n\n| runs | reason | example |\n|---:|---|---|\n");
     for unknown in &summary.unknowns {
         let (seeds, reason) = (grouped(unknown.seeds), cell(&unknown.reason));
         text.push_str(&format!("| {seeds} | {reason} | `{}` |\n", cell(&unknown.reproduce)));
@@ -273,7 +277,7 @@ fn cut(mut text: String) -> String {
     if text.len() > BYTES_MAX {
         let end = (0..=BYTES_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         text.truncate(end);
-        text.push_str("\n```\n\nThe report is longer than GitHub takes; the rest is left out.\n");
+        text.push_str("\n```\n\nThe report exceeds GitHub's size limit and was truncated.\n");
     }
     text
 }

@@ -132,7 +132,7 @@ impl Summary {
 
 /// Builds a scenario's summary from the sum of its records.
 fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioSummary {
-    let scenario = planned.parse().expect("the scenarios of a plan are read before it is run");
+    let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
     let expected = sum.findings.iter().filter(|finding| finding.is_expected(&scenario.expect));
     let expected = expected.count() as u64;
@@ -177,7 +177,7 @@ fn missed(name: &str, run: u64, expected: u64, expect: &Expect) -> Option<String
     let Expect::Fail { signatures, within } = expect else { return None };
     let (names, runs) = (signatures.join(" or "), grouped(run));
     (expected == 0 && run >= *within).then(|| {
-        format!("{name} must fail with {names} within {within} seeds and did not in {runs}")
+        format!("{name} should fail with {names} within {within} seeds, but did not in {runs}")
     })
 }
 
@@ -230,15 +230,16 @@ fn nondeterminism(
     };
     let unrepeated = findings.iter().filter(|f| f.verdict == FindingVerdict::Nondeterministic);
     let unrepeated = unrepeated.map(|f| {
-        let message = "a fresh process ran other events".to_owned();
+        let message = "a fresh process produced different events".to_owned();
         found(f.chunk, f.seed, &f.scenario, message, f.diverged.clone())
     });
     let twofold = set.differing().filter(|(chunk, _)| asked.contains(chunk));
     let twofold = twofold.map(|(chunk, texts)| {
-        let footer = set.get(chunk).expect("one of them is counted").footer;
+        let footer = set.get(chunk).expect("a conflicting chunk has a record").footer;
         let (records, seeds, first) = (texts.len(), footer.run, footer.first);
         let message = format!(
-            "there are {records} different records of chunk {chunk} ({seeds} seeds from {first})"
+            "found {records} conflicting records for chunk {chunk} ({seeds} seeds starting \
+                 at {first})"
         );
         found(chunk, first, &footer.scenario, message, None)
     });

@@ -173,8 +173,7 @@ impl SweepPlan {
     #[must_use]
     pub fn expectations(&self) -> Expectations {
         let read = |planned: &PlannedScenario| {
-            let scenario =
-                planned.parse().expect("the scenarios of a plan are read before it is run");
+            let scenario = planned.parse().expect("the plan's scenarios were validated");
             (planned.name.clone(), scenario.expect)
         };
         Expectations(self.scenarios.iter().map(read).collect())
@@ -243,15 +242,20 @@ impl SweepPlan {
     /// contents.
     pub fn read(text: &str) -> Result<SweepPlan, PlanProblem> {
         let plan: SweepPlan = serde_json::from_str(text)
-            .map_err(|error| PlanProblem(format!("this is not a plan of a sweep: {error}")))?;
+            .map_err(|error| PlanProblem(format!("invalid sweep plan: {error}")))?;
         if plan.kind != "plan" || plan.v.split('.').next() != VERSION.split('.').next() {
             let (kind, v) = (&plan.kind, &plan.v);
-            return Err(PlanProblem(format!("expected a plan of version 1, found {kind} {v}")));
+            return Err(PlanProblem(format!(
+                "unsupported plan format: found type `{kind}`, version {v}; create a new plan \
+                 with this build"
+            )));
         }
         let found = plan.hash();
         if plan.plan != found {
             let name = &plan.plan;
-            let message = format!("the plan was changed: it is named {name}, its content {found}");
+            let message = format!(
+                "the plan has been modified: its ID is {name}, but its contents hash to {found}"
+            );
             return Err(PlanProblem(message));
         }
         plan.check()?;
@@ -261,7 +265,7 @@ impl SweepPlan {
     /// Serializes the plan as one newline-terminated line of JSON.
     #[must_use]
     pub fn write(&self) -> String {
-        let mut text = serde_json::to_string(self).expect("a plan is plain data");
+        let mut text = serde_json::to_string(self).expect("a plan is serializable");
         text.push('\n');
         text
     }
@@ -276,26 +280,28 @@ impl SweepPlan {
         if let Seeds::Range { first, end } = self.seeds
             && end < first
         {
-            return problem(format!("seeds {first}..{end} run backwards"));
+            return problem(format!("invalid seed range {first}..{end}: it ends before it starts"));
         }
         if let Seeds::List(seeds) = &self.seeds {
             let mut sorted = seeds.clone();
             sorted.sort_unstable();
             if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-                return problem(format!("seed {} is there twice", pair[0]));
+                return problem(format!("seed {} is listed twice", pair[0]));
             }
         }
         if self.chunk == 0 {
-            return problem("a chunk holds at least 1 seed".to_owned());
+            return problem("the chunk size must be at least 1".to_owned());
         }
         let chunks = self.blocks().checked_mul(self.scenarios.len() as u64);
         if chunks.is_none_or(|chunks| chunks > CHUNKS_MAX) {
-            return problem(format!("more than {CHUNKS_MAX} chunks; make them larger (--chunk)"));
+            return problem(format!(
+                "the plan would have more than {CHUNKS_MAX} chunks; increase --chunk"
+            ));
         }
         let mut names: Vec<&str> = self.scenarios.iter().map(|planned| &*planned.name).collect();
         names.sort_unstable();
         if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-            return problem(format!("scenario `{}` is there twice", pair[0]));
+            return problem(format!("scenario `{}` is listed twice", pair[0]));
         }
         self.canary.within().map(|_| ())
     }

@@ -69,11 +69,13 @@ pub fn judge(bounds: RecoveryBounds, all: &Histogram) -> (Vec<String>, Vec<Strin
     for (name, part, bound) in bounds.each() {
         let (count, needed) = (all.count(), enough(part));
         if count < needed {
-            let why = format!("it takes {needed} recoveries, and there were {count}");
-            open.push(format!("{name} is not judged: {why}; run more seeds"));
+            let why = format!("it needs {needed} recoveries, but there were {count}");
+            open.push(format!("{name} was not checked: {why}; run more seeds"));
         } else if all.at_least(part).is_some_and(|least| least > bound) {
             let (found, bound) = (time(all.at_most(part).unwrap_or_default()), time(bound));
-            broken.push(format!("{name} of {count} recoveries is {found}; the bound is {bound}"));
+            broken.push(format!(
+                "{name} of {count} recoveries is {found}, above the limit of {bound}"
+            ));
         }
     }
     (broken, open)
@@ -127,14 +129,14 @@ mod tests {
             ..RecoveryBounds::default()
         };
         let (broken, open) = judge(bound(300), &all(100, 400));
-        assert_eq!(broken, ["p99 of 100 recoveries is 0.402s; the bound is 0.300s"]);
+        assert_eq!(broken, ["p99 of 100 recoveries is 0.402s, above the limit of 0.300s"]);
         assert_eq!(open, [""; 0]);
         // A bound that falls inside the percentile's bucket isn't definitely exceeded.
         assert_eq!(judge(bound(399), &all(100, 400)).0, [""; 0]);
         let (broken, open) = judge(bound(1), &all(99, 400));
         assert_eq!(broken, [""; 0]);
         let sentence =
-            "p99 is not judged: it takes 100 recoveries, and there were 99; run more seeds";
+            "p99 was not checked: it needs 100 recoveries, but there were 99; run more seeds";
         assert_eq!(open, [sentence]);
         // One slow recovery in 200 affects the maximum but not the 99th percentile.
         let mut mixed = all(199, 10);

@@ -28,7 +28,8 @@ impl Summary {
                 let need = self.scenarios.iter().find_map(|scenario| scenario.impossible.get(name));
                 let need = need.map_or("a scenario", String::as_str);
                 return Err(format!(
-                    "`{name}` can come about in no scenario here: it needs {need}"
+                    "no scenario in this sweep can reach the coverage point `{name}`: it \
+                         needs {need}"
                 ));
             }
         }

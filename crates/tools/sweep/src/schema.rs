@@ -12,6 +12,6 @@ pub fn summary_schema() -> Value {
     let settings =
         SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
     let mut schema = settings.into_generator().into_root_schema_for::<Summary>().to_value();
-    schema["title"] = "The summary of a sweep, squall.summary 1.0".into();
+    schema["title"] = "Squall sweep summary".into();
     schema
 }

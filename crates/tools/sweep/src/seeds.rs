@@ -49,7 +49,7 @@ impl Seeds {
     pub fn at(&self, place: u64) -> u64 {
         match self {
             Seeds::Range { first, .. } => first + place,
-            Seeds::List(seeds) => seeds[usize::try_from(place).expect("a place in memory")],
+            Seeds::List(seeds) => seeds[usize::try_from(place).expect("the index fits in usize")],
         }
     }
 

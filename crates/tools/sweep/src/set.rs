@@ -47,10 +47,10 @@ impl fmt::Display for RefusedRecord {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let origin = &self.origin;
         match &self.why {
-            RecordProblem::Torn => write!(out, "{origin}: torn, it has no footer"),
-            RecordProblem::Damaged(how) => write!(out, "{origin}: damaged, {how}"),
+            RecordProblem::Torn => write!(out, "{origin}: truncated record (no footer)"),
+            RecordProblem::Damaged(how) => write!(out, "{origin}: corrupt record: {how}"),
             RecordProblem::OtherPlan(plan) => {
-                write!(out, "{origin}: belongs to another plan, {plan}")
+                write!(out, "{origin}: the record belongs to a different plan, {plan}")
             }
         }
     }
@@ -128,7 +128,10 @@ impl<'a> RecordSet<'a> {
             return Ok(());
         }
         let found = &record.footer.scenario;
-        Err(format!("chunk {chunk} is {seeds} seeds of {}, this is {run} of {found}", planned.name))
+        Err(format!(
+            "chunk {chunk} should have {seeds} seeds of {}, but the record has {run} of {found}",
+            planned.name
+        ))
     }
 
     /// Adds a record without validating it against the plan. If the chunk already has a different
@@ -181,17 +184,18 @@ impl<'a> RecordSet<'a> {
 }
 
 fn pack(text: &str) -> Box<[u8]> {
-    let packed = zstd::bulk::compress(text.as_bytes(), 1).expect("it fits in memory");
+    let packed =
+        zstd::bulk::compress(text.as_bytes(), 1).expect("in-memory compression cannot fail");
     packed.into_boxed_slice()
 }
 
 fn unpack(packed: &[u8]) -> ChunkRecord {
-    let text = zstd::decode_all(packed).expect("we packed it");
-    let text = String::from_utf8(text).expect("it was text");
+    let text = zstd::decode_all(packed).expect("the record was compressed by this set");
+    let text = String::from_utf8(text).expect("a serialized record is UTF-8");
     let mut assembler = Assembler::default();
     let record = text.lines().find_map(|line| match assembler.line(line) {
         RecordLine::Whole(record) => Some(*record),
         _ => None,
     });
-    record.expect("it was a record")
+    record.expect("a stored record is complete")
 }

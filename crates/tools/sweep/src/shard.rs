@@ -26,12 +26,11 @@ impl Shard {
     /// Fails unless `index < count`.
     pub fn new(index: u64, count: u64) -> Result<Shard, String> {
         if count == 0 {
-            return Err("there is at least 1 shard".to_owned());
+            return Err("the number of shards must be at least 1".to_owned());
         }
         if index >= count {
             return Err(format!(
-                "shard index {index} is not below the number of shards, {count} (indices begin \
-                 at 0)"
+                "shard index {index} is out of range for {count} shards (indexes start at 0)"
             ));
         }
         Ok(Shard { index, count })
@@ -43,8 +42,7 @@ impl Shard {
     ///
     /// Fails if the text is malformed or `M` isn't between 1 and `N`.
     pub fn parse(text: &str) -> Result<Shard, String> {
-        let expected =
-            || format!("`{text}` is not a shard: expected M/N, from 1/N to N/N, or auto");
+        let expected = || format!("invalid shard `{text}`: expected M/N (from 1/N to N/N) or auto");
         let (number, count) = text.split_once('/').ok_or_else(expected)?;
         let number: u64 = number.parse().map_err(|_| expected())?;
         let count: u64 = count.parse().map_err(|_| expected())?;

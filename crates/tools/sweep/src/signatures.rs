@@ -13,9 +13,12 @@ pub(crate) const CANARY: &str = "canary/not-caught";
 pub const SIGNATURES: &[(&str, &str)] = &[
     (
         RecoveryBounds::BROKEN,
-        "over all seeds, clients waited longer than `[expect] recovery` allows",
+        "across all seeds, recovery took longer than `[expect] recovery` allows",
     ),
-    (MISSED, "no seed failed with a signature of `[expect]`, within the seeds that it allows"),
-    (NOT_REACHED, "no seed came into a situation that `[require]` names"),
-    (CANARY, "no seed of a scenario that must fail did: the sweep would find nothing"),
+    (MISSED, "no seed produced the failure named in `[expect]` within the allowed number of seeds"),
+    (NOT_REACHED, "no seed reached a coverage point listed in `[require]`"),
+    (
+        CANARY,
+        "the sweep missed the known bug in its canary scenario, so its passes can't be trusted",
+    ),
 ];

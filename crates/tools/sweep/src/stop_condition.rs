@@ -120,7 +120,8 @@ impl StopCondition {
         if self.stopped == Some(Reason::Budget) {
             let done: Vec<u64> =
                 self.order.iter().copied().filter(|chunk| set.contains(*chunk)).collect();
-            let reason = format!("{budget} (--budget) are over: {} of {all} chunks", done.len());
+            let reason =
+                format!("the --budget of {budget} ran out after {} of {all} chunks", done.len());
             let reason = (done.len() < all).then_some(reason);
             return (done, reason);
         }

@@ -282,7 +282,9 @@ impl ScenarioSummary {
         }
         Some(match self.excuse.get(check) {
             Some(reason) => format!("not exercised: {reason}"),
-            None => format!("not exercised: none of {} runs had anything to judge", self.run),
+            None => {
+                format!("not exercised: none of the {} runs gave this check any input", self.run)
+            }
         })
     }
 }

@@ -43,7 +43,7 @@ pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
 #[must_use]
 pub fn human(summary: &Summary) -> String {
     let runs = format!(
-        "{} of {} runs: {} pass, {} fail{}, {} unknown; {} run twice{}",
+        "{} of {} runs: {} passed, {} failed{}, {} unknown; {} repeated{}",
         grouped(summary.run),
         grouped(summary.planned),
         grouped(summary.pass),
@@ -82,7 +82,7 @@ pub fn human(summary: &Summary) -> String {
 pub(crate) fn expected(summary: &Summary) -> String {
     match summary.expected {
         0 => String::new(),
-        runs => format!(", {} fail as expected", grouped(runs)),
+        runs => format!(", {} failed as expected", grouped(runs)),
     }
 }
 
@@ -95,13 +95,14 @@ fn write_canary(text: &mut String, summary: &Summary) {
     let Some(canary) = &summary.canary else { return };
     let seeds = canary.seeds;
     let (label, sentence) = match canary.seed {
-        Some(seed) => {
-            ("  canary", format!("{} caught: {}, seed {seed}", canary.scenario, canary.sig))
-        }
+        Some(seed) => (
+            "  canary",
+            format!("caught the known bug in {}: {}, seed {seed}", canary.scenario, canary.sig),
+        ),
         None => {
             let name = &canary.scenario;
-            let what = format!("{name} must fail and did not, in {seeds} seeds");
-            ("! canary", format!("{what}: this sweep finds nothing"))
+            let what = format!("{name} has a known bug, but passed all {seeds} seeds");
+            ("! canary", format!("{what}, so the other passes can't be trusted"))
         }
     };
     write_line(text, label, &sentence);
@@ -111,7 +112,7 @@ fn write_recovery(text: &mut String, summary: &Summary) {
     let Some(all) = Recovery::of_all(summary) else { return };
     let (p50, p99, max) = (time(all.p50), time(all.p99), time(all.max));
     let count = grouped(all.count);
-    text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  (of {count})\n"));
+    text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count} recoveries)\n"));
     for scenario in &summary.scenarios {
         for sentence in &scenario.unjudged {
             write_line(text, "", &format!("{}: {sentence}", scenario.name));
@@ -163,7 +164,7 @@ fn write_situations(text: &mut String, summary: &Summary) {
     if summary.run == 0 || required.is_empty() && reached == 0 {
         return;
     }
-    let head = "situations (seeds that reached it / times)";
+    let head = "coverage points (seeds / hits)";
     text.push_str(&format!("\n  {head:<54}  required by\n"));
     let (missing, there): (Vec<&SituationRow>, Vec<&SituationRow>) =
         required.iter().partition(|row| !row.missing_in.is_empty());
@@ -184,7 +185,9 @@ fn write_situations(text: &mut String, summary: &Summary) {
         .map(|row| &*row.name)
         .collect();
     let impossible = others.len() - reached - never.len();
-    text.push_str(&format!("    others: {reached} reached, {impossible} impossible here\n"));
+    text.push_str(&format!(
+        "    others: {reached} reached, {impossible} unreachable in this sweep\n"
+    ));
     if !never.is_empty() {
         let names = never.iter().take(NEVER_MAX).copied().collect::<Vec<_>>().join(", ");
         let more = never.len().saturating_sub(NEVER_MAX);
@@ -210,7 +213,7 @@ fn write_unexercised(text: &mut String, summary: &Summary) {
 fn write_left_out(text: &mut String, summary: &Summary) {
     for (position, sentence) in view::left_out(summary).iter().enumerate() {
         let head = if position == 0 { "\n" } else { "" };
-        text.push_str(&format!("{head}  left out: {}\n", folded(sentence, 12, 12)));
+        text.push_str(&format!("{head}   skipped: {}\n", folded(sentence, 12, 12)));
     }
 }
 
@@ -227,7 +230,7 @@ fn write_nondeterminism(text: &mut String, summary: &Summary) {
         let (scenario, seed) = (&found.place.scenario, found.place.seed);
         text.push_str(&format!("\n  NONDET  {scenario} seed {seed}: {}\n", found.message));
         if let Some(diverged) = &found.diverged {
-            let line = |line: &Option<String>| line.clone().unwrap_or("nothing, it is over".into());
+            let line = |line: &Option<String>| line.clone().unwrap_or("(end of trace)".into());
             let at = time(diverged.t);
             text.push_str(&format!("          diverged at event {} (sim {at})\n", diverged.seq));
             text.push_str(&format!("          first   {}\n", line(&diverged.first)));
@@ -253,7 +256,7 @@ fn write_missing(text: &mut String, summary: &Summary) {
         chunks.planned,
         rows.join(" ")
     ));
-    text.push_str(&format!("  finish  {finish}\n"));
+    text.push_str(&format!("  resume  {finish}\n"));
 }
 
 fn write_commands(text: &mut String, summary: &Summary) {

@@ -207,7 +207,7 @@ pub fn percent(share: (u64, u64)) -> String {
 pub fn bar(part: u64, whole: u64, width: u64) -> String {
     let signs = part.saturating_mul(width).checked_div(whole).unwrap_or(0);
     let signs = if part > 0 { signs.max(1) } else { 0 };
-    "#".repeat(usize::try_from(signs.min(width)).expect("a bar is short"))
+    "#".repeat(usize::try_from(signs.min(width)).expect("the bar width fits in usize"))
 }
 
 #[cfg(test)]

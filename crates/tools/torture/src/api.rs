@@ -92,7 +92,7 @@ impl Api {
         }
         let uri = format!("{server}/v1/kv/{}{}", escaped(op.key()), query(op, read));
         let headers = session.map(|at| (at.session.to_string(), at.seq.to_string()));
-        let method = op.kind().method().expect("no object is called");
+        let method = op.kind().method().expect("torture workloads use only key-value operations");
         match self.send(method, &uri, op.value(), headers, within) {
             Ok(response) => read_output(op, response),
             Err(error) => unanswered(&error),
@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn nobody_there_means_that_nothing_happened() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is available");
         let server = format!("http://{}", listener.local_addr().expect("bound"));
         let op = Op::Put { key: "x".into(), value: "1".into() };
         let ask = |within| {

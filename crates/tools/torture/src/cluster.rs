@@ -167,8 +167,8 @@ impl Cluster {
                 process.life = Life::Refused;
             }
             let (reason, detail) = match process.life {
-                Life::Left => (HaltReason::Removed, "it left".to_owned()),
-                Life::Down => (HaltReason::Stopped, "asked to stop".to_owned()),
+                Life::Left => (HaltReason::Removed, "left the cluster".to_owned()),
+                Life::Down => (HaltReason::Stopped, "stopped on request".to_owned()),
                 _ => (HaltReason::Inconsistent, format!("{status}: {}", process.last_words())),
             };
             let kind = Kind::Halt { node, reason, detail: detail.into_boxed_str() };
@@ -237,7 +237,9 @@ impl Cluster {
     /// description of the problem unless a majority returns the value.
     pub(crate) fn echo(&self) -> Option<String> {
         let members = self.assumed.intersection(self.up());
-        let Some(writer) = members.iter().next() else { return Some("no member is up".into()) };
+        let Some(writer) = members.iter().next() else {
+            return Some("no member is running".into());
+        };
         let url = |id: NodeId| self.processes[id as usize - 1].url();
         let value = Value::from(self.recorder.now().to_string());
         let put = Op::Put { key: PROBE.into(), value: value.clone() };
@@ -251,7 +253,7 @@ impl Cluster {
         std::thread::sleep(ASK);
         let readers: NodeSet = members.iter().filter(reads).collect();
         let others = self.assumed.difference(readers);
-        let words = || format!("{others} do not read what was written through n{writer}");
+        let words = || format!("{others} did not return the value written through n{writer}");
         (!self.assumed.has_majority_in(readers)).then(words)
     }
 
@@ -287,6 +289,6 @@ impl Cluster {
 /// Creates the violation for an unexpected exit, which was recorded as `event`.
 fn ended(node: NodeId, event: u64, status: std::process::ExitStatus, words: &str) -> Violation {
     let signature = if status.code() == Some(101) { "sut/panic" } else { crate::EXIT };
-    let message = format!("n{node} ended itself ({status}): {words}");
+    let message = format!("n{node} exited unexpectedly ({status}): {words}");
     crate::violation(signature, message).with_events(&[(node, event)])
 }

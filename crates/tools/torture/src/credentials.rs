@@ -54,7 +54,7 @@ impl Credentials {
     /// Always fails, because this build has no TLS support.
     #[cfg(not(feature = "tls"))]
     pub(crate) fn make(_: &Path) -> Result<Self, Box<dyn std::error::Error>> {
-        Err("this program was built without the feature `tls`".into())
+        Err("this binary was built without the `tls` feature".into())
     }
 
     /// Configures a client to require HTTPS and to trust only the generated certificate.

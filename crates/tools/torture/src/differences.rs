@@ -28,11 +28,14 @@ pub fn differences(plan: &Plan) -> Vec<String> {
     };
     note(
         faults().any(is_power),
-        "loss of power is a kill -9: what the operating system holds survives",
+        "power failures are replaced by kill -9, so unsynced data survives in the page cache",
     );
     let at_effect =
         |f: &Fault| matches!(f, Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }));
-    note(faults().any(at_effect), "a kill comes at its time, not at an effect");
+    note(
+        faults().any(at_effect),
+        "crashes happen at their scheduled time, not during a specific I/O operation",
+    );
     let has_switch = |fault: &Fault| match fault {
         Fault::Restart(Restart { setup, .. }) => {
             setup.0.iter().any(|(key, _)| !RESTART_KEYS.contains(&key.as_ref()))
@@ -41,11 +44,12 @@ pub fn differences(plan: &Plan) -> Vec<String> {
     };
     note(
         faults().any(has_switch),
-        "a restart changes snapshot-every, catch-up-entries and segment-bytes alone",
+        "a restart can change only snapshot-every, catch-up-entries and segment-bytes",
     );
     note(
         faults().any(is_joint),
-        "members change one by one, not jointly: the public interface has no more",
+        "members are changed one at a time, not jointly, because the HTTP API has no joint \
+             changes",
     );
     let has_more = |fault: &Fault| match fault {
         Fault::Links(Links { quality: links, .. }) => {
@@ -57,27 +61,32 @@ pub fn differences(plan: &Plan) -> Vec<String> {
     let net_has_more = [net.loss, net.duplicate, net.reorder, net.corrupt].iter().any(|p| *p > 0);
     note(
         net_has_more || faults().any(has_more),
-        "TCP loses, doubles, reorders and damages nothing: only delay and bandwidth of links change",
+        "TCP hides message loss, duplication, reordering and corruption; only delay and \
+             bandwidth are applied",
     );
     note(
         faults().any(|fault| matches!(fault, Fault::Disk(_)) && exists(fault)),
-        "a wipe strikes one voter of raftkv at a time, and only while a spare can replace it",
+        "a wipe affects one raftkv voter at a time, and only while a spare is available to \
+             replace it",
     );
-    note(!scenario.links.is_empty(), "all links are alike: [[net.link]] is left out");
+    note(!scenario.links.is_empty(), "[[net.link]] is ignored: all links have the same conditions");
     note(
         scenario.disk != DiskOptions::default(),
-        "the disk is that of this machine: [disk] is left out",
+        "[disk] is ignored: the nodes use this machine's disk",
     );
     note(scenario.cluster.learners > 0, "learners are not members until a fault adds them");
-    note(scenario.limits.heal == Heal::Quorum, "everything is healed, not only a quorum");
-    note(scenario.limits.stop_on_violation, "the history is judged at its end");
-    note(!scenario.require.is_empty(), "[require] is left out: situations are not counted");
+    note(
+        scenario.limits.heal == Heal::Quorum,
+        "healing restores all nodes and links, not only a quorum",
+    );
+    note(scenario.limits.stop_on_violation, "the history is checked only at the end of the run");
+    note(!scenario.require.is_empty(), "[require] is ignored: coverage points are not recorded");
     found
 }
 
 fn left_out((kind, count): (&str, usize)) -> String {
     let times = if count == 1 { "once".to_owned() } else { format!("{count} times") };
-    format!("`{kind}` (planned {times}) does not exist for real processes: left out")
+    format!("`{kind}` (planned {times}) is not supported on real processes and is skipped")
 }
 
 /// Returns whether a fault needs joint consensus or changes several members at once.
@@ -144,8 +153,8 @@ mod tests {
 
     fn found(scenario: &str, seed: u64) -> Vec<String> {
         let text = format!("about = \"x\"\n{scenario}");
-        let scenario =
-            squall_scenario::parse_scenario("test.toml", &text, &[]).expect("a scenario");
+        let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
+            .expect("the scenario is valid");
         differences(&squall_testbed::plan(&scenario, seed))
     }
 

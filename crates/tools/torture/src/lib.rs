@@ -51,16 +51,16 @@ const SHUT_DOWN: &str = "sut/shut-down";
 
 /// The violation signatures that are specific to torture tests, each with a description.
 pub const SIGNATURES: &[(&str, &str)] = &[
-    (NOT_SETTLED, "after healing, the members did not agree in time"),
-    (FINAL_READ, "after healing, a key could not be read"),
-    (FINAL_WRITE, "after healing, a client could not complete a write"),
-    (EXIT, "a process ended although it was not asked to"),
-    (SHUT_DOWN, "a process did not end when it was asked to"),
+    (NOT_SETTLED, "after all faults were healed, the members did not converge in time"),
+    (FINAL_READ, "after all faults were healed, a key could not be read"),
+    (FINAL_WRITE, "after all faults were healed, a client could not complete a write"),
+    (EXIT, "a process exited unexpectedly"),
+    (SHUT_DOWN, "a process did not shut down cleanly after SIGTERM"),
 ];
 
 /// Creates a violation with the given signature and no supporting events.
 fn violation(signature: &'static str, message: String) -> squall_history::Violation {
-    let (check, kind) = signature.split_once('/').expect("a check and a kind");
+    let (check, kind) = signature.split_once('/').expect("signatures have the form check/kind");
     let (check, kind) = (check.into(), kind.to_owned());
     squall_history::Violation { check, kind, message, ..squall_history::Violation::default() }
 }

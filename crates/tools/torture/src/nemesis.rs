@@ -183,7 +183,11 @@ impl<'a> Nemesis<'a> {
                 self.wipe(number, *target, lasts, &mut stream);
             }
             // Unsupported faults were reported before the run.
-            other => assert!(!differences::exists(other), "{} is left out", other.kind()),
+            other => assert!(
+                !differences::exists(other),
+                "supported fault `{}` is not implemented",
+                other.kind()
+            ),
         }
     }
 
@@ -287,6 +291,6 @@ impl<'a> Nemesis<'a> {
 fn start(cluster: &mut Cluster, id: NodeId) {
     if let Err(error) = cluster.start(id) {
         cluster.process(id).life = Life::Down;
-        eprintln!("warning: n{id} cannot be started: {error}");
+        eprintln!("warning: cannot start n{id}: {error}");
     }
 }

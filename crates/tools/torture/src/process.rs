@@ -99,7 +99,7 @@ impl Process {
     ///
     /// Fails if the directory or log cannot be created, or the command cannot be spawned.
     pub(crate) fn start(&mut self, mut command: Command) -> io::Result<()> {
-        assert!(self.child.is_none(), "n{} is running already", self.id);
+        assert!(self.child.is_none(), "n{} is already running", self.id);
         // Some servers store their data in the working directory, so it must exist.
         fs::create_dir_all(&self.directory)?;
         let log: File = OpenOptions::new().create(true).append(true).open(&self.log)?;
@@ -208,7 +208,7 @@ mod tests {
 
     fn started(name: &str, command: Command) -> Process {
         let directory = std::env::temp_dir().join(format!("torture-{name}-{}", std::process::id()));
-        let nowhere = "127.0.0.1:1".parse().expect("an address");
+        let nowhere = "127.0.0.1:1".parse().expect("the address is valid");
         let mut process = Process::new(1, nowhere, nowhere, directory);
         process.start(command).expect("started");
         process
@@ -223,7 +223,11 @@ mod tests {
     fn wait_for(pid: u32, wanted: Option<char>) {
         let until = Instant::now() + Duration::from_secs(5);
         while state(pid) != wanted {
-            assert!(Instant::now() < until, "{:?} and not {wanted:?}", state(pid));
+            assert!(
+                Instant::now() < until,
+                "the process state is {:?}, expected {wanted:?}",
+                state(pid)
+            );
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -231,7 +235,7 @@ mod tests {
     #[test]
     fn a_process_stops_goes_on_and_dies_with_its_value() {
         let mut process = sleeper("stops");
-        let pid = process.pid().expect("it runs");
+        let pid = process.pid().expect("the process is running");
         process.pause(1);
         wait_for(pid, Some('T'));
         process.resume();
@@ -239,7 +243,7 @@ mod tests {
         process.pause(2);
         let log = process.log.clone();
         drop(process);
-        assert_eq!(state(pid), None, "a stopped process is killed too");
+        assert_eq!(state(pid), None, "a paused process must be killed on drop");
         fs::remove_file(log).expect("removed");
     }
 
@@ -250,12 +254,12 @@ mod tests {
         let mut process = started("asked", command);
         let until = Instant::now() + Duration::from_secs(5);
         while process.last_words() != "ready" {
-            assert!(Instant::now() < until, "it is ready");
+            assert!(Instant::now() < until, "the process never became ready");
             std::thread::sleep(Duration::from_millis(1));
         }
         process.ask_to_end();
         while process.exited().is_none() {
-            assert!(Instant::now() < until, "it ends");
+            assert!(Instant::now() < until, "the process did not exit");
             std::thread::sleep(Duration::from_millis(1));
         }
         assert_eq!((process.life, process.is_asked), (Life::Down, false));

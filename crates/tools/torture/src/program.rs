@@ -182,7 +182,8 @@ mod tests {
     #[test]
     fn a_process_is_started_as_the_scenario_and_its_setup_say() {
         let text = "about = \"x\"\nprofile = \"raftexample\"\n[node]\nsnapshot-every = 60";
-        let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).expect("a scenario");
+        let scenario =
+            squall_scenario::parse_scenario("test.toml", text, &[]).expect("the scenario is valid");
         let program = Program::new("raftkv".into(), Interface::Raftkv, &scenario);
         let address = |port: u16| (std::net::Ipv4Addr::LOCALHOST, port).into();
         let mut process = Process::new(4, address(7), address(8), "data/n4".into());

@@ -99,12 +99,12 @@ pub fn run(
     let mut program = Program::new(program.to_owned(), options.interface, &plan.scenario);
     let credentials = options.client_tls.then(|| Credentials::make(place)).transpose();
     program.credentials =
-        credentials.map_err(|error| Error::Environment(format!("no TLS: {error}")))?;
+        credentials.map_err(|error| Error::Environment(format!("cannot set up TLS: {error}")))?;
     let api = program.api();
     let chance = Chance::new(plan.seed);
     let (cluster, proxies) =
         Cluster::new(&plan.scenario, program, place, &links, &recorder, chance.clone())
-            .map_err(|error| Error::Environment(format!("no proxies: {error}")))?;
+            .map_err(|error| Error::Environment(format!("cannot start the proxies: {error}")))?;
     let servers = cluster.urls();
     let over = AtomicBool::new(false);
     let workload = &plan.scenario.workload;
@@ -152,8 +152,7 @@ impl Run<'_> {
         let begun = Instant::now();
         for id in 1..=self.plan.scenario.cluster.nodes {
             let started = self.cluster().start(id);
-            started
-                .map_err(|error| Error::Environment(format!("n{id} does not start: {error}")))?;
+            started.map_err(|error| Error::Environment(format!("cannot start n{id}: {error}")))?;
         }
         while !self.cluster().has_leader() {
             self.rest(POLL_INTERVAL)?;
@@ -215,7 +214,7 @@ impl Run<'_> {
                 process.resume();
             }
         }
-        self.settle("after the storm")
+        self.settle("after the fault phase")
     }
 
     /// Kills and restarts every process, so that the final reads see only data that survived a
@@ -227,7 +226,7 @@ impl Run<'_> {
             cluster.kill(id, 0);
         }
         drop(cluster);
-        self.settle("after a kill of all")
+        self.settle("after restarting all nodes")
     }
 
     /// Stops every process and returns all violations about process exits. If the run is
@@ -244,7 +243,8 @@ impl Run<'_> {
             let is_late = process.is_up() && !process.shut_down(SHUT_DOWN, self.stop);
             if is_late && !self.stop.load(Ordering::Relaxed) {
                 let words = process.last_words();
-                let message = format!("n{} did not end when it was asked to: {words}", process.id);
+                let message =
+                    format!("n{} did not shut down cleanly after SIGTERM: {words}", process.id);
                 findings.push(self.finding(crate::SHUT_DOWN, message, Vec::new()));
             }
         }

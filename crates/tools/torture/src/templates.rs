@@ -67,7 +67,7 @@ impl Templates {
     /// Panics only if the embedded spec is invalid, which a test rules out.
     #[must_use]
     pub fn raftexample() -> Self {
-        RAFTEXAMPLE.parse().expect("it is tested")
+        RAFTEXAMPLE.parse().expect("the built-in spec is valid")
     }
 
     /// Returns the server's arguments with the placeholders replaced by `values`.

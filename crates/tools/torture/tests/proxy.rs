@@ -26,7 +26,7 @@ struct Wire {
 
 impl Wire {
     fn new(quality: Quality) -> Self {
-        let bind = || TcpListener::bind("127.0.0.1:0").expect("a port");
+        let bind = || TcpListener::bind("127.0.0.1:0").expect("a port is available");
         let (proxy, listener) = (bind(), bind());
         let dialed = proxy.local_addr().expect("bound");
         let target = listener.local_addr().expect("bound");
@@ -39,7 +39,7 @@ impl Wire {
     /// Opens a connection and returns n1's end and n2's end.
     fn connect(&self) -> (TcpStream, TcpStream) {
         let near = TcpStream::connect(self.dialed).expect("dialed");
-        let (far, _) = self.listener.accept().expect("led through");
+        let (far, _) = self.listener.accept().expect("the proxy forwards the connection");
         for end in [&near, &far] {
             end.set_read_timeout(Some(Duration::from_secs(5))).expect("set");
         }
@@ -49,7 +49,7 @@ impl Wire {
 
 fn receive(from: &mut TcpStream, count: usize) -> Vec<u8> {
     let mut bytes = vec![0; count];
-    from.read_exact(&mut bytes).expect("all of it");
+    from.read_exact(&mut bytes).expect("all bytes arrive");
     bytes
 }
 
@@ -77,14 +77,14 @@ fn every_byte_arrives_in_order_both_ways() {
     let sent: Vec<u8> = (0..300_000_u32).map(|i| (i * 7 % 251) as u8).collect();
     let back: Vec<u8> = sent.iter().rev().copied().collect();
     let (sent_too, back_too) = (sent.clone(), back.clone());
-    let mut writer = near.try_clone().expect("a handle");
-    let mut answerer = far.try_clone().expect("a handle");
+    let mut writer = near.try_clone().expect("the socket can be cloned");
+    let mut answerer = far.try_clone().expect("the socket can be cloned");
     let writing = std::thread::spawn(move || writer.write_all(&sent_too));
     let answering = std::thread::spawn(move || answerer.write_all(&back_too));
-    assert!(receive(&mut far, sent.len()) == sent, "n2 received something else");
-    assert!(receive(&mut near, back.len()) == back, "n1 received something else");
-    writing.join().expect("no panic").expect("written");
-    answering.join().expect("no panic").expect("written");
+    assert!(receive(&mut far, sent.len()) == sent, "n2 received different bytes");
+    assert!(receive(&mut near, back.len()) == back, "n1 received different bytes");
+    writing.join().expect("the writer thread panicked").expect("written");
+    answering.join().expect("the writer thread panicked").expect("written");
     // A chunk is counted after it is written, so the reader may see it first.
     let counted = || wire.proxies.traffic().bytes.load(Ordering::Relaxed);
     let patience = Instant::now() + Duration::from_secs(5);
@@ -112,7 +112,7 @@ fn bytes_are_late_by_the_delay_of_each_direction() {
     assert!(slow >= Duration::from_millis(120), "{slow:?}");
     assert!(quick < Duration::from_millis(60), "{quick:?}");
     wire.links.end(1);
-    assert!(turn() < Duration::from_millis(60), "the fault is over");
+    assert!(turn() < Duration::from_millis(60), "the delay must end with the fault");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_cut_link_breaks_connections_and_refuses_new_ones() {
     let (mut near, mut far) = wire.connect();
     wire.links.cut(1, vec![(1, 2)]);
     assert!(is_over(&mut near) && is_over(&mut far));
-    let mut refused = TcpStream::connect(wire.dialed).expect("the proxy is there");
+    let mut refused = TcpStream::connect(wire.dialed).expect("the proxy is listening");
     refused.set_read_timeout(Some(Duration::from_secs(5))).expect("set");
     assert!(is_over(&mut refused));
     assert_eq!(wire.proxies.traffic().broken.load(Ordering::Relaxed), 2);

@@ -23,7 +23,7 @@ pub(crate) struct Rate;
 impl NodeRange for Rate {
     type Value = Ppm;
     const KEY: &'static str = "rate";
-    const ABOUT: &'static str = "How much faster or slower the clock runs, up to 0.9.";
+    const ABOUT: &'static str = "The fraction by which the clock runs fast or slow, at most 0.9.";
 
     fn schema() -> Json {
         one_or_range(reference("chance"))
@@ -32,8 +32,8 @@ impl NodeRange for Rate {
     fn read(reader: &mut Reader, node: &Node) -> Option<(Ppm, Ppm)> {
         let range = reader.range(node, Reader::ppm)?;
         if range.1 > RATE_MAX {
-            let message = "this clock would almost stop".to_owned();
-            reader.problem("S018", message, node.span, "at most 0.9");
+            let message = "clock drift rate is too high".to_owned();
+            reader.problem("S018", message, node.span, "expected at most 0.9");
             return None;
         }
         Some(range)
@@ -50,7 +50,7 @@ pub(crate) struct Distance;
 impl NodeRange for Distance {
     type Value = Nanos;
     const KEY: &'static str = "by";
-    const ABOUT: &'static str = "How far the clock jumps, up to an hour.";
+    const ABOUT: &'static str = "The size of the clock jump, at most one hour.";
 
     fn schema() -> Json {
         reference("durations")
@@ -59,8 +59,8 @@ impl NodeRange for Distance {
     fn read(reader: &mut Reader, node: &Node) -> Option<(Nanos, Nanos)> {
         let range = reader.range(node, Reader::duration)?;
         if range.1 > JUMP_MAX {
-            let message = format!("{} is too far", write_duration(range.1));
-            reader.problem("S018", message, node.span, "at most an hour, 60m");
+            let message = format!("clock jump of {} is too large", write_duration(range.1));
+            reader.problem("S018", message, node.span, "expected at most \"60m\"");
             return None;
         }
         Some(range)
@@ -91,7 +91,10 @@ impl Part for Vec<Direction> {
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let direction = one_or_more(DIRECTION.schema());
-        vec![("direction", described(direction, "Which way. Default: either, drawn."))]
+        vec![(
+            "direction",
+            described(direction, "The direction of the clock error. Default: chosen at random."),
+        )]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Direction>> {

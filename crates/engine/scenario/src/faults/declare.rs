@@ -20,10 +20,12 @@ impl Timing {
     /// Returns the description of `for` that appears in the schema.
     pub(super) fn about(self) -> &'static str {
         match self {
-            Timing::Lasting => "How long it lasts.",
-            Timing::Downtime => "How long the node is down.",
-            Timing::Instant => "Has no effect: this fault has no duration.",
-            Timing::Deadline => "How long the change may take. Default of a [[fault]]: 3s.",
+            Timing::Lasting => "How long the fault stays active.",
+            Timing::Downtime => "How long the node stays down before it restarts.",
+            Timing::Instant => "Ignored, because this fault is instantaneous.",
+            Timing::Deadline => {
+                "How long the change may take to complete. Default under [[fault]]: 3s."
+            }
         }
     }
 

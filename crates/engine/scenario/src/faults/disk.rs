@@ -68,18 +68,18 @@ impl DiskFaultKind {
     pub fn about(self) -> &'static str {
         match self {
             DiskFaultKind::Stall => "stalls",
-            DiskFaultKind::IoError => "answers EIO",
-            DiskFaultKind::SyncDrops => "fails to sync and drops what was dirty (fsyncgate)",
-            DiskFaultKind::SyncKeeps => "fails to sync and keeps what was dirty",
-            DiskFaultKind::Full => "has no room left, but for `room` bytes",
-            DiskFaultKind::LyingSync => "reports a sync that it has not done",
-            DiskFaultKind::BitRot => "has flipped `count` bits",
-            DiskFaultKind::Unreadable => "cannot read `count` sectors any more",
-            DiskFaultKind::Misdirect => "writes to another place",
+            DiskFaultKind::IoError => "fails reads, writes and syncs with EIO",
+            DiskFaultKind::SyncDrops => "fails syncs and discards the dirty data (fsyncgate)",
+            DiskFaultKind::SyncKeeps => "fails syncs but keeps the dirty data",
+            DiskFaultKind::Full => "runs out of space after `room` more bytes",
+            DiskFaultKind::LyingSync => "acknowledges syncs without persisting the data",
+            DiskFaultKind::BitRot => "flips bits at `count` locations",
+            DiskFaultKind::Unreadable => "makes `count` sectors unreadable",
+            DiskFaultKind::Misdirect => "writes data to the wrong offset",
             DiskFaultKind::Wipe => "is replaced by an empty one",
-            DiskFaultKind::Slow => "takes `times` as long, or `sync` for a sync",
+            DiskFaultKind::Slow => "is `times` times slower, or takes at least `sync` per sync",
             DiskFaultKind::Restore => {
-                "gets the files back that it had `age` ago, or those of `from`"
+                "is restored from a backup taken `age` ago, or from the disk of node `from`"
             }
         }
     }
@@ -159,7 +159,7 @@ impl DiskFaultOptions {
     }
 }
 
-const KIND: Choice<DiskFaultKind> = Choice::new("fault of a disk");
+const KIND: Choice<DiskFaultKind> = Choice::new("disk fault");
 
 /// The keys that apply to only some kinds of disk fault.
 const OPTIONS: [&str; 9] =
@@ -172,26 +172,32 @@ impl Part for DiskFaultOptions {
     const NEEDS: [&'static [&'static str]; 2] = [&[], &["what"]];
 
     fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
-        let chance = "Chance that an operation of the disk fails, for io-error, sync-drops, \
-                      sync-keeps, lying-sync and misdirect.";
-        let unnoticed = "For wipe: whether the node starts as if it were new. Otherwise it notices the \
-                         loss and refuses to start.";
-        let age =
-            "For restore: how long before the fault the copy was made. With `when`: before `at`.";
-        let from = "For restore: the node whose files they are. Default: its own.";
-        let files = "Strikes only files whose paths begin like this; `*` stands for any characters. Not \
-                     for stall, full, wipe and restore. Default: all files.";
+        let chance = "The probability that a disk operation is affected. Applies to io-error, \
+             sync-drops, sync-keeps, lying-sync and misdirect.";
+        let unnoticed = "For wipe: start the node as if it were new. By default, the node detects the data \
+             loss and refuses to start.";
+        let age = "For restore: the age of the backup, measured back from `at` (even if the fault \
+                 has a `when` condition).";
+        let from = "For restore: the node whose files are restored. Default: the target itself.";
+        let files = "Restricts the fault to files whose path starts with this prefix; `*` matches any \
+             characters. Does not apply to stall, full, wipe and restore. Default: all files.";
         vec![
             ("what", if is_drawn { one_or_more(KIND.schema()) } else { KIND.schema() }),
             ("chance", described(reference("chance"), chance)),
-            ("room", int(0, 1 << 40, "For full: the bytes by which files may still grow.")),
-            ("count", int(1, 1_000, "For bit-rot and unreadable: how many places are damaged.")),
-            ("unnoticed", described(flag(), unnoticed)),
-            ("times", int(2, 1_000_000, "For slow: how many times as long operations take.")),
             (
-                "sync",
-                described(reference("duration"), "For slow: how long a sync takes, at least."),
+                "room",
+                int(0, 1 << 40, "For full: the number of bytes by which files can still grow."),
             ),
+            (
+                "count",
+                int(1, 1_000, "For bit-rot and unreadable: the number of damaged locations."),
+            ),
+            ("unnoticed", described(flag(), unnoticed)),
+            (
+                "times",
+                int(2, 1_000_000, "For slow: the factor by which disk operations slow down."),
+            ),
+            ("sync", described(reference("duration"), "For slow: the minimum duration of a sync.")),
             ("age", described(reference("duration"), age)),
             ("from", described(reference("node"), from)),
             ("files", described(json!({ "type": "string", "minLength": 1 }), files)),
@@ -301,8 +307,8 @@ fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> Op
         if let (Some(span), false) = (table.key_span(key), fits) {
             let owners = DiskFaultKind::ALL.into_iter().filter(|&kind| belongs(key, kind));
             let names: Vec<&str> = owners.map(DiskFaultKind::name).collect();
-            let message = format!("`{key}` does not belong to this fault");
-            reader.problem("S014", message, span, format!("only to {}", names.join(", ")));
+            let message = format!("`{key}` does not apply to this kind of disk fault");
+            reader.problem("S014", message, span, format!("only applies to {}", names.join(", ")));
         }
     }
     let read = Options {
@@ -319,8 +325,8 @@ fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> Op
     };
     let is_given = |key| table.get(key).is_some();
     if kinds.contains(&DiskFaultKind::Restore) && !is_given("age") && !is_given("from") {
-        let message = "a node gets the files back that it has".to_owned();
-        reader.problem("S014", message, table.span(), "needs `age` or `from`, too");
+        let message = "`restore` does not specify which backup to use".to_owned();
+        reader.problem("S014", message, table.span(), "expected `age` or `from`");
     }
     read
 }

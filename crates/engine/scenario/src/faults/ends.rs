@@ -15,12 +15,12 @@ pub(crate) const KEYS: [&str; 4] = ["groups", "pairs", "from", "to"];
 /// Returns the schemas of the endpoint keys.
 pub(crate) fn schemas() -> [(&'static str, Json); 4] {
     let ends = |about| described(one_or_more(reference("target")), about);
-    let from = "Nodes that are not heard by those of `to`. Default: all.";
+    let from = "The sending ends of the selected links. Default: all nodes.";
     [
         ("groups", reference("groups")),
         ("pairs", reference("pairs")),
         ("from", ends(from)),
-        ("to", ends("Nodes that do not hear those of `from`. Default: all.")),
+        ("to", ends("The receiving ends of the selected links. Default: all nodes.")),
     ]
 }
 
@@ -75,11 +75,16 @@ pub(super) fn write(shape: &Shape, table: &mut Json) -> bool {
 /// Parses a list of disjoint groups of nodes.
 fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
     let Value::List(lists) = &node.value else {
-        reader.wrong_type(node, "a list of groups: [[\"n1\", \"n2\"], [\"n3\"]]");
+        reader.wrong_type(node, "a list of groups, such as [[\"n1\", \"n2\"], [\"n3\"]]");
         return None;
     };
     if lists.is_empty() {
-        reader.problem("S024", "there are no groups".to_owned(), node.span, "names nothing");
+        reader.problem(
+            "S024",
+            "`groups` is empty".to_owned(),
+            node.span,
+            "expected at least one group",
+        );
     }
     let mut seen = NodeSet::EMPTY;
     let mut groups = Vec::new();
@@ -88,7 +93,7 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
         reader.some(list, |reader, node| {
             let id = reader.node_id(node)?;
             if seen.contains(id) {
-                let message = format!("node `n{id}` is in the groups twice");
+                let message = format!("node `n{id}` appears more than once in `groups`");
                 reader.problem("S027", message, node.span, "again");
             }
             seen.insert(id);
@@ -103,23 +108,28 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
 /// Parses a list of node pairs.
 fn pairs(reader: &mut Reader, node: &Node) -> Option<Shape> {
     let Value::List(lists) = &node.value else {
-        reader.wrong_type(node, "a list of pairs: [[\"n1\", \"n2\"]]");
+        reader.wrong_type(node, "a list of pairs, such as [[\"n1\", \"n2\"]]");
         return None;
     };
     if lists.is_empty() {
-        reader.problem("S024", "there are no pairs".to_owned(), node.span, "names nothing");
+        reader.problem(
+            "S024",
+            "`pairs` is empty".to_owned(),
+            node.span,
+            "expected at least one pair",
+        );
     }
     let pair = |reader: &mut Reader, list: &Node| {
         let Value::List(ends) = &list.value else {
-            reader.wrong_type(list, "a pair of nodes: [\"n1\", \"n2\"]");
+            reader.wrong_type(list, "a pair of nodes, such as [\"n1\", \"n2\"]");
             return None;
         };
         let ids: Option<Vec<NodeId>> = ends.iter().map(|end| reader.node_id(end)).collect();
         match ids?[..] {
             [a, b] if a != b => Some((a, b)),
             _ => {
-                let message = "this is not a pair of nodes".to_owned();
-                reader.problem("S027", message, list.span, "expected two nodes");
+                let message = "invalid pair of nodes".to_owned();
+                reader.problem("S027", message, list.span, "expected two different nodes");
                 None
             }
         }

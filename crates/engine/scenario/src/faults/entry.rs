@@ -84,7 +84,7 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<Swarm> {
     let kinds = FaultKind::names(true);
     let entry = reader.table_of(node, "[[swarm]]", &kinds, ("S012", "fault"));
     let kind = FaultKind::named(reader.exactly_one(entry, &kinds)?);
-    let table = own_table(reader, entry, kind, "this swarm", &["on", "every", "when", "for"]);
+    let table = own_table(reader, entry, kind, "this swarm entry", &["on", "every", "when", "for"]);
     let on = reader.optional(table, "on", Reader::ppm).unwrap_or(1_000_000);
     let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_from(n, MILLI));
     let every = reader.required(table, "every", every);
@@ -138,7 +138,7 @@ fn own_table<'a>(
         FAULTS.iter().map(|kind| (kind.name, [false, true].map(kind.keys).map(names))).collect()
     });
     let own = &KEYS[kind.name][usize::from(times.contains(&"every"))];
-    let node = entry.get(kind.name).expect("the entry has this key");
+    let node = entry.get(kind.name).expect("the entry contains the key of its kind");
     reader.table(node, what, &[times, own].concat())
 }
 
@@ -174,10 +174,11 @@ pub(crate) fn swarm_document(swarm: &Swarm) -> Json {
 
 /// Returns the JSON schema of a `[[swarm]]` entry.
 pub(crate) fn swarm_schema() -> Json {
-    let every = "Mean time from the end of one to the beginning of the next.";
+    let every = "The mean gap between the end of one occurrence and the start of the next. Given a \
+         range, each seed samples its own mean.";
     let times = [
         ("when", one_or_more(When::schema())),
-        ("on", described(reference("chance"), "Chance that a seed has this kind at all.")),
+        ("on", described(reference("chance"), "The probability that a seed enables this entry.")),
         ("every", described(reference("durations"), every)),
     ];
     one_kind(&[], &[], &kinds(true, "durations", &times))
@@ -185,12 +186,19 @@ pub(crate) fn swarm_schema() -> Json {
 
 /// Returns the JSON schema of a `[[fault]]` entry.
 pub(crate) fn fault_schema() -> Json {
-    let at = "When it begins. With `when`: when it begins to wait; default: 0s.";
+    let at = "When the fault starts. With `when`, this is when it starts waiting for the trigger, \
+         and defaults to 0s.";
     let at = ("at", described(reference("duration"), at));
-    let optional = "Whether the run is judged even if this fault does nothing. Default: false; then \
-                    the run is inconclusive.";
+    let optional = "Allows the run to pass even if this fault has no effect. By default, such a run is \
+         inconclusive.";
     let own = [
-        ("id", described(text(), "Its name. Default: f and its number.")),
+        (
+            "id",
+            described(
+                text(),
+                "A unique name for the fault. Default: f1, f2 and so on, by position.",
+            ),
+        ),
         ("optional", described(flag(), optional)),
     ];
     one_kind(&own, &[], &kinds(false, "duration", &[at, ("when", When::schema())]))

@@ -206,7 +206,13 @@ impl Part for Period {
 
     fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
         let kind = if is_drawn { "durations" } else { "duration" };
-        vec![("period", described(reference(kind), "How long it is on, and then off."))]
+        vec![(
+            "period",
+            described(
+                reference(kind),
+                "How long the links stay cut, and then healed, in each cycle.",
+            ),
+        )]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<(Nanos, Nanos)> {

@@ -42,12 +42,19 @@ impl Part for Orders {
     never_drawn!();
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        let clients = "Which clients, such as \"c1\". Default: all.";
-        let pace = "When they begin operations: as in [workload], or \"none\" for a lull.";
+        let clients = "The affected clients, such as \"c1\". Default: all.";
+        let pace = "The clients' pace during the fault: a value as in [workload], or \"none\" to pause \
+             them.";
         vec![
             ("clients", described(one_or_more(text()), clients)),
             ("pace", described(json!({ "anyOf": [one_of(&[LULL]), PaceForm.schema()] }), pace)),
-            ("to", described(reference("node"), "The node that they ask first.")),
+            (
+                "to",
+                described(
+                    reference("node"),
+                    "The node that receives the first attempt of each operation.",
+                ),
+            ),
         ]
     }
 
@@ -56,8 +63,8 @@ impl Part for Orders {
         let pace = reader.optional(table, "pace", new_pace);
         let to = reader.optional(table, "to", Reader::node_id);
         if table.get("pace").is_none() && table.get("to").is_none() {
-            let message = "the clients go on as before".to_owned();
-            reader.problem("S014", message, table.span(), "needs `pace` or `to`");
+            let message = "this `load` fault changes nothing".to_owned();
+            reader.problem("S014", message, table.span(), "expected `pace` or `to`");
         }
         Some(Orders {
             clients: clients.unwrap_or_default(),

@@ -109,11 +109,18 @@ impl Part for MemberChange {
             "minItems": 2,
             "maxItems": 2,
         });
-        let voters = described(voters, "The fewest and the most voters. Default: [3, 7].");
+        let voters =
+            described(voters, "The minimum and maximum number of voters. Default: [3, 7].");
         if is_drawn {
-            let joint = "Chance that a change of one node goes by joint consensus, too.";
+            let joint = "The probability that a single-node change also uses joint consensus.";
             return vec![
-                ("kind", described(one_or_more(kind), "What changes. Default: any of these.")),
+                (
+                    "kind",
+                    described(
+                        one_or_more(kind),
+                        "The kinds of change to choose from. Default: all.",
+                    ),
+                ),
                 ("joint", described(reference("chance"), joint)),
                 ("voters", voters),
             ];
@@ -123,8 +130,11 @@ impl Part for MemberChange {
             { "type": "string", "pattern": "^[0-9]+$" },
         ]});
         vec![
-            ("kind", described(kind, "What changes.")),
-            ("draw", described(draw, "Chooses among the nodes that fit. Default: 0.")),
+            ("kind", described(kind, "The kind of change.")),
+            (
+                "draw",
+                described(draw, "The seed for choosing among the eligible nodes. Default: 0."),
+            ),
             ("joint", described(flag(), super::reconfigure::JOINT)),
             ("voters", voters),
         ]
@@ -190,14 +200,14 @@ fn voters(reader: &mut Reader, node: &Node) -> Option<VoterBounds> {
         _ => &[],
     };
     let [least, most] = items else {
-        reader.wrong_type(node, "a list of two: the fewest and the most voters, [3, 7]");
+        reader.wrong_type(node, "the minimum and maximum number of voters, such as [3, 7]");
         return None;
     };
     let (least, most) = (reader.int(least, 1..=63), reader.int(most, 1..=63));
     let (least, most) = (least?, most?);
     if least > most {
-        let message = "this range is reversed".to_owned();
-        reader.problem("S019", message, node.span, "the smaller number comes first");
+        let message = "the minimum of this range exceeds its maximum".to_owned();
+        reader.problem("S019", message, node.span, "expected the smaller value first");
         return None;
     }
     Some(VoterBounds { least, most })

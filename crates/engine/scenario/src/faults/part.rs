@@ -133,7 +133,7 @@ impl<T: NodeRange> Part for T {
     fn settle(range: &mut Self::Range, knobs: &mut Stream, strengths: &mut Strengths) {
         let most = knobs.between(range.0.into(), range.1.into());
         strengths.push((T::KEY, most));
-        range.1 = T::Value::try_from(most).ok().expect("it is within the range");
+        range.1 = T::Value::try_from(most).ok().expect("the sampled value is within the range");
     }
 
     fn draw(range: &Self::Range, _: &mut Stream) -> Self::One {

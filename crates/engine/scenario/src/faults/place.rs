@@ -58,7 +58,7 @@ impl Part for SomeLinks {
     }
 }
 
-const KIND: Choice<MessageKind> = Choice::new("kind of message");
+const KIND: Choice<MessageKind> = Choice::new("message type");
 
 /// The message types that a fault affects. An empty list selects all of them.
 impl Part for Vec<MessageKind> {
@@ -66,7 +66,10 @@ impl Part for Vec<MessageKind> {
     type One = Vec<MessageKind>;
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![("kind", described(one_or_more(KIND.schema()), "Which messages. Default: all."))]
+        vec![(
+            "kind",
+            described(one_or_more(KIND.schema()), "The affected message types. Default: all."),
+        )]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageKind>> {
@@ -124,12 +127,17 @@ impl LinkOptions {
         if let Shape::FromTo(from, to) = &shape
             && from.iter().chain(to).any(|end| !matches!(end, Target::Node(_) | Target::All))
         {
-            let message = "these links are chosen before there is a leader".to_owned();
-            reader.problem("S023", message, node.span, "expected names of nodes");
+            let message = "[[net.link]] cannot select nodes by role".to_owned();
+            reader.problem("S023", message, node.span, "expected node names or \"all\"");
         }
         if Quality::keys(false).iter().all(|(key, _)| table.get(key).is_none()) {
-            let message = "this entry changes nothing of its links".to_owned();
-            reader.problem("S014", message, node.span, "expected delay, or another quality");
+            let message = "this [[net.link]] entry changes nothing".to_owned();
+            reader.problem(
+                "S014",
+                message,
+                node.span,
+                "expected `delay`, `loss` or another link condition",
+            );
         }
         Some(LinkOptions { shape, kinds: kinds?, quality: quality? })
     }
@@ -145,7 +153,8 @@ impl LinkOptions {
 
     /// Returns the JSON schema of `[net]`, including `[[net.link]]`.
     pub(crate) fn network_schema() -> Json {
-        let about = "Links with a quality of their own, as those between regions.";
+        let about = "Conditions for specific links that apply for the whole run, such as the latency \
+             between regions.";
         let mut schema = <NetworkOptions as crate::parse::form::Section>::schema();
         schema["properties"]["link"] = crate::schema::build::list(table(&[], keys()), about);
         schema

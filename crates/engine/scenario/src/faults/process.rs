@@ -158,14 +158,18 @@ impl Part for CrashPoint {
 
     fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
         if is_drawn {
-            let about = "Chance that the crash waits for an effect, and falls before, inside or \
-                         after it.";
+            let about = "The probability that the crash waits for an effect (a write, sync, send and so \
+                 on) and happens before, during or after it.";
             let chance = described(reference("chance"), about);
             return vec![("at-effect", chance), ("of", one_or_more(EFFECT.schema()))];
         }
-        let effect = int(1, u32::MAX.into(), "The crash waits for the n-th effect from then on.");
-        let about = "For power: what was not synced ends in the outcome with this number; 0 loses all of \
-                     it. Default: chance decides. See `squall certify`.";
+        let effect = int(
+            1,
+            u32::MAX.into(),
+            "Delays the crash until the node's n-th effect after the fault starts.",
+        );
+        let about = "For power failures: selects which unsynced data survives, where 0 loses all of it. \
+             Default: random. See `squall crash-test`.";
         let outcome = int(0, OUTCOME_MAX, about);
         vec![
             ("effect", effect),
@@ -188,16 +192,16 @@ impl Part for CrashPoint {
         let outcome = reader.optional(table, "outcome", |r, n| r.int(n, 0..=OUTCOME_MAX));
         for key in ["place", "of", "outcome"] {
             if let (Some(span), None) = (table.key_span(key), table.get("effect")) {
-                let message = format!("`{key}` belongs to an effect");
-                reader.problem("S014", message, span, "needs `effect`, too");
+                let message = format!("`{key}` requires `effect`");
+                reader.problem("S014", message, span, "add `effect` to this fault");
             }
         }
         let is_stop =
             |node: &Node| matches!(&node.value, Value::Text(how) if how == CrashHow::Stop.name());
         if let (Some(span), Some(true)) = (table.key_span("effect"), table.get("how").map(is_stop))
         {
-            let message = "a stop does not wait for an effect".to_owned();
-            reader.problem("S014", message, span, "the node decides what it still does");
+            let message = "`effect` cannot be combined with `how = \"stop\"`".to_owned();
+            reader.problem("S014", message, span, "a graceful stop does not interrupt effects");
         }
         Some(match effect {
             Some(n) => {
@@ -247,7 +251,7 @@ pub(crate) struct UpTime;
 impl NodeRange for UpTime {
     type Value = Nanos;
     const KEY: &'static str = "up";
-    const ABOUT: &'static str = "How long the node is up each time, and then down.";
+    const ABOUT: &'static str = "The range from which each uptime and each downtime is sampled.";
 
     fn schema() -> Json {
         reference("durations")

@@ -7,7 +7,7 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, flag, one_or_more, reference};
 
-pub(super) const JOINT: &str = "Whether it goes by joint consensus even if one step would do.";
+pub(super) const JOINT: &str = "Use joint consensus even for a single-node change.";
 
 /// A key that lists nodes, paired with the constructor of the change to apply to each.
 type List = (&'static str, fn(NodeId) -> ConfChange);
@@ -25,7 +25,10 @@ impl Part for Vec<ConfChange> {
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let change = json!({ "type": "string", "pattern": "^(add|learner|remove) n[1-9][0-9]*$" });
         let lists = LISTS.iter().map(|(key, _)| (*key, one_or_more(reference("node"))));
-        let changes = described(one_or_more(change), "The same as a list, if the order matters.");
+        let changes = described(
+            one_or_more(change),
+            "The changes as an ordered list, such as [\"add n4\", \"remove n1\"].",
+        );
         lists.chain([("changes", changes)]).collect()
     }
 
@@ -42,7 +45,7 @@ impl Part for Vec<ConfChange> {
         });
         changes.extend(listed.unwrap_or_default());
         if changes.is_empty() && !unread {
-            let message = "this change changes nothing".to_owned();
+            let message = "this `reconfigure` fault lists no changes".to_owned();
             let label = "expected `add`, `learner` or `remove`";
             reader.problem("S024", message, table.span(), label);
         }
@@ -82,7 +85,7 @@ fn change(reader: &mut Reader, node: &Node) -> Option<ConfChange> {
     let (verb, name) = text.split_once(' ').unwrap_or((&text, ""));
     let Some((_, make)) = LISTS.iter().find(|(known, _)| *known == verb) else {
         let label = "expected \"add n4\", \"learner n4\" or \"remove n4\"";
-        reader.problem("S017", format!("unknown change `{text}`"), node.span, label);
+        reader.problem("S017", format!("invalid membership change `{text}`"), node.span, label);
         return None;
     };
     let name = Node { span: node.span, value: Value::Text(name.to_owned()) };

@@ -35,8 +35,8 @@ const SAMPLING_ORDER: [&str; 10] = [
     "format",
 ];
 
-const MEMBERS: &str = "Forces these voters for one start, whatever the log says: for a cluster that has lost its \
-                       quorum for good. What only the others held is lost.";
+const MEMBERS: &str = "Forces this set of voters for one start, overriding the log, to recover a cluster that has \
+     permanently lost its quorum. Data held only by the other nodes is lost.";
 
 /// The only portable setting that must be equal on all nodes.
 const TICK: &str = "tick";
@@ -74,13 +74,20 @@ impl SetupChoices {
         if let (Some(election), Some(heartbeat)) = (elections, heartbeats)
             && heartbeat >= election
         {
-            let message =
-                format!("an election after {election} ticks, but a heartbeat every {heartbeat}");
-            reader.problem("S018", message, span, "elections must take longer than heartbeats");
+            let message = format!(
+                "the election timeout ({election} ticks) is not longer than the heartbeat \
+                     interval ({heartbeat} ticks)"
+            );
+            reader.problem(
+                "S018",
+                message,
+                span,
+                "the election timeout must be longer than the heartbeat interval",
+            );
         }
         if scenario.workload.read == ReadMode::Lease && of("election-ticks").next().is_some() {
-            let message = "leases need the same `election-ticks` on all nodes".to_owned();
-            reader.problem("S018", message, span, "this restart changes them on some nodes");
+            let message = "lease reads require the same `election-ticks` on all nodes".to_owned();
+            reader.problem("S018", message, span, "this restart changes it on some nodes");
         }
     }
 }
@@ -102,17 +109,22 @@ impl Part for Setup {
             (field.key, described(one_or_more(Form::<Value>::schema(&field.kind)), field.about))
         });
         let members = described(one_or_more(reference("node")), MEMBERS);
-        let release =
-            int(1, 2, "For a program with two releases: the old one, 1, or the new one, 2.");
+        let release = int(
+            1,
+            2,
+            "For a system with two releases, the one to run: 1 for the old release, 2 for \
+                 the new one.",
+        );
         let options = options.chain([(Setup::RELEASE, release), (Setup::MEMBERS, members)]);
-        let about = "Options with which the node comes back; of several values one is drawn.";
+        let about = "The settings that apply after the restart. Given a list of values, one is chosen \
+             at random.";
         vec![("setup", described(table_of(&[], options), about))]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<SetupChoices> {
         let node = reader.required(table, "setup", |_, node| Some(node.clone()))?;
         let known = fields().map(|field| field.key).chain([Setup::RELEASE, Setup::MEMBERS]);
-        let (table, others) = open_table(reader, &node, "this setup", &known.collect::<Vec<_>>());
+        let (table, others) = open_table(reader, &node, "`setup`", &known.collect::<Vec<_>>());
         let choices = fields().filter_map(|field| {
             let values = |r: &mut Reader, n: &_| r.some(n, |r, n| field.kind.read(r, n));
             Some((Cow::from(field.key), reader.optional(table, field.key, values)?))

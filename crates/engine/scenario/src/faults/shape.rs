@@ -100,8 +100,8 @@ impl Shape {
         let names = PLAIN.iter().map(Shape::name).chain(["isolate-leader", "isolate-any"]);
         let help = match nearest(&text, &names.collect::<Vec<_>>()) {
             Some(near) => format!("there is a shape named `{near}`"),
-            None => "expected halves, majority-ring, bridge, pair, one-way, or isolate-, mute- or \
-                     deaf- with a target, as in isolate-leader"
+            None => "expected halves, majority-ring, bridge, pair, one-way, isolate-<target>, \
+                 mute-<target> or deaf-<target> (for example, isolate-leader)"
                 .to_owned(),
         };
         reader.problem("S017", format!("unknown shape `{text}`"), node.span, "").help = Some(help);

@@ -46,8 +46,9 @@ impl Target {
         let roles = [Target::Leader, Target::Follower, Target::Any, Target::All];
         let found = roles.into_iter().find(|role| role.to_string() == text);
         if found.is_none() {
-            let label = "expected \"n2\", \"leader\", \"follower\", \"any\" or \"all\"";
-            reader.problem("S023", format!("`{text}` is not a target"), span, label);
+            let label =
+                "expected a node such as \"n2\", or \"leader\", \"follower\", \"any\" or \"all\"";
+            reader.problem("S023", format!("invalid target `{text}`"), span, label);
         }
         found
     }

@@ -85,24 +85,27 @@ impl When {
 
     /// Returns the JSON schema of `when`.
     pub(super) fn schema() -> Json {
-        let event = "A filter of events, as `squall inspect` takes it: \"k:raft.role node:n2 \
-                     candidate\".";
-        let situation = "The name of a situation: see `squall list situations`.";
-        let times =
-            "How often the fault happens: each time that this has happened `nth` times more.";
-        let after = described(reference("duration"), "How long after that the fault begins.");
-        let every = "What happens sooner than this after the last time does not count for the next one: with \
-                     \"1s\", the fault happens once a second at most.";
+        let event = "An event filter, in the syntax of `squall inspect`: \"k:raft.role node:n2 \
+             candidate\".";
+        let situation = "The name of a coverage point. See `squall list coverage`.";
+        let times = "How many times to inject the fault. Each repetition waits for `nth` further \
+                 matches.";
+        let after = described(
+            reference("duration"),
+            "The delay between the trigger and the start of the fault.",
+        );
+        let every = "A cooldown after each trigger, during which matches are ignored. With \"1s\", the \
+             fault is injected at most once per second.";
         let fields = [
             ("event", described(text(), event)),
             ("situation", described(text(), situation)),
-            ("nth", int(1, u32::MAX.into(), "With 3, the third time counts. Default: 1.")),
+            ("nth", int(1, u32::MAX.into(), "The number of matches to wait for. Default: 1.")),
             ("after", after),
             ("times", int(1, TIMES_MAX.into(), times)),
             ("every", described(reference("duration"), every)),
         ];
-        let about = "What the fault waits for: a filter of events, or a table. What happens before `at` \
-                     does not count.";
+        let about = "The condition that triggers the fault: an event filter or a table. Matches before \
+             `at` are ignored.";
         described(json!({ "anyOf": [text(), table(&[], fields)] }), about)
     }
 }
@@ -113,7 +116,7 @@ fn query(reader: &mut Reader, node: &Node) -> Option<Query> {
     match Query::parse(&text) {
         Ok(query) => Some(query),
         Err(problem) => {
-            let label = "expected a filter, as in \"k:msg.recv type:Snapshot to:n3\"";
+            let label = "expected an event filter, such as \"k:msg.recv type:Snapshot to:n3\"";
             reader.problem("S032", problem.to_string(), node.span, label);
             None
         }

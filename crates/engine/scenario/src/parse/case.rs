@@ -131,7 +131,7 @@ fn case(
     for problem in reader.problems.iter_mut().filter(|problem| problem.source == elsewhere) {
         problem.source = place.source;
         problem.span = place.start..place.end;
-        problem.label = format!("in the scenario that this names: {}", problem.label);
+        problem.label = format!("in the base scenario: {}", problem.label);
         problem.also = None;
     }
     let (mut scenario, expect) = (scenario?, expect?);
@@ -153,16 +153,17 @@ fn base(
     let read = find(name).and_then(|(file, bytes)| {
         let first = |problems: Problems| {
             let first = problems.list.first().map_or("", |problem| &problem.message).to_owned();
-            format!("{file} is itself wrong: {first}")
+            format!("base scenario {file} is invalid: {first}")
         };
         parse_scenario_bytes(&file, &bytes, &[]).map_err(first)?;
-        let text = String::from_utf8(bytes).expect("it was just read as text");
-        Ok(parse_tree_of(&text, Origin { source, shift: 0 }).expect("it was just read"))
+        let text = String::from_utf8(bytes).expect("the file was just parsed as UTF-8");
+        Ok(parse_tree_of(&text, Origin { source, shift: 0 })
+            .expect("the file was just parsed successfully"))
     });
     match read {
         Ok(tree) => Some(tree),
         Err(message) => {
-            reader.problem("S040", message, place, "this scenario cannot be used");
+            reader.problem("S040", message, place, "cannot load this scenario");
             None
         }
     }
@@ -188,8 +189,8 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
     let text = reader.text(node)?;
     let major = |text: &str| text.split('.').next().and_then(|major| major.parse::<u64>().ok());
     if major(&text) != major(CASE_VERSION) {
-        let message = format!("version `{text}` of the format is not known");
-        let label = format!("this program reads 1.x and writes {CASE_VERSION}");
+        let message = format!("unsupported case format version `{text}`");
+        let label = format!("expected version 1.x, such as \"{CASE_VERSION}\"");
         reader.problem("S041", message, node.span, label);
     }
     Some(())
@@ -227,7 +228,7 @@ fn hash(reader: &mut Reader, node: &Node) -> Option<String> {
     let text = reader.text(node)?;
     let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
     if text.len() != 12 || !text.bytes().all(digit) {
-        let message = format!("`{text}` is not the hash of a run");
+        let message = format!("invalid trace hash `{text}`");
         reader.problem("S042", message, node.span, "expected 12 hex digits, such as 3f9c12e07b1a");
     }
     Some(text)

@@ -29,8 +29,8 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
     // The valid keys depend on `dist`, so they can only be checked now.
     for key in ["value", "min", "median", "max"] {
         if let (Some(span), false) = (table.key_span(key), keys.contains(&key)) {
-            let message = format!("`{key}` does not belong to this distribution");
-            reader.problem("S010", message, span, "not used");
+            let message = format!("`{key}` does not apply to this distribution");
+            reader.problem("S010", message, span, "remove this key");
         }
     }
     let values: Vec<Option<Nanos>> =
@@ -38,7 +38,7 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
     let values: Vec<Nanos> = values.into_iter().collect::<Option<_>>()?;
     if !values.is_sorted() {
         let written: Vec<String> = values.iter().map(|nanos| write_duration(*nanos)).collect();
-        let message = format!("this range is reversed: {}", written.join(" > "));
+        let message = format!("the bounds of this delay are out of order: {}", written.join(" > "));
         let label = format!("expected {}", keys[1..].join(" <= "));
         reader.problem("S019", message, node.span, label);
         return None;

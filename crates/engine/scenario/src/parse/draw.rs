@@ -54,9 +54,10 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     for field in fields {
         let section = field.name.split_once('.').map(|(section, _)| section);
         if !section.is_some_and(|section| DRAWN.contains(&section)) || field.name.ends_with('.') {
-            let message = format!("`{}` cannot be drawn", field.name);
+            let message = format!("`{}` cannot be used in [[draw]]", field.name);
             let help = format!(
-                "write a key such as \"node.snapshot-every\", in one of the sections {}",
+                "expected a quoted key path such as \"cluster.nodes\", in one of the \
+                     sections {}",
                 quoted(DRAWN)
             );
             reader.problem("S031", message, field.span, "").help = Some(help);
@@ -65,7 +66,7 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
         match &field.node.value {
             Value::List(values) if !values.is_empty() => lines.push((field, values)),
             Value::List(_) => {
-                let message = format!("`{}` has no value to draw", field.name);
+                let message = format!("`{}` has no values to choose from", field.name);
                 reader.problem("S024", message, field.node.span, "");
                 return None;
             }
@@ -78,18 +79,18 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     // Sort, because the order of keys in a table is not significant.
     lines.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     let Some(((first, values), rest)) = lines.split_first() else {
-        reader.problem("S031", "[[draw]] without a key".to_owned(), entry.span, "");
+        reader.problem("S031", "this [[draw]] entry has no keys".to_owned(), entry.span, "");
         return None;
     };
     if let Some((other, theirs)) = rest.iter().find(|(_, theirs)| theirs.len() != values.len()) {
         let message = format!(
-            "`{}` and `{}` have lists of {} and {} values",
+            "`{}` and `{}` have different numbers of values ({} and {})",
             first.name,
             other.name,
             values.len(),
             theirs.len()
         );
-        let label = "one list must be as long as the other";
+        let label = "all lists in an entry must have the same length";
         reader.problem("S031", message, other.node.span, label);
         return None;
     }
@@ -100,7 +101,7 @@ fn choice(reader: &mut Reader, lines: &Lines<'_>, nth: usize) -> Option<Vec<Json
     let values = lines.iter().map(|(_, values)| match json(&values[nth].value) {
         Some(value) => Some(value),
         None => {
-            reader.wrong_type(&values[nth], "a value that a scenario can have");
+            reader.wrong_type(&values[nth], "a string, number, boolean, list or table");
             None
         }
     });
@@ -119,7 +120,7 @@ fn try_each(reader: &mut Reader, root: &Node, stem: &str, lines: &Lines<'_>) {
         let _ = scenario(&mut trial, &tree, stem);
         if let Some(problem) = trial.problems.first() {
             let span: Span = lines[0].1[nth].span;
-            let message = format!("this choice makes no scenario: {}", problem.message);
+            let message = format!("this choice makes the scenario invalid: {}", problem.message);
             reader.problem(problem.code, message, span, problem.label.clone());
         }
     }
@@ -186,7 +187,7 @@ impl Scenario {
                 made.pop();
             }
         }
-        let scenario = with(&made).expect("the scenario was sound before");
+        let scenario = with(&made).expect("only valid choices were applied");
         (scenario, made.iter().flat_map(|(draw, n)| draw.words(*n)).collect())
     }
 }
@@ -235,7 +236,7 @@ unavailable = 2
         assert_eq!((scenario.cluster.nodes, scenario.budget.unavailable), (3, Some(1)));
         assert_eq!(scenario.workload.large_values.unwrap().chance, 20_000);
         assert_eq!((scenario.node.election_ticks, scenario.node.heartbeat_ticks), (20, 10));
-        assert!(scenario.draws.is_empty(), "nothing is left to draw");
+        assert!(scenario.draws.is_empty(), "all draws should be resolved");
         let expected = ["budget.unavailable=1", "cluster.nodes=3"];
         assert!(expected.iter().all(|word| words.iter().any(|known| known == word)), "{words:?}");
     }
@@ -262,15 +263,18 @@ unavailable = 2
             |line: &str| read(&format!("about = \"a test\"\n[[draw]]\n{line}\n"), &[]).unwrap_err();
         for (line, expected) in [
             ("\"node.snapshot-every\" = 10", "expected a list of values"),
-            ("\"node.snapshot-every\" = []", "has no value to draw"),
-            ("\"flaw\" = [\"no-fsync\"]", "`flaw` cannot be drawn"),
-            ("\"swarm.0\" = [1]", "`swarm.0` cannot be drawn"),
-            ("\"node.\" = [1]", "`node.` cannot be drawn"),
-            ("", "[[draw]] without a key"),
-            ("\"node.snapshot-every\" = [1, 2]\n\"net.loss\" = [0]", "lists of 1 and 2 values"),
+            ("\"node.snapshot-every\" = []", "has no values to choose from"),
+            ("\"flaw\" = [\"no-fsync\"]", "`flaw` cannot be used in [[draw]]"),
+            ("\"swarm.0\" = [1]", "`swarm.0` cannot be used in [[draw]]"),
+            ("\"node.\" = [1]", "`node.` cannot be used in [[draw]]"),
+            ("", "this [[draw]] entry has no keys"),
+            (
+                "\"node.snapshot-every\" = [1, 2]\n\"net.loss\" = [0]",
+                "different numbers of values (1 and 2)",
+            ),
             ("\"net.los\" = [1]", "unknown key `los`"),
-            ("\"cluster.nodes\" = [5, 64]", "a cluster of 64 nodes"),
-            ("\"net.loss\" = [2020-01-01]", "a value that a scenario can have"),
+            ("\"cluster.nodes\" = [5, 64]", "invalid cluster size 64"),
+            ("\"net.loss\" = [2020-01-01]", "a string, number, boolean, list or table"),
         ] {
             let problems = problem(line);
             assert!(problems.contains(expected), "{line}: {problems}");

@@ -31,13 +31,14 @@ pub(crate) fn check(
     world: &World<'_>,
 ) {
     let Some(Node { value: Value::List(items), .. }) = top.get("fault") else { return };
-    assert_eq!(items.len(), faults.len(), "every entry was read");
+    assert_eq!(items.len(), faults.len(), "every fault entry was parsed");
     for (fault, item) in faults.iter().zip(items).filter(|(fault, _)| !fault.optional) {
         let mistake = alone(fault, world).or_else(|| while_down(fault, faults, world));
         if let Some((key, message, label)) = mistake {
             let span = span_of(item, fault.fault.kind(), key);
             let problem = reader.problem("S032", message, span, label);
-            problem.help = Some("`optional = true` beside it lets it do nothing".to_owned());
+            problem.help =
+                Some("add `optional = true` to allow the fault to have no effect".to_owned());
         }
     }
 }
@@ -49,29 +50,30 @@ type Mistake = (&'static str, String, &'static str);
 fn alone(fault: &ScriptedFault, world: &World<'_>) -> Option<Mistake> {
     if fault.at >= world.storm {
         let (at, storm) = (write_duration(fault.at), write_duration(world.storm));
-        let message = format!("this fault begins at {at}, and the storm ends at {storm}");
-        return Some(("at", message, "faults begin before the end of the storm"));
+        let message = format!("this fault starts at {at}, but the fault phase ends at {storm}");
+        return Some(("at", message, "expected a time before `limits.duration`"));
     }
     if fault.lasts == 0 && fault.fault.is_lasting() {
-        let message = "this fault ends when it begins".to_owned();
-        return Some(("for", message, "expected more than 0"));
+        let message = "this fault has a duration of zero".to_owned();
+        return Some(("for", message, "expected a positive duration"));
     }
     if let Fault::Disk(Disk { fault, .. }) = &fault.fault
         && fault.loss() != Loss::Nothing
         && world.budget.data_loss == 0
     {
-        let message = format!("[budget] data-loss is 0, and {} loses data", fault.kind.name());
-        return Some(("what", message, "strikes no disk"));
+        let message = format!("`{}` can lose data, but `budget.data-loss` is 0", fault.kind.name());
+        return Some(("what", message, "not allowed by the budget"));
     }
     if takes_away(&fault.fault) && world.budget.unavailable == Some(0) {
-        let message = "[budget] unavailable is 0, and this fault takes a member away".to_owned();
-        return Some(("at", message, "strikes no node"));
+        let message =
+            "this fault makes a node unavailable, but `budget.unavailable` is 0".to_owned();
+        return Some(("at", message, "not allowed by the budget"));
     }
     if let Fault::Links(Links { quality, .. }) = &fault.fault
         && *quality == LinkFault::default()
     {
-        let message = "this fault changes nothing of the links".to_owned();
-        return Some(("at", message, "expected loss, delay, or another quality"));
+        let message = "this `links` fault changes nothing".to_owned();
+        return Some(("at", message, "expected `delay`, `loss` or another link condition"));
     }
     let (Fault::Partition(Partition { shape })
     | Fault::Clog(Clog { shape })
@@ -85,10 +87,10 @@ fn alone(fault: &ScriptedFault, world: &World<'_>) -> Option<Mistake> {
         _ => world.nodes == 1,
     };
     let (key, label) = match shape {
-        Shape::FromTo(..) => ("to", "a node always hears itself"),
+        Shape::FromTo(..) => ("to", "a node has no link to itself"),
         _ => ("groups", "all nodes are in one group"),
     };
-    cuts_nothing.then(|| (key, "this fault cuts no link".to_owned(), label))
+    cuts_nothing.then(|| (key, "this fault affects no links".to_owned(), label))
 }
 
 /// Checks whether a fault targets a node that another scripted fault keeps down at that time.
@@ -108,8 +110,11 @@ fn while_down(
     };
     let other = faults.iter().find(keeps_down)?;
     let (from, to) = (write_duration(other.at), write_duration(other.at + other.lasts));
-    let message = format!("n{node} is down then: {} keeps it down from {from} to {to}", other.id);
-    Some(("at", message, "strikes no node"))
+    let message = format!(
+        "n{node} is down at this time: fault {} keeps it down from {from} to {to}",
+        other.id
+    );
+    Some(("at", message, "not allowed by the budget"))
 }
 
 /// Returns the node that must be running for the fault to have an effect, if the fault names one.

@@ -43,7 +43,7 @@ pub fn write_duration(nanos: Nanos) -> String {
     let (unit, size) = UNITS
         .iter()
         .find(|(_, size)| nanos.is_multiple_of(*size))
-        .expect("every duration is whole nanoseconds");
+        .expect("every duration is a multiple of 1ns");
     format!("{}{unit}", nanos / size)
 }
 

@@ -113,12 +113,12 @@ impl Reader {
                 let message = format!("unknown {noun} `{name}` in {what}");
                 let help = match nearest(name, known) {
                     Some(near) => format!("there is {} named `{near}`", with_article(noun)),
-                    None => format!("the {noun}s are {}", quoted(known)),
+                    None => format!("valid {noun}s are {}", quoted(known)),
                 };
                 self.problem(code, message, field.span, "").help = Some(help);
             }
             if !seen.insert(name) {
-                self.problem("S013", format!("`{name}` is there twice"), field.span, "again");
+                self.problem("S013", format!("duplicate key `{name}`"), field.span, "again");
             }
         }
         Table { fields, what, span: node.span, broken: false, misspelt }
@@ -148,8 +148,8 @@ impl Reader {
     }
 
     fn missing(&mut self, table: Table<'_>, key: &str) {
-        let message = format!("{} needs `{key}`", table.what);
-        self.problem("S011", message, table.span, format!("`{key}` is missing"));
+        let message = format!("{} is missing the required key `{key}`", table.what);
+        self.problem("S011", message, table.span, format!("expected `{key}`"));
     }
 
     /// Returns the one key in `keys` that the table contains. Reports an error if there is none or
@@ -165,19 +165,20 @@ impl Reader {
             [key] => Some(key),
             [] if table.broken || table.misspelt => None,
             [] => {
-                let message = format!("{} needs one of {}", table.what, quoted(keys));
-                self.problem("S014", message, table.span, "holds none of them");
+                let message = format!("{} requires one of {}", table.what, quoted(keys));
+                self.problem("S014", message, table.span, "none of these keys is present");
                 None
             }
             [first, second, ..] => {
-                let message = format!("`{first}` and `{second}` exclude each other");
+                let message = format!("`{first}` and `{second}` cannot be used together");
                 let span = table.key_span(second).unwrap_or(table.span);
                 let other = table.key_span(first).unwrap_or(table.span);
-                let problem = self.problem("S014", message, span, "one too many");
+                let problem = self.problem("S014", message, span, "conflicting key");
                 if other.source == span.source {
-                    problem.also = Some((other.start..other.end, "the first".to_owned()));
+                    problem.also =
+                        Some((other.start..other.end, "first key given here".to_owned()));
                 }
-                problem.help = Some(format!("write only one in each {}", table.what));
+                problem.help = Some(format!("keep only one of them in {}", table.what));
                 Some(first)
             }
         }
@@ -186,7 +187,7 @@ impl Reader {
     /// Reports that a value has the wrong type.
     pub(crate) fn wrong_type(&mut self, node: &Node, expected: &str) {
         let message = format!("expected {expected}, found {}", node.value.kind());
-        self.problem("S013", message, node.span, format!("not {expected}"));
+        self.problem("S013", message, node.span, format!("expected {expected}"));
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let name = match top.get("name") {
         Some(node) => reader.nonempty(node)?,
         None if stem.is_empty() => {
-            let label = "neither the text nor the file has one";
+            let label = "add a `name` key, or give the file a name";
             reader.problem("S020", "this scenario has no name".to_owned(), top.span(), label);
             String::new()
         }
@@ -136,7 +136,7 @@ pub(super) fn entries<T>(
             (1..).zip(items).filter_map(|(number, item)| read(reader, item, number)).collect()
         }
         Some((node, _)) => {
-            reader.wrong_type(node, &format!("a list of tables, [[{key}]]"));
+            reader.wrong_type(node, &format!("an array of tables ([[{key}]])"));
             Vec::new()
         }
         None => Vec::new(),
@@ -150,11 +150,11 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
     let key = ["nodes", "learners", "spares"].into_iter().find(|key| table.get(key).is_some());
     let span = key.and_then(|key| table.get(key)).map_or(table.span(), |node| node.span);
     if cluster.nodes == 0 {
-        let message = "a cluster of 0 nodes".to_owned();
-        reader.problem("S022", message, span, "expected 1 to 63");
+        let message = "invalid cluster size 0".to_owned();
+        reader.problem("S022", message, span, "expected 1 to 63 nodes");
     } else if total > NodeSet::MAX {
-        let message = format!("a cluster of {total} nodes");
-        let label = "expected 1 to 63, learners and spares included";
+        let message = format!("invalid cluster size {total}");
+        let label = "expected 1 to 63 nodes, including learners and spares";
         reader.problem("S022", message, span, label);
     }
     // If the counts are invalid, validating names against them would only cause follow-up errors.
@@ -173,9 +173,15 @@ fn node_options(reader: &mut Reader, top: Table<'_>) -> (PortableSettings, Optio
         let key = ["election-ticks", "heartbeat-ticks"].into_iter().find_map(|key| table.get(key));
         let span = key.map_or(table.span(), |node| node.span);
         let message = format!(
-            "an election after {election_ticks} ticks, but a heartbeat every {heartbeat_ticks}"
+            "the election timeout ({election_ticks} ticks) is not longer than the heartbeat \
+                 interval ({heartbeat_ticks} ticks)"
         );
-        reader.problem("S018", message, span, "elections must take longer than heartbeats");
+        reader.problem(
+            "S018",
+            message,
+            span,
+            "the election timeout must be longer than the heartbeat interval",
+        );
     }
     (node, options)
 }
@@ -204,7 +210,7 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
 /// that knows the available checks.
 fn excuses(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>> {
     let Value::Table(fields) = &node.value else {
-        reader.wrong_type(node, "a table of checks, each with a reason");
+        reader.wrong_type(node, "a table that maps check names to reasons");
         return None;
     };
     let mut excuses = BTreeMap::new();
@@ -223,10 +229,10 @@ pub(crate) fn situation(reader: &mut Reader, node: &Node) -> Option<Situation> {
     if found.is_none() {
         let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
         let help = match nearest(&text, &names) {
-            Some(near) => format!("there is a situation named `{near}`"),
-            None => "`squall list situations` names them all".to_owned(),
+            Some(near) => format!("there is a coverage point named `{near}`"),
+            None => "run `squall list coverage` to see all coverage points".to_owned(),
         };
-        reader.problem("S030", format!("unknown situation `{text}`"), node.span, "").help =
+        reader.problem("S030", format!("unknown coverage point `{text}`"), node.span, "").help =
             Some(help);
     }
     found
@@ -251,6 +257,6 @@ fn check_ids(reader: &mut Reader, top: Table<'_>, faults: &[ScriptedFault]) {
             }
         }
         let span = spans.last().copied().unwrap_or(node.span);
-        reader.problem("S029", format!("two faults have the id `{id}`"), span, "not unique");
+        reader.problem("S029", format!("duplicate fault id `{id}`"), span, "used by another fault");
     }
 }

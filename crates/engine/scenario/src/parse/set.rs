@@ -24,7 +24,7 @@ pub(crate) fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &
         at += name.len() + 1;
     }
     if segments.iter().any(|(name, _)| name.is_empty()) {
-        reader.problem("S026", format!("--set: `{key}` is not a path of keys"), whole, "");
+        reader.problem("S026", format!("invalid key path `{key}` in --set"), whole, "");
         return;
     }
     let value = value_of(text, Origin { source, shift: key.len() + 1 });
@@ -50,7 +50,7 @@ fn walk(
         match step(node, name, span, whole) {
             Ok(next) => node = next,
             Err(message) => {
-                reader.problem("S026", format!("--set {key}: {message}"), span, "");
+                reader.problem("S026", format!("cannot apply --set {key}: {message}"), span, "");
                 return;
             }
         }
@@ -81,10 +81,10 @@ fn step<'a>(
             let item = name.parse::<usize>().ok().and_then(|index| items.get_mut(index));
             item.ok_or_else(|| match count {
                 0 => "the list is empty".to_owned(),
-                _ => format!("`{name}` is not one of the items 0 to {}", count - 1),
+                _ => format!("invalid list index `{name}`: expected 0 to {}", count - 1),
             })
         }
-        other => Err(format!("`{name}` cannot be set within {}", other.kind())),
+        other => Err(format!("cannot set `{name}` inside {}", other.kind())),
     }
 }
 

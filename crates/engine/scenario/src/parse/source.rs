@@ -88,7 +88,7 @@ impl Origin {
             DeValue::Integer(digits) => {
                 match i128::from_str_radix(digits.as_str(), digits.radix()) {
                     Ok(number) => Value::Int(number),
-                    Err(_) => Value::Other("a number beyond all bounds"),
+                    Err(_) => Value::Other("an integer that is too large"),
                 }
             }
             DeValue::Float(digits) => Value::Decimal(digits.as_str().to_owned()),

@@ -23,7 +23,12 @@ impl Reader {
     pub(crate) fn nonempty(&mut self, node: &Node) -> Option<String> {
         let text = self.text(node)?;
         if text.trim().is_empty() {
-            self.problem("S020", "this text is empty".to_owned(), node.span, "expected a text");
+            self.problem(
+                "S020",
+                "this string must not be empty".to_owned(),
+                node.span,
+                "expected a non-empty string",
+            );
         }
         Some(text)
     }
@@ -72,9 +77,9 @@ impl Reader {
             _ => None,
         };
         if nanos.is_none() {
-            let label =
-                "expected a number and a unit: \"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\"";
-            self.problem("S015", format!("`{written}` is not a duration"), node.span, label);
+            let label = "expected a number with a unit, such as \"100ns\", \"5us\", \"10ms\", \
+                     \"1.5s\", \"2m\"";
+            self.problem("S015", format!("invalid duration `{written}`"), node.span, label);
         }
         nanos
     }
@@ -83,8 +88,13 @@ impl Reader {
     pub(crate) fn duration_from(&mut self, node: &Node, min: Nanos) -> Option<Nanos> {
         let nanos = self.duration(node)?;
         if nanos < min {
-            let message = format!("{} is too short", write_duration(nanos));
-            self.problem("S018", message, node.span, format!("at least {}", write_duration(min)));
+            let message = format!("duration {} is too short", write_duration(nanos));
+            self.problem(
+                "S018",
+                message,
+                node.span,
+                format!("expected at least {}", write_duration(min)),
+            );
             return None;
         }
         Some(nanos)
@@ -100,14 +110,14 @@ impl Reader {
             return read(self, node).map(|value| (value, value));
         };
         let [first, second] = &items[..] else {
-            self.wrong_type(node, "one value, or a list of two: the least and the most");
+            self.wrong_type(node, "a single value or a range [min, max]");
             return None;
         };
         let (first, second) = (read(self, first), read(self, second));
         let (first, second) = (first?, second?);
         if first > second {
-            let message = "this range is reversed".to_owned();
-            self.problem("S019", message, node.span, "the smaller value comes first");
+            let message = "the minimum of this range exceeds its maximum".to_owned();
+            self.problem("S019", message, node.span, "expected the smaller value first");
             return None;
         }
         Some((first, second))
@@ -127,8 +137,9 @@ impl Reader {
             }
         };
         if parts.is_none() {
-            let label = "expected 0 to 1, in whole millionths: 0.02, \"2%\" or \"20000ppm\"";
-            self.problem("S016", format!("`{written}` is not a probability"), node.span, label);
+            let label = "expected a value from 0 to 1 with at most six decimals, such as 0.02, \"2%\" \
+                 or \"20000ppm\"";
+            self.problem("S016", format!("invalid probability `{written}`"), node.span, label);
         }
         parts
     }
@@ -181,7 +192,12 @@ impl Reader {
     ) -> Option<Vec<T>> {
         let items = self.list(node, read)?;
         if items.is_empty() {
-            self.problem("S024", "this list is empty".to_owned(), node.span, "names nothing");
+            self.problem(
+                "S024",
+                "this list must not be empty".to_owned(),
+                node.span,
+                "expected at least one item",
+            );
         }
         Some(items)
     }
@@ -190,12 +206,12 @@ impl Reader {
     pub(crate) fn node_id(&mut self, node: &Node) -> Option<NodeId> {
         let text = self.text(node)?;
         let Some(id) = parse_node(&text) else {
-            let message = format!("`{text}` is not the name of a node");
+            let message = format!("invalid node name `{text}`");
             let problem = self.problem("S021", message, node.span, "expected \"n1\", \"n2\", ...");
             if ["leader", "follower", "any", "all"].contains(&&*text) {
                 problem.help = Some(format!(
-                    "a role is a target: `target = \"{text}\"`; a partition has a `shape`, such as \
-                     \"isolate-leader\""
+                    "to select a node by role, use `target = \"{text}\"` or, for a \
+                         partition, a `shape` such as \"isolate-leader\""
                 ));
             }
             return None;
@@ -210,8 +226,8 @@ impl Reader {
         }
         let cluster = format!("the cluster has n1..n{}", self.nodes);
         let joins = match id {
-            0 => "the first is n1",
-            _ => "a node that joins later is one of `spares` in [cluster]",
+            0 => "node names start at n1",
+            _ => "to add a node during the run, increase `cluster.spares`",
         };
         let known = self.nodes_span;
         let problem =

@@ -15,7 +15,14 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         &["verdict"],
         [
             ("verdict", one_of(&["pass", "fail"])),
-            ("sig", described(signature, "The failure that it has, or once had: check/kind.")),
+            (
+                "sig",
+                described(
+                    signature,
+                    "The expected failure signature (check/kind) or, for a passing case, the former \
+                 one.",
+                ),
+            ),
         ],
     );
     let seed = json!({ "anyOf": [
@@ -26,26 +33,30 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
     let recorded = table(
         &["squall", "system", "hash", "events"],
         [
-            ("squall", described(text(), "The version that ran it.")),
-            ("system", described(text(), "The system under test, and its version.")),
-            ("hash", described(hash, "The hash of its events.")),
-            ("events", int(0, INT_MAX, "How many events it had.")),
+            ("squall", described(text(), "The version of Squall that performed the run.")),
+            ("system", described(text(), "The name and version of the system under test.")),
+            ("hash", described(hash, "The trace hash.")),
+            ("events", int(0, INT_MAX, "The number of events in the trace.")),
         ],
     );
     let version = json!({ "type": "string", "pattern": "^1\\.[0-9]+$" });
     let own = [
-        ("squall-case", described(version, "The version of the format: \"1.0\".")),
-        ("title", described(text(), "What it shows, in a sentence.")),
-        ("expect", described(expect, "How it must end.")),
+        ("squall-case", described(version, "The version of the case format: \"1.0\".")),
+        (
+            "title",
+            described(text(), "A one-sentence summary of the behavior that the case demonstrates."),
+        ),
+        ("expect", described(expect, "The expected verdict.")),
         (
             "scenario",
             described(
                 text(),
-                "The scenario that the case changes. Without it, the case is a whole scenario.",
+                "The base scenario that this case overrides. Without it, the case must be a \
+                     complete scenario.",
             ),
         ),
-        ("seed", described(seed, "The seed.")),
-        ("recorded", described(recorded, "The run from which it was made.")),
+        ("seed", described(seed, "The seed to run the scenario with.")),
+        ("recorded", described(recorded, "Metadata about the run that the case was saved from.")),
     ];
     for (key, value) in own {
         schema["properties"][key] = value;
@@ -64,7 +75,7 @@ mod tests {
     #[test]
     fn the_schema_has_the_keys_of_the_parser() {
         let schema = case_schema(&[]);
-        let properties = schema["properties"].as_object().expect("a table");
+        let properties = schema["properties"].as_object().expect("`properties` is an object");
         let mut found: Vec<&str> = properties.keys().map(String::as_str).collect();
         let mut known = [CASE_KEYS, TOP_KEYS].concat();
         found.sort_unstable();

@@ -4,24 +4,25 @@ use crate::faults::ends;
 
 use super::build::{one_of, one_or_more, reference, table, text};
 
-const SHAPE: &str = "Which links. halves: a minority and the others do not hear each other. \
-    majority-ring: each node hears a majority, and no two the same one. bridge: only one node hears \
-    both sides. pair: two nodes do not hear each other. one-way: one node does not hear one other. \
-    isolate-, mute- and deaf- with a target: that node is cut off, is not heard, does not hear.";
+const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. majority-ring: every \
+     node reaches a different majority. bridge: two groups that only one node can reach. pair: \
+     two random nodes cannot reach each other. one-way: one random link fails in one direction. \
+     isolate-<target>, mute-<target>, deaf-<target>: the target cannot communicate, send or \
+     receive, respectively.";
 
 pub(super) fn definitions() -> Value {
     json!({
         "duration": {
             "type": "string",
             "pattern": "^[0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m)$",
-            "description": "A duration: \"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\".",
+            "description": "A duration, such as \"100ns\", \"5us\", \"10ms\", \"1.5s\" or \"2m\".",
         },
         "durations": {
             "anyOf": [
                 reference("duration"),
                 { "type": "array", "items": reference("duration"), "minItems": 2, "maxItems": 2 },
             ],
-            "description": "A duration, or a list of two: the shortest and the longest.",
+            "description": "A duration, or a range [min, max] of durations.",
         },
         "chance": {
             "anyOf": [
@@ -30,23 +31,25 @@ pub(super) fn definitions() -> Value {
             ],
             "description": "A probability: 0.02, \"2%\" or \"20000ppm\".",
         },
-        "node": { "type": "string", "pattern": "^n[1-9][0-9]*$", "description": "A node: \"n2\"." },
+        "node": { "type": "string", "pattern": "^n[1-9][0-9]*$", "description": "A node name, such as \"n2\"." },
         "target": {
             "type": "string",
             "pattern": "^(leader|follower|any|all|n[1-9][0-9]*)$",
-            "description": "A node, \"leader\", \"follower\", \"any\" or \"all\".",
+            "description": "A node name, or one of \"leader\", \"follower\", \"any\" and \"all\".",
         },
         "groups": {
             "type": "array",
             "minItems": 1,
             "items": one_or_more(reference("node")),
-            "description": "Lists of nodes. Nodes of different groups do not hear each other, and a node in no group hears no other.",
+            "description": "Groups of nodes. Selects the links between different groups, and all links of \
+                 nodes that are in no group.",
         },
         "pairs": {
             "type": "array",
             "minItems": 1,
             "items": { "type": "array", "items": reference("node"), "minItems": 2, "maxItems": 2 },
-            "description": "Pairs of nodes: the two do not hear each other.",
+            "description": "Pairs of nodes. Selects the links between the two nodes of each pair, in both \
+                 directions.",
         },
         "shape": {
             "anyOf": [
@@ -65,7 +68,7 @@ pub(super) fn definitions() -> Value {
         "delay": delay(),
         "bytes": {
             "anyOf": [text(), table(&["hex"], [("hex", text())])],
-            "description": "Text, or { hex = \"00ff\" }.",
+            "description": "A string, or { hex = \"00ff\" } for binary data.",
         },
     })
 }
@@ -83,6 +86,6 @@ fn delay() -> Value {
             kind("uniform", &["min", "max"]),
             kind("long-tail", &["min", "median", "max"]),
         ],
-        "description": "How long something takes: always the same duration, or a distribution of durations.",
+        "description": "A fixed duration or a distribution of durations.",
     })
 }

@@ -90,7 +90,7 @@ impl Form<Option<LargeValues>> for LargeForm {
     }
 
     fn schema(&self) -> Json {
-        let bytes = int(1, 1 << 20, "Bytes of each of them.");
+        let bytes = int(1, 1 << 20, "The length of a large value, in bytes.");
         table(&["chance", "bytes"], [("chance", reference("chance")), ("bytes", bytes)])
     }
 }
@@ -128,8 +128,8 @@ impl Form<Mix> for MixForm {
         let mix = Mix::read(reader, table);
         let sum = mix.get + mix.put + mix.delete + mix.cas + mix.append;
         if sum == 0 && reader.problems.len() == before {
-            let message = "no operation has a share".to_owned();
-            reader.problem("S024", message, node.span, "expected one share above 0");
+            let message = "all weights in `mix` are zero".to_owned();
+            reader.problem("S024", message, node.span, "expected at least one positive weight");
         }
         Some(mix)
     }

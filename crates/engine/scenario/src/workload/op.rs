@@ -58,13 +58,13 @@ pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
         Value::Int(number) => u64::try_from(*number).ok(),
         Value::Text(text) => text.strip_prefix('c').and_then(|digits| digits.parse().ok()),
         _ => {
-            reader.wrong_type(node, "a client, 2 or \"c2\"");
+            reader.wrong_type(node, "a client, such as 2 or \"c2\"");
             return None;
         }
     };
     let known = number.filter(|number| (1..=reader.clients).contains(number));
     if known.is_none() {
-        let label = format!("clients are 1 to {}", reader.clients);
+        let label = format!("expected a client from 1 to {}", reader.clients);
         reader.problem("S025", "this client does not exist".to_owned(), node.span, label);
     }
     known
@@ -79,7 +79,7 @@ fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
         reader.wrong_type(node, "a string, or { hex = \"...\" }");
         return None;
     }
-    let table = reader.table(node, "these bytes", &["hex"]);
+    let table = reader.table(node, "this byte string", &["hex"]);
     let text = reader.required(table, "hex", Reader::text)?;
     let bytes = decode_hex(&text);
     if bytes.is_none() {

@@ -28,9 +28,9 @@ fn read(text: &str, flags: &[(&str, &str)]) -> Result<Case, Problems> {
 /// that its rendering contains all of `pieces`.
 #[track_caller]
 fn one(text: &str, code: &str, spot: &str, pieces: &[&str]) {
-    let problems = read(text, &[]).expect_err("this case is bad");
+    let problems = read(text, &[]).expect_err("the case should be rejected");
     let shown = problems.render(false);
-    let [problem] = &problems.list[..] else { panic!("not one problem:\n{shown}") };
+    let [problem] = &problems.list[..] else { panic!("expected exactly one diagnostic:\n{shown}") };
     assert_eq!(problem.code, code, "{shown}");
     assert_eq!(&text[problem.span.clone()], spot, "{shown}");
     for piece in pieces.iter().chain(&["t.case.toml"]) {
@@ -41,7 +41,7 @@ fn one(text: &str, code: &str, spot: &str, pieces: &[&str]) {
 #[test]
 fn a_case_is_a_scenario_with_a_seed() {
     let text = format!("{HEAD}{PASS}cluster = {{ nodes = 3 }}\nfault = []\n");
-    let case = read(&text, &[]).expect("a case");
+    let case = read(&text, &[]).expect("valid case");
     assert_eq!((case.seed, case.scenario.cluster.nodes), (3, 3));
     assert_eq!(case.scenario.name, "t");
     assert_eq!(case.scenario.about, case.title);
@@ -51,7 +51,7 @@ fn a_case_is_a_scenario_with_a_seed() {
 #[test]
 fn a_case_goes_over_the_scenario_that_it_names() {
     let text = format!("{HEAD}{PASS}scenario = \"base\"\n[net]\ndelay = \"5ms\"\n");
-    let case = read(&text, &[("cluster.clients", "4")]).expect("a case");
+    let case = read(&text, &[("cluster.clients", "4")]).expect("valid case");
     let scenario = &case.scenario;
     assert_eq!((scenario.name.as_str(), scenario.about.as_str()), ("base", "A base."));
     assert_eq!(
@@ -59,17 +59,21 @@ fn a_case_goes_over_the_scenario_that_it_names() {
         (250_000, squall_scenario::Delay::Fixed(5_000_000))
     );
     assert_eq!((scenario.cluster.nodes, scenario.cluster.clients), (3, 4));
-    assert_eq!((scenario.swarm.len(), scenario.faults.len()), (1, 1), "nothing is pinned");
-    assert_eq!(scenario.expect, squall_scenario::Expect::Pass, "the case's word counts");
+    assert_eq!((scenario.swarm.len(), scenario.faults.len()), (1, 1), "faults should be inherited");
+    assert_eq!(
+        scenario.expect,
+        squall_scenario::Expect::Pass,
+        "the case's expectation takes precedence"
+    );
 }
 
 #[test]
 fn faults_of_a_case_are_all_there_are() {
     let fault = "[[fault]]\ncrash = { at = \"2s\", for = \"1s\", target = \"leader\" }\n";
-    let case = read(&format!("{HEAD}{PASS}scenario = \"base\"\n{fault}"), &[]).expect("a case");
+    let case = read(&format!("{HEAD}{PASS}scenario = \"base\"\n{fault}"), &[]).expect("valid case");
     let [only] = &case.scenario.faults[..] else { panic!("{case:?}") };
     assert!(matches!(only.fault, Fault::Crash(Crash { target: Target::Leader, .. })), "{only:?}");
-    assert!(case.scenario.swarm.is_empty(), "what is pinned is not drawn as well");
+    assert!(case.scenario.swarm.is_empty(), "pinned faults should disable the swarm");
 }
 
 #[test]
@@ -78,12 +82,17 @@ fn mistakes_are_shown_with_their_place() {
     one(&with("sead = 4"), "S010", "sead", &["unknown key `sead` in the case", "named `seed`"]);
     one(&with("[net]\nlos = 1"), "S010", "los", &["named `loss`"]);
     one(&with("scenario = \"bse\""), "S040", "scenario", &["no scenario file `bse`"]);
-    one(&with("scenario = \"bad\""), "S040", "scenario", &["scenarios/bad.toml is itself wrong"]);
+    one(
+        &with("scenario = \"bad\""),
+        "S040",
+        "scenario",
+        &["base scenario scenarios/bad.toml is invalid"],
+    );
     one(
         &with("scenario = \"base\"\ncluster = { nodes = 2 }"),
         "S021",
         "scenario",
-        &["node `n3` does not exist", "in the scenario that this names"],
+        &["node `n3` does not exist", "in the base scenario"],
     );
     one(
         &with("[[fault]]\ncrash = { at = \"1s\", for = \"1s\", node = \"n9\" }"),
@@ -97,12 +106,12 @@ fn mistakes_are_shown_with_their_place() {
         &format!("{HEAD}expect = {{ verdict = \"fail\" }}"),
         "S011",
         "{ verdict = \"fail\" }",
-        &["needs `sig`"],
+        &["missing the required key `sig`"],
     );
     let bad = "expect = { verdict = \"fail\", sig = \"stale\" }";
     one(&format!("{HEAD}{bad}"), "S028", "\"stale\"", &["check/kind"]);
     let later = with("").replace("1.0", "2.0");
-    one(&later, "S041", "\"2.0\"", &["this program reads 1.x"]);
+    one(&later, "S041", "\"2.0\"", &["expected version 1.x"]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Checks that every built-in scenario parses, has a description and survives a round trip.
-#![allow(clippy::disallowed_methods, reason = "these tests are of files")]
+#![allow(clippy::disallowed_methods, reason = "the test reads scenario files")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,11 @@ fn every_file_is_a_scenario_that_survives_being_written() {
             Err(problems) => panic!("{}", problems.render(false)),
         };
         assert_eq!(format!("{}.toml", scenario.name), name);
-        assert!(scenario.about.ends_with('.'), "{name}: a sentence, not {:?}", scenario.about);
+        assert!(
+            scenario.about.ends_with('.'),
+            "{name}: `about` should be a sentence, found {:?}",
+            scenario.about
+        );
         for situation in &scenario.require {
             let unmet = scenario.lacks(*situation).map(|need| need.to_string());
             assert_eq!(unmet, None, "{name} requires {}", situation.name());

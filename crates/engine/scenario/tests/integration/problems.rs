@@ -10,7 +10,7 @@ fn problems(text: &str) -> Problems {
 
 fn problems_with(text: &str, flags: &[(&str, &str)]) -> Problems {
     let flags: Vec<_> = flags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-    parse_scenario("bad.toml", text, &flags).expect_err("this scenario is bad")
+    parse_scenario("bad.toml", text, &flags).expect_err("the scenario should be rejected")
 }
 
 /// Prepends an `about` key and asserts that parsing yields exactly one diagnostic, with the given
@@ -20,7 +20,7 @@ fn one(text: &str, code: &str, spot: &str, pieces: &[&str]) {
     let text = format!("about = \"A test.\"\n{text}");
     let problems = problems(&text);
     let shown = problems.render(false);
-    let [problem] = &problems.list[..] else { panic!("not one problem:\n{shown}") };
+    let [problem] = &problems.list[..] else { panic!("expected exactly one diagnostic:\n{shown}") };
     assert_eq!(problem.code, code, "{shown}");
     assert_eq!(&text[problem.span.clone()], spot, "{shown}");
     assert!(shown.contains(&format!("error[{code}]")), "{shown}");
@@ -62,30 +62,41 @@ error[S021]: node `n9` does not exist
    = help: a node that joins later is one of `spares` in [cluster]
 error: 2 errors in bad.toml; see `squall explain S021`"#
     );
-    assert!(problems(text).render(true).contains("\u{1b}["), "colours, when asked for");
+    assert!(
+        problems(text).render(true).contains("\u{1b}["),
+        "colored output should contain escape codes"
+    );
 }
 
 #[test]
 fn unknown_keys_are_told_with_their_neighbour() {
     one("[net]\nlos = 0.1", "S010", "los", &["unknown key `los` in [net]", "named `loss`"]);
     one("[nett]\n", "S010", "nett", &["help: there is a key named `net`"]);
-    one("[disk]\nfsync-lies = 1", "S010", "fsync-lies", &["the keys are `write`, `sync`"]);
+    one("[disk]\nfsync-lies = 1", "S010", "fsync-lies", &["valid keys are `write`, `sync`"]);
     one("[workload]\nmix = { gets = 1 }", "S010", "gets", &["there is an operation named `get`"]);
     one("[[swarm]]\nclock = { on = 1 }", "S012", "clock", &["unknown fault `clock`"]);
     one("[budget]\nunavailabel = 1", "S010", "unavailabel", &["named `unavailable`"]);
     let delay = "[net]\ndelay = { dist = \"fixed\", value = \"1ms\", max = \"2ms\" }";
-    one(delay, "S010", "max", &["does not belong to this distribution"]);
+    one(delay, "S010", "max", &["does not apply to this distribution"]);
 }
 
 #[test]
 fn missing_keys_are_told() {
     let shown = problems("[cluster]\nnodes = 3\n").render(false);
-    assert!(shown.contains("error[S011]: the scenario needs `about`"), "{shown}");
+    assert!(
+        shown.contains("error[S011]: the scenario is missing the required key `about`"),
+        "{shown}"
+    );
     let shown = problems("").render(false);
-    assert!(shown.contains("the scenario needs `about`"), "{shown}");
+    assert!(shown.contains("the scenario is missing the required key `about`"), "{shown}");
     let table = "{ at = \"1s\", target = \"any\" }";
-    one(&format!("[[fault]]\ncrash = {table}"), "S011", table, &["this fault needs `for`"]);
-    one("[[fault]]\nid = \"a\"", "S014", "[[fault]]", &["needs one of `partition`, `crash`"]);
+    one(
+        &format!("[[fault]]\ncrash = {table}"),
+        "S011",
+        table,
+        &["this fault is missing the required key `for`"],
+    );
+    one("[[fault]]\nid = \"a\"", "S014", "[[fault]]", &["requires one of `partition`, `crash`"]);
 }
 
 #[test]
@@ -93,17 +104,27 @@ fn one_entry_is_one_fault() {
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", target = "any" }
 transfer = { at = "1s", to = "n1" }"#;
-    one(text, "S014", "transfer", &["`crash` and `transfer` exclude each other", "the first"]);
+    one(
+        text,
+        "S014",
+        "transfer",
+        &["`crash` and `transfer` cannot be used together", "first key given here"],
+    );
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", target = "any", node = "n1" }"#;
-    one(text, "S014", "target", &["`node` and `target` exclude each other"]);
+    one(text, "S014", "target", &["`node` and `target` cannot be used together"]);
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", node = "n1", place = "after" }"#;
-    one(text, "S014", "place", &["needs `effect`, too"]);
+    one(text, "S014", "place", &["`place` requires `effect`"]);
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", node = "n1", how = "stop", effect = 3 }"#;
-    one(text, "S014", "effect", &["a stop does not wait for an effect"]);
-    one("[expect]\nverdict = \"pass\"\nwithin = 3", "S014", "within", &["belongs to the verdict"]);
+    one(text, "S014", "effect", &["`effect` cannot be combined with"]);
+    one(
+        "[expect]\nverdict = \"pass\"\nwithin = 3",
+        "S014",
+        "within",
+        &["`within` requires `verdict"],
+    );
 }
 
 #[test]
@@ -115,27 +136,26 @@ fn types_are_checked() {
         &["expected an integer, found a string"],
     );
     one("net = 3", "S013", "3", &["expected a table, found an integer"]);
-    one("fault = 3", "S013", "3", &["a list of tables, [[fault]]"]);
+    one("fault = 3", "S013", "3", &["an array of tables ([[fault]])"]);
     one("[node]\npre-vote = 1", "S013", "1", &["expected true or false"]);
     one("profile = 1979-05-27", "S013", "1979-05-27", &["found a date"]);
 }
 
 #[test]
 fn durations_have_units() {
-    let pieces =
-        ["`5 parsecs` is not a duration", "\"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\""];
+    let pieces = ["invalid duration `5 parsecs`", "\"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\""];
     one("[limits]\nstorm = \"5 parsecs\"", "S015", "\"5 parsecs\"", &pieces);
-    one("[limits]\nstorm = 5", "S015", "5", &["`5` is not a duration"]);
+    one("[limits]\nstorm = 5", "S015", "5", &["invalid duration `5`"]);
     one("[limits]\nstorm = \"-5s\"", "S015", "\"-5s\"", &[]);
     one("[limits]\nstorm = \"0s\"", "S018", "\"0s\"", &["at least 1ms"]);
 }
 
 #[test]
 fn probabilities_are_between_never_and_always() {
-    let pieces = ["`-0.1` is not a probability", "0.02, \"2%\" or \"20000ppm\""];
+    let pieces = ["invalid probability `-0.1`", "0.02, \"2%\" or \"20000ppm\""];
     one("[net]\nloss = -0.1", "S016", "-0.1", &pieces);
     for bad in ["1.5", "2", "-1", "\"120%\"", "\"often\"", "0.00000001", "nan", "inf"] {
-        one(&format!("[net]\nloss = {bad}"), "S016", bad, &["is not a probability"]);
+        one(&format!("[net]\nloss = {bad}"), "S016", bad, &["invalid probability"]);
     }
 }
 
@@ -145,15 +165,15 @@ fn nodes_targets_and_clients_exist() {
         |inner: &str| format!("[[fault]]\ncrash = {{ at = \"1s\", for = \"1s\", {inner} }}");
     one(&fault("node = \"n9\""), "S021", "\"n9\"", &["help: the cluster has n1..n5"]);
     one(&fault("node = \"n0\""), "S021", "\"n0\"", &["node `n0` does not exist"]);
-    one(&fault("node = \"five\""), "S021", "\"five\"", &["is not the name of a node"]);
+    one(&fault("node = \"five\""), "S021", "\"five\"", &["invalid node name"]);
     one(&fault("node = \"leader\""), "S021", "\"leader\"", &["`target = \"leader\"`"]);
-    one(&fault("target = \"boss\""), "S023", "\"boss\"", &["`boss` is not a target", "leader"]);
+    one(&fault("target = \"boss\""), "S023", "\"boss\"", &["invalid target `boss`", "leader"]);
     one(&fault("target = \"n6\""), "S021", "\"n6\"", &[]);
     let op = "[[op]]\nclient = 6\nat = \"1s\"\nget = { key = \"x\" }";
-    one(op, "S025", "6", &["clients are 1 to 5"]);
+    one(op, "S025", "6", &["expected a client from 1 to 5"]);
     let groups =
         "[[fault]]\npartition = { at = \"1s\", for = \"1s\", groups = [[\"n1\"], [\"n1\"]] }";
-    one(groups, "S027", "\"n1\"", &["is in the groups twice"]);
+    one(groups, "S027", "\"n1\"", &["appears more than once"]);
 }
 
 /// Asserts that the faults are rejected as ineffective, unless they are marked optional.
@@ -170,22 +190,27 @@ fn scripted_faults_can_happen() {
     let fault = |inner: &str| format!("[[fault]]\n{inner}");
     let late = fault("pause = { at = \"5s\", for = \"1s\", node = \"n1\" }");
     let storm = "[limits]\nstorm = \"5s\"";
-    ruled_out(&late, storm, "\"5s\"", &["begins at 5s, and the storm ends at 5s", "`optional"]);
+    ruled_out(
+        &late,
+        storm,
+        "\"5s\"",
+        &["starts at 5s, but the fault phase ends at 5s", "`optional"],
+    );
     let brief = fault("flap = { at = \"1s\", for = \"0s\", shape = \"pair\", period = \"9ms\" }");
-    ruled_out(&brief, "", "\"0s\"", &["ends when it begins", "more than 0"]);
+    ruled_out(&brief, "", "\"0s\"", &["has a duration of zero", "expected a positive duration"]);
     for what in ["bit-rot", "unreadable", "wipe", "lying-sync", "misdirect"] {
         let lost =
             format!("disk = {{ at = \"1s\", for = \"1s\", node = \"n2\", what = \"{what}\" }}");
-        let pieces = ["data-loss is 0", &format!("{what} loses data")];
+        let pieces = ["`budget.data-loss` is 0", &format!("`{what}` can lose data")];
         ruled_out(&fault(&lost), "", &format!("\"{what}\""), &pieces);
     }
     let crash = fault("crash = { at = \"1s\", for = \"1s\", target = \"any\" }");
-    ruled_out(&crash, "[budget]\nunavailable = 0", "\"1s\"", &["unavailable is 0"]);
+    ruled_out(&crash, "[budget]\nunavailable = 0", "\"1s\"", &["`budget.unavailable` is 0"]);
     let links = fault("links = { at = \"1s\", for = \"2s\" }");
-    ruled_out(&links, "", "\"1s\"", &["changes nothing of the links"]);
+    ruled_out(&links, "", "\"1s\"", &["`links` fault changes nothing"]);
     let all = "[[\"n1\", \"n2\"]]";
     let cut = fault(&format!("clog = {{ at = \"1s\", for = \"1s\", groups = {all} }}"));
-    ruled_out(&cut, "[cluster]\nnodes = 2", all, &["cuts no link", "in one group"]);
+    ruled_out(&cut, "[cluster]\nnodes = 2", all, &["affects no links", "in one group"]);
 }
 
 #[test]
@@ -198,7 +223,7 @@ fn a_scripted_fault_does_not_strike_a_node_that_another_keeps_down() {
         "jump = { at = \"1500ms\", node = \"n1\", by = \"1s\" }",
         "disk = { at = \"1500ms\", for = \"1s\", node = \"n1\", what = \"stall\" }",
     ] {
-        let pieces = ["n1 is down then: f1 keeps it down from 1s to 3s"];
+        let pieces = ["n1 is down at this time: fault f1 keeps it down from 1s to 3s"];
         ruled_out(&format!("{down}{fault}"), "", "\"1500ms\"", &pieces);
         // The fault is valid at a later time, on another node, or if the budget might suppress the
         // crash.
@@ -213,18 +238,18 @@ fn a_scripted_fault_does_not_strike_a_node_that_another_keeps_down() {
 
 #[test]
 fn bounds_of_recovery_bound_something() {
-    one("[expect]\nrecovery = {}", "S024", "{}", &["has no bounds", "p99"]);
+    one("[expect]\nrecovery = {}", "S024", "{}", &["sets no bounds", "p99"]);
     one("[expect]\nrecovery = { p99 = \"fast\" }", "S015", "\"fast\"", &[]);
-    let read = |text: &str| parse_scenario("test.toml", text, &[]).expect("it is right");
+    let read = |text: &str| parse_scenario("test.toml", text, &[]).expect("valid scenario");
     let text = "about = \"A test.\"\n[expect]\nrecovery = { p99 = \"600ms\" }";
     assert_eq!(read(text).recovery.each().collect::<Vec<_>>(), [("p99", 990, 600_000_000)]);
 }
 
 #[test]
 fn clusters_have_1_to_63_nodes() {
-    one("[cluster]\nnodes = 0", "S022", "0", &["a cluster of 0 nodes", "expected 1 to 63"]);
-    one("[cluster]\nnodes = 64", "S022", "64", &["a cluster of 64 nodes"]);
-    one("[cluster]\nnodes = 60\nspares = 4", "S022", "60", &["learners and spares included"]);
+    one("[cluster]\nnodes = 0", "S022", "0", &["invalid cluster size 0", "expected 1 to 63 nodes"]);
+    one("[cluster]\nnodes = 64", "S022", "64", &["invalid cluster size 64"]);
+    one("[cluster]\nnodes = 60\nspares = 4", "S022", "60", &["including learners and spares"]);
     one("[cluster]\nnodes = -1", "S018", "-1", &["-1 is out of range"]);
 }
 
@@ -233,8 +258,8 @@ fn ranges_run_forward() {
     let delay = "{ dist = \"uniform\", min = \"9ms\", max = \"1ms\" }";
     one(&format!("[net]\ndelay = {delay}"), "S019", delay, &["9ms > 1ms", "min <= max"]);
     let swarm = "[[swarm]]\npartition = { every = \"2s\", for = [\"3s\", \"200ms\"] }";
-    one(swarm, "S019", "[\"3s\", \"200ms\"]", &["the smaller value comes first"]);
-    one("[node]\nelection-ticks = 3", "S018", "3", &["longer than heartbeats"]);
+    one(swarm, "S019", "[\"3s\", \"200ms\"]", &["expected the smaller value first"]);
+    one("[node]\nelection-ticks = 3", "S018", "3", &["longer than the heartbeat interval"]);
 }
 
 #[test]
@@ -249,9 +274,14 @@ fn words_are_known() {
 
 #[test]
 fn texts_and_lists_say_something() {
-    one("name = \" \"", "S020", "\" \"", &["this text is empty"]);
-    one("[workload]\nmix = {}", "S024", "{}", &["no operation has a share"]);
-    one("[expect]\nverdict = \"fail\"\nsignatures = []", "S024", "[]", &["names nothing"]);
+    one("name = \" \"", "S020", "\" \"", &["this string must not be empty"]);
+    one("[workload]\nmix = {}", "S024", "{}", &["all weights in `mix` are zero"]);
+    one(
+        "[expect]\nverdict = \"fail\"\nsignatures = []",
+        "S024",
+        "[]",
+        &["expected at least one item"],
+    );
     let nameless = parse_scenario(".toml", "about = \"A test.\"", &[]).unwrap_err();
     assert_eq!(nameless.list[0].code, "S020");
 }
@@ -260,17 +290,17 @@ fn texts_and_lists_say_something() {
 fn two_faults_have_two_ids() {
     let transfer = "transfer = { at = \"1s\", to = \"n1\" }";
     let text = format!("[[fault]]\n{transfer}\n[[fault]]\nid = \"f1\"\n{transfer}");
-    one(&text, "S029", "\"f1\"", &["two faults have the id `f1`"]);
+    one(&text, "S029", "\"f1\"", &["duplicate fault id `f1`"]);
 }
 
 #[test]
 fn syntax_stops_at_the_first_mistake() {
     let shown = problems("about = \"x\"\n[net\nloss = 2\n").render(false);
-    assert!(shown.contains("error[S003]: this is not TOML"), "{shown}");
+    assert!(shown.contains("error[S003]: invalid TOML"), "{shown}");
     assert!(shown.contains("--> bad.toml:2:"), "{shown}");
     assert!(shown.ends_with("error: 1 error in bad.toml; see `squall explain S003`"), "{shown}");
     let shown = problems("{\n  \"about\": \"x\",\n  \"net\": { \"loss\" 2 }\n}").render(false);
-    assert!(shown.contains("error[S004]: this is not JSON"), "{shown}");
+    assert!(shown.contains("error[S004]: invalid JSON"), "{shown}");
     assert!(shown.contains("--> bad.toml:3:"), "{shown}");
     assert!(shown.contains("line 3 column"), "{shown}");
     let twice = problems("about = \"x\"\nabout = \"y\"\n");
@@ -292,9 +322,9 @@ fn files_are_small_and_text() {
     let shown =
         |bytes: &[u8]| parse_scenario_bytes("bad.toml", bytes, &[]).unwrap_err().render(false);
     let large = shown(&vec![b'#'; SCENARIO_BYTES_MAX + 1]);
-    assert!(large.contains("error[S002]: this file is too large: 1048577 bytes"), "{large}");
+    assert!(large.contains("error[S002]: file is too large: 1048577 bytes"), "{large}");
     let latin = shown(b"about = \"caf\xe9\"");
-    assert!(latin.contains("error[S001]: this file is not UTF-8: byte 12 is 0xe9"), "{latin}");
+    assert!(latin.contains("error[S001]: file is not valid UTF-8: byte 12 is 0xe9"), "{latin}");
     assert!(parse_scenario_bytes("x", &vec![b'\n'; SCENARIO_BYTES_MAX], &[]).is_err());
 }
 
@@ -309,14 +339,17 @@ fn flags_are_judged_where_they_stand() {
     let text = shown("worlkoad.keys", "3");
     assert!(text.contains("help: there is a key named `workload`"), "{text}");
     let text = shown("limits.storm", "5 parsecs");
-    assert!(text.contains("`5 parsecs` is not a duration"), "{text}");
+    assert!(text.contains("invalid duration `5 parsecs`"), "{text}");
     assert!(text.contains("limits.storm=5 parsecs"), "{text}");
     let text = shown("fault.1.crash.at", "2s");
-    assert!(text.contains("error[S026]") && text.contains("not one of the items 0 to 0"), "{text}");
+    assert!(
+        text.contains("error[S026]") && text.contains("invalid list index `1`: expected 0 to 0"),
+        "{text}"
+    );
     let text = shown("about.x", "2s");
-    assert!(text.contains("`x` cannot be set within a string"), "{text}");
+    assert!(text.contains("cannot set `x` inside a string"), "{text}");
     let text = shown("net..loss", "1");
-    assert!(text.contains("is not a path of keys"), "{text}");
+    assert!(text.contains("invalid key path"), "{text}");
 }
 
 #[test]
@@ -357,12 +390,12 @@ fn only_known_situations_are_required() {
         [squall_trace::Situation::AllDown, squall_trace::Situation::LeaseRead]
     );
     for (name, help) in [
-        ("snapshot-instaled", "there is a situation named `snapshot-installed`"),
-        ("cluster-on-fire", "`squall list situations` names them all"),
+        ("snapshot-instaled", "there is a coverage point named `snapshot-installed`"),
+        ("cluster-on-fire", "run `squall list coverage`"),
     ] {
         let problems = parse_scenario("t.toml", &text(name), &[]).unwrap_err().render(false);
         assert!(
-            problems.contains(&format!("error[S030]: unknown situation `{name}`")),
+            problems.contains(&format!("error[S030]: unknown coverage point `{name}`")),
             "{problems}"
         );
         assert!(problems.contains("t.toml:3:27") && problems.contains(help), "{problems}");
@@ -386,16 +419,16 @@ fn fault(entry: &str, code: &str, spot: &str, pieces: &[&str]) {
 #[test]
 fn a_disk_that_gets_its_own_files_back_is_told() {
     let table = "{ at = \"1s\", for = \"1s\", node = \"n1\", what = \"restore\" }";
-    fault(&format!("disk = {table}"), "S014", table, &["has", "needs `age` or `from`"]);
+    fault(&format!("disk = {table}"), "S014", table, &["has", "expected `age` or `from`"]);
     let wipe = table.replace("restore\"", "wipe\", age = \"1s\"");
-    let only = ["`age` does not belong to this fault", "only to restore"];
+    let only = ["`age` does not apply to this kind of disk fault", "only applies to restore"];
     fault(&format!("disk = {wipe}"), "S014", "age", &only);
 }
 
 #[test]
 fn clients_that_go_on_as_before_are_told() {
     let table = "{ at = \"1s\", for = \"1s\", clients = \"c1\" }";
-    fault(&format!("load = {table}"), "S014", table, &["needs `pace` or `to`"]);
+    fault(&format!("load = {table}"), "S014", table, &["expected `pace` or `to`"]);
     let nobody = table.replace("c1", "c99");
     fault(&format!("load = {}", nobody.replace(" }", ", to = \"n1\" }")), "S025", "\"c99\"", &[]);
 }
@@ -413,9 +446,9 @@ fn members_and_releases_that_do_not_exist_are_told() {
 fn conditions_that_say_nothing_are_told() {
     let when = |when: &str| format!("pause = {{ for = \"1s\", node = \"n1\", when = {when} }}");
     let wrong = "\"k:raft.rol\"";
-    fault(&when(wrong), "S032", wrong, &["expected a filter"]);
+    fault(&when(wrong), "S032", wrong, &["expected an event filter"]);
     fault(&when("{ nth = 2 }"), "S014", "{ nth = 2 }", &["`event`", "`situation`"]);
     let event = |more: &str| when(&format!("{{ event = \"k:node.start\", {more} }}"));
     fault(&event("times = 0"), "S018", "0", &["1 to 1000"]);
-    fault(&event("every = \"often\""), "S015", "\"often\"", &["is not a duration"]);
+    fault(&event("every = \"often\""), "S015", "\"often\"", &["invalid duration"]);
 }

@@ -1,6 +1,6 @@
 //! Checks that the JSON schemas agree with the parser, and that the checked-in copies are current.
 //! Run with `SQUALL_RECORD=1` to regenerate them.
-#![allow(clippy::disallowed_methods, reason = "these tests are of files")]
+#![allow(clippy::disallowed_methods, reason = "the test reads scenario files")]
 
 use std::fs;
 use std::path::Path;
@@ -75,7 +75,7 @@ fn takes(section: &str, key: &str, value: u64) -> bool {
     let text = format!("about = \"x\"\n[{section}]\n{nodes}{key} = {value}");
     let problems =
         parse_scenario("x.toml", &text, &[]).map_or_else(|problems| problems.list, |_| vec![]);
-    let refuses = ["is out of range", "a cluster of"];
+    let refuses = ["is out of range", "invalid cluster size"];
     !problems.iter().any(|problem| refuses.iter().any(|text| problem.message.contains(text)))
 }
 
@@ -86,12 +86,16 @@ fn every_integer_has_the_range_that_the_schema_says() {
     for section in ["cluster", "node", "workload", "net", "disk", "budget", "limits"] {
         for (key, option) in schema["properties"][section]["properties"].as_object().unwrap() {
             let Some(most) = option["maximum"].as_u64() else { continue };
-            assert!(takes(section, key, most), "{section}.{key}: {most} is refused");
-            assert!(!takes(section, key, most + 1), "{section}.{key}: {} is taken", most + 1);
+            assert!(takes(section, key, most), "{section}.{key}: {most} should be accepted");
+            assert!(
+                !takes(section, key, most + 1),
+                "{section}.{key}: {} should be rejected",
+                most + 1
+            );
             count += 1;
         }
     }
-    assert_eq!(count, 25, "integers among the options");
+    assert_eq!(count, 25, "number of integer options");
 }
 
 #[test]

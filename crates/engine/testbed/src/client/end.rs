@@ -25,9 +25,9 @@ impl Client {
             return None;
         }
         let last = self.write_failed.as_ref().map_or(String::new(), |(id, why)| {
-            format!(" (c{}.{} ended without an answer: {why})", id.client, id.number)
+            format!(" (last attempt: operation c{}.{}, {why})", id.client, id.number)
         });
-        let message = format!("c{} has completed no write{last}", self.id);
+        let message = format!("client c{} did not complete its final write{last}", self.id);
         let last = self.write_failed.as_ref().map(|(id, _)| *id);
         Some(Finding::new(Liveness::NoWrite, message).of_op(last))
     }

@@ -64,7 +64,7 @@ impl Client {
     }
 
     fn refused<M>(&mut self, world: &mut World<'_, M>, from: NodeId, refusal: Refusal, cause: u64) {
-        let operation = self.operation.as_mut().expect("an operation is open");
+        let operation = self.operation.as_mut().expect("an operation is in flight");
         let is_read = operation.op.is_read();
         let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
         match refusal {
@@ -121,7 +121,7 @@ impl Client {
         outcome: Outcome,
         cause: u64,
     ) {
-        let Operation { id, op, .. } = self.operation.take().expect("an operation is open");
+        let Operation { id, op, .. } = self.operation.take().expect("an operation is in flight");
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }

@@ -129,7 +129,7 @@ impl Client {
     pub(super) fn attempt<M>(&mut self, world: &mut World<'_, M>) {
         let workload = &world.scenario().workload;
         let read = workload.read;
-        let operation = self.operation.as_mut().expect("an operation is open");
+        let operation = self.operation.as_mut().expect("an operation is in flight");
         let to = operation.to.take().unwrap_or(self.prefer);
         operation.attempt += 1;
         let is_logged = !operation.op.is_read() || read == ReadMode::Log;

@@ -37,13 +37,13 @@ impl Clock {
         }
         let rate = u128::from(self.speed());
         let wait = (u128::from(span) * u128::from(MILLION.unsigned_abs())).div_ceil(rate);
-        Nanos::try_from(wait).expect("a slow clock is not that slow")
+        Nanos::try_from(wait).expect("the scaled duration fits in 64 bits")
     }
 
     /// Sets the drift to `rate` parts per million, starting at virtual time `at`. A negative rate
     /// slows the clock.
     pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: u32) {
-        assert!(rate > -MILLION, "a clock of rate {rate} does not run");
+        assert!(rate > -MILLION, "a drift of {rate} ppm would stop the clock");
         *self = Clock { rate, since: at, shown: self.read(at), fault };
     }
 
@@ -60,7 +60,7 @@ impl Clock {
 
     fn scale(&self, span: Nanos) -> Nanos {
         let scaled = u128::from(span) * u128::from(self.speed()) / 1_000_000;
-        Nanos::try_from(scaled).expect("a fast clock is not that fast")
+        Nanos::try_from(scaled).expect("the scaled duration fits in 64 bits")
     }
 }
 

@@ -78,7 +78,7 @@ impl<S: System> Slot<S> {
     ) {
         self.cause = cause;
         let (now, effects) = (self.clock.read(world.now()), &self.effects);
-        let program = self.program.as_mut().expect("a node that is up has a program");
+        let program = self.program.as_mut().expect("a running node has a system instance");
         let result = guard(|| {
             program.handle(now, input(), effects);
             program.flush(now, effects);
@@ -125,7 +125,7 @@ impl<S: System> Slot<S> {
             }
         }
         self.timers.taken();
-        let program = self.program.as_mut().expect("a node that is up has a program");
+        let program = self.program.as_mut().expect("a running node has a system instance");
         let effects = &self.effects;
         let result = guard(|| {
             while let Some(Waiting { input, cause }) = self.mailbox.pop_front() {

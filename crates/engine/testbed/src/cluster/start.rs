@@ -17,7 +17,7 @@ type Booted<S> = Result<Result<S, Halt>, PanicInfo>;
 impl<S: System> Cluster<S> {
     /// Starts a node from the current contents of its disk.
     pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
-        assert!(!self[id].is_up(), "n{id} is up already");
+        assert!(!self[id].is_up(), "n{id} is already running");
         let incarnation = self[id].incarnation;
         let cause = world.record(cause, Kind::Start { node: id, incarnation });
         let (effects, booted) = self.boot(world, id);

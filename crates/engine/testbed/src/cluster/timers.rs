@@ -50,7 +50,7 @@ impl Timers {
     /// firing is still in the mailbox.
     pub(crate) fn fire(&mut self, generation: u64) -> bool {
         let is_it = |armed: &Armed| armed.generation == generation;
-        let at = self.armed.iter().position(is_it).expect("the timer was found");
+        let at = self.armed.iter().position(is_it).expect("the timer is active");
         let is_new = !std::mem::replace(&mut self.armed[at].is_waiting, true);
         if self.armed[at].period.is_none() {
             self.armed.remove(at);

@@ -29,7 +29,7 @@ impl<S: System> Injector<'_, '_, S> {
     pub(crate) fn back_up(&mut self, number: FaultId) {
         assert!(
             matches!(plan::fault(self.world.plan(), number).fault, Fault::Disk(_)),
-            "f{number} is of no disk"
+            "f{number} is not a disk fault"
         );
         let copies = self.cluster.iter().map(|slot| slot.disk().copy()).collect();
         self.nemesis.backups.insert(number, copies);

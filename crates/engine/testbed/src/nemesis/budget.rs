@@ -16,7 +16,7 @@ impl<S: System> Injector<'_, '_, S> {
         let mut free = victims.difference(gone);
         while left > 0 && !free.is_empty() {
             let at = stream.below(free.len() as u64) as usize;
-            let id = free.iter().nth(at).expect("the place is within the set");
+            let id = free.iter().nth(at).expect("the index is within the set");
             free.remove(id);
             taken.insert(id);
             left -= 1;

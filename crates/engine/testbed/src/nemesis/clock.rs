@@ -91,7 +91,7 @@ impl<S: System> Inject<S> for TickStall {
 }
 
 fn signed(amount: u64, direction: Direction) -> i64 {
-    let amount = i64::try_from(amount).expect("no clock is that wrong");
+    let amount = i64::try_from(amount).expect("the clock error fits in an i64");
     match direction {
         Direction::Ahead => amount,
         Direction::Behind => -amount,

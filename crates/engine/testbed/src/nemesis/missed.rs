@@ -32,7 +32,7 @@ impl MissedFault {
     #[must_use]
     pub fn sentence(&self) -> String {
         let MissedFault { id, kind, at, why, .. } = self;
-        format!("{id} ({kind} at {}) did nothing: {why}", squall_trace::text::time(*at))
+        format!("fault {id} ({kind} at {}) had no effect: {why}", squall_trace::text::time(*at))
     }
 }
 
@@ -78,26 +78,28 @@ impl MissReason {
     fn words(self) -> String {
         match self {
             MissReason::Down(node) => format!("n{node} was down"),
-            MissReason::Halted(node) => format!("n{node} had ended itself"),
-            MissReason::NoMember(node) => format!("n{node} was no member"),
-            MissReason::NobodyUp => "no node that fits its target was up".to_owned(),
-            MissReason::Stopping => "its target was stopping already".to_owned(),
-            MissReason::Budget => "[budget] unavailable was spent".to_owned(),
-            MissReason::DataLoss => "[budget] data-loss was spent".to_owned(),
-            MissReason::NoLink => "there was no such link".to_owned(),
+            MissReason::Halted(node) => format!("n{node} had exited permanently"),
+            MissReason::NoMember(node) => format!("n{node} was not a cluster member"),
+            MissReason::NobodyUp => "no running node matched the target".to_owned(),
+            MissReason::Stopping => "the target was already shutting down".to_owned(),
+            MissReason::Budget => "it would have exceeded `budget.unavailable`".to_owned(),
+            MissReason::DataLoss => "it would have exceeded `budget.data-loss`".to_owned(),
+            MissReason::NoLink => "its shape selected no links".to_owned(),
             MissReason::NoChange => {
-                "no such change made sense for the members of the moment".to_owned()
+                "no such change was possible with the current members".to_owned()
             }
-            MissReason::NotDone(None) => "the change was not done in time".to_owned(),
+            MissReason::NotDone(None) => "the change did not complete in time".to_owned(),
             MissReason::NotDone(Some(refusal)) => {
-                format!("the change was not done, and the last answer was {refusal}")
+                format!("the change did not complete (last response: {refusal})")
             }
-            MissReason::NoEffect => "the effect that it waits for did not come".to_owned(),
-            MissReason::NoOperation => "no operation of the disk met it".to_owned(),
-            MissReason::NotMet { seen: 0 } => "what it waits for never happened".to_owned(),
-            MissReason::NotMet { seen } => format!("what it waits for happened only {seen} times"),
-            MissReason::Over => "the storm had ended".to_owned(),
-            MissReason::Outside(why) => format!("not applicable to this system: {why}"),
+            MissReason::NoEffect => "the node never reached the specified effect".to_owned(),
+            MissReason::NoOperation => "no disk operation was affected".to_owned(),
+            MissReason::NotMet { seen: 0 } => "its `when` condition never matched".to_owned(),
+            MissReason::NotMet { seen } => {
+                format!("its `when` condition matched too few times ({seen})")
+            }
+            MissReason::Over => "the fault phase had ended".to_owned(),
+            MissReason::Outside(why) => format!("unsupported by this system, because {why}"),
         }
     }
 }
@@ -174,7 +176,7 @@ pub(crate) fn inconclusive(missed: &[MissedFault]) -> Option<String> {
     let first = needed.next()?.sentence();
     Some(match needed.count() {
         0 => first,
-        1 => format!("{first}; one other scripted fault did nothing either"),
-        more => format!("{first}; {more} other scripted faults did nothing either"),
+        1 => format!("{first}; one other scripted fault also had no effect"),
+        more => format!("{first}; {more} other scripted faults also had no effect"),
     })
 }

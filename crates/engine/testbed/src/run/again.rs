@@ -26,11 +26,12 @@ pub(super) fn play_again<S: System>(
     if hash.value() != shown.hash && !matches!(report.verdict, Verdict::Fail(_)) {
         report.verdict = match first {
             Verdict::Unknown(why) => Verdict::Unknown(format!(
-                "{why}, and had other events when it was played again: the system is not deterministic"
+                "{why}, and repeating the run produced different events: the system is not \
+                     deterministic"
             )),
             first => first,
         };
-        assert_ne!(report.verdict, Verdict::Pass, "a run that was confirmed was played again");
+        assert_ne!(report.verdict, Verdict::Pass, "a passing run should not have been repeated");
     }
     report
 }

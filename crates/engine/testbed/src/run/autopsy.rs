@@ -53,7 +53,8 @@ impl<S: System> Run<'_, S> {
         if self.clients.iter().all(Client::has_read_all) || is_over && !self.has_whole_quorum() {
             self.world.stage_mut().enter(Phase::Over);
         } else if is_over {
-            let message = "a key could not be read after all nodes had lost their power".to_owned();
+            let message =
+                "a key could not be read after the final cluster-wide power failure".to_owned();
             self.world.not_live(Finding::new(Liveness::NoRead, message));
         }
     }

@@ -39,7 +39,8 @@ impl<S: System> Run<'_, S> {
     fn missing(&mut self, quorum: NodeSet, bound: Nanos) -> Option<Finding> {
         let (now, watch) = (self.world.now(), self.world.watch());
         if !watch.has_answered(now, bound) {
-            let finding = Finding::new(Liveness::NoProgress, "no client got an answer".to_owned());
+            let finding =
+                Finding::new(Liveness::NoProgress, "no client received a response".to_owned());
             return Some(finding.since(watch.answered.still));
         }
         watch.demand.unmet(now, bound).or_else(|| self.injector().overdue_change(quorum, bound))
@@ -83,12 +84,12 @@ impl<S: System> Run<'_, S> {
             };
             let table = tables.into_iter().find(|table| table.size > most(table))?;
             let why = match table.most {
-                TableBound::Size(most) => format!("it declares at most {most}"),
+                TableBound::Size(most) => format!("its declared limit is {most}"),
                 TableBound::Requests => {
-                    format!("only {} requests wait for its answer", slot.unanswered().len())
+                    format!("it has only {} unanswered requests", slot.unanswered().len())
                 }
             };
-            let message = format!("n{} keeps {} {}, and {why}", slot.id(), table.size, table.name);
+            let message = format!("n{} holds {} {}, but {why}", slot.id(), table.size, table.name);
             let since = self.world.watch().node(slot.id()).commit.still;
             Some(Finding::new(Liveness::Backlog, message).since(since).of_nodes([slot.id()]))
         })
@@ -104,7 +105,7 @@ impl<S: System> Run<'_, S> {
         let waits: Vec<String> = waits.collect();
         let bound = squall_trace::text::time(bound);
         format!(
-            "{what} for {bound}, in which {quorum} were up and heard each other: {}",
+            "{what}, although {quorum} had been up and connected for {bound}: {}",
             waits.join("; ")
         )
     }
@@ -115,14 +116,14 @@ impl<S: System> Run<'_, S> {
 fn waiting(id: NodeId, view: &View, since: Nanos) -> String {
     let View { term, commit, last_index, leader, .. } = view;
     let since = squall_trace::text::time(since);
-    let log = format!("has committed {commit} of {last_index}, no more since {since}");
+    let log = format!("(commit index {commit} of {last_index}, unchanged since {since})");
     match view.role {
-        Role::Leader => format!("leads term {term} and {log}"),
-        Role::Candidate => format!("asks for votes in term {term} and {log}"),
-        Role::PreCandidate => format!("asks whether it could win after term {term} and {log}"),
+        Role::Leader => format!("is leader in term {term} {log}"),
+        Role::Candidate => format!("is a candidate in term {term} {log}"),
+        Role::PreCandidate => format!("is a pre-candidate in term {term} {log}"),
         Role::Follower | Role::Learner if *leader == 0 || *leader == id => {
-            format!("waits for a leader in term {term} and {log}")
+            format!("has no leader in term {term} {log}")
         }
-        Role::Follower | Role::Learner => format!("follows n{leader} in term {term} and {log}"),
+        Role::Follower | Role::Learner => format!("follows n{leader} in term {term} {log}"),
     }
 }

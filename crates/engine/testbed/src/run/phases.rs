@@ -58,7 +58,7 @@ impl<S: System> Run<'_, S> {
         let healed = self.world.stage().healed();
         let waits = self.clients.iter().find_map(Client::waits_for);
         let waits = waits.map(|id| {
-            let message = format!("c{} still waits for an answer", id.client);
+            let message = format!("client c{} is still waiting for a response", id.client);
             Finding::new(Liveness::NoCommit, message).of_op(id)
         });
         let Some(leader) = self.cluster.leader_of(healed) else {
@@ -67,7 +67,7 @@ impl<S: System> Run<'_, S> {
                 // progress.
                 return waits;
             }
-            let finding = Finding::new(Liveness::NoLeader, "no node leads".to_owned());
+            let finding = Finding::new(Liveness::NoLeader, "no leader was elected".to_owned());
             return Some(finding.of_nodes(healed.iter()));
         };
         let view = self.cluster.view(leader);
@@ -79,9 +79,15 @@ impl<S: System> Run<'_, S> {
             let Progress { at, still, .. } = self.world.watch().node(leader).commit;
             let since = squall_trace::text::time(at);
             let message = if commit < last {
-                format!("n{leader} has committed {commit} of {last}, no more since {since}")
+                format!(
+                    "leader n{leader} has committed {commit} of {last} entries, with no \
+                     progress since {since}"
+                )
             } else {
-                format!("n{leader} has committed its whole log and stays in a joint configuration")
+                format!(
+                    "leader n{leader} has committed its whole log but is still in a joint \
+                     configuration"
+                )
             };
             return Some(Finding::new(Liveness::NoCommit, message).since(still).of_nodes([leader]));
         }
@@ -101,7 +107,9 @@ impl<S: System> Run<'_, S> {
                 let (applied, of) = (other.applied, view.applied);
                 let Progress { at, still, .. } = self.world.watch().node(id).applied;
                 let since = squall_trace::text::time(at);
-                let message = format!("n{id} has applied {applied} of {of}, no more since {since}");
+                let message = format!(
+                    "n{id} has applied {applied} of {of} entries, with no progress since {since}"
+                );
                 return Some(
                     Finding::new(Liveness::NotConverged, message).since(still).of_nodes([id]),
                 );
@@ -114,10 +122,10 @@ impl<S: System> Run<'_, S> {
     fn not_settled(&mut self, mut missing: Finding) {
         let after = squall_trace::text::time(self.world.now() - self.world.stage().healed_at());
         let healed = match self.world.scenario().limits.heal {
-            Heal::All => "all was healed".to_owned(),
+            Heal::All => "all faults were healed".to_owned(),
             Heal::Quorum => format!("{} were healed", self.world.stage().healed()),
         };
-        missing.message = format!("{}, {after} after {healed}", missing.message);
+        missing.message = format!("{} ({after} after {healed})", missing.message);
         self.world.not_live(missing);
     }
 
@@ -126,7 +134,7 @@ impl<S: System> Run<'_, S> {
         if failed.is_some() && !self.has_whole_quorum() {
             self.autopsy();
         } else if let Some(id) = failed {
-            let message = format!("{id} could not read a key at the end");
+            let message = format!("the final read {id} failed, although the cluster was healed");
             self.world.not_live(Finding::new(Liveness::NoRead, message).of_op(id));
         } else if self.clients.iter().all(Client::has_read_all) {
             self.world.enter(Phase::FinalWrites);
@@ -174,7 +182,9 @@ impl<S: System> Run<'_, S> {
         let (node, (request, taken)) = owed.min_by_key(|(_, (_, taken))| *taken)?;
         let id = OpId::of(request);
         let at = squall_trace::text::time(taken);
-        let message = format!("n{node} took {id} at {at}, runs, and never answered it");
+        let message = format!(
+            "n{node} accepted request {id} at {at} and is still running, but never responded"
+        );
         Some((taken, Finding::new(Liveness::NoAnswer, message).of_nodes([node]).of_op(id)))
     }
 }

@@ -8,20 +8,20 @@ use squall_system::{
 
 /// Reasons for skipping a fault or setting. Each is a clause about the system that can follow
 /// "because".
-pub(super) const LOSS: &str = "its links must lose nothing";
-pub(super) const TWICE: &str = "its links must deliver each message once";
-pub(super) const ORDER: &str = "its links must keep their order";
-pub(super) const WORSE: &str = "its links must be better";
-pub(super) const MEMORY: &str = "its nodes keep nothing over a restart";
-pub(super) const NOT_OFFERED: &str = "it does not offer this operation";
-pub(super) const SESSIONS: &str = "it has no client sessions";
-pub(super) const LEASES: &str = "it has no lease reads";
-pub(super) const LEARNERS: &str = "it has no learners";
-const MEMBERS: &str = "its members cannot change";
-const JOINT: &str = "it has no joint changes of members";
-const FORCE: &str = "its members cannot be forced";
-const RELEASES: &str = "it has one release";
-const TRANSFER: &str = "its leadership cannot be handed over";
+pub(super) const LOSS: &str = "it requires lossless links";
+pub(super) const TWICE: &str = "it does not tolerate duplicated messages";
+pub(super) const ORDER: &str = "it requires in-order delivery";
+pub(super) const WORSE: &str = "it requires more reliable links";
+pub(super) const MEMORY: &str = "it does not persist state across restarts";
+pub(super) const NOT_OFFERED: &str = "it does not support this operation";
+pub(super) const SESSIONS: &str = "it does not support client sessions";
+pub(super) const LEASES: &str = "it does not support lease reads";
+pub(super) const LEARNERS: &str = "it does not support learners";
+const MEMBERS: &str = "it does not support membership changes";
+const JOINT: &str = "it does not support joint consensus";
+const FORCE: &str = "it does not support forced membership changes";
+const RELEASES: &str = "it has only one release";
+const TRANSFER: &str = "it does not support leadership transfer";
 
 /// The extent to which a contract allows a fault.
 #[derive(Debug, PartialEq, Eq)]

@@ -145,7 +145,7 @@ const SETTINGS: &[Setting] = &[
     },
     Setting {
         what: "cluster.nodes",
-        why: "it needs more voters",
+        why: "it requires more voters",
         is_outside: |scenario, contract| scenario.cluster.nodes < contract.voters_min,
         leave_out: |scenario, contract| scenario.cluster.nodes = contract.voters_min,
     },

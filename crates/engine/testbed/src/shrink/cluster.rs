@@ -106,8 +106,9 @@ mod tests {
     fn a_majority_loses_its_data_only_if_it_did_before() {
         for (nodes, before, after) in [(2, 1, 0), (4, 2, 1), (5, 1, 1), (3, 2, 2)] {
             let text = format!("about = 'x'\ncluster.nodes = {nodes}\nbudget.data-loss = {before}");
-            let scenario = parse_scenario("s.toml", &text, &[]).expect("a scenario");
-            let smaller = without_node(&Candidate { scenario, seed: 1 }, 1).expect("a cluster");
+            let scenario = parse_scenario("s.toml", &text, &[]).expect("valid scenario");
+            let smaller =
+                without_node(&Candidate { scenario, seed: 1 }, 1).expect("a voter remains");
             assert_eq!(smaller.scenario.budget.data_loss, after);
         }
     }
@@ -124,12 +125,13 @@ mod tests {
               { partition = { at = "3s", for = "1s", groups = [["n1", "n2"], ["n3", "n4"]] } },
             ]
         "#;
-        let scenario = parse_scenario("s.toml", text, &[]).expect("a scenario");
-        let smaller = without_node(&Candidate { scenario, seed: 1 }, 2).expect("three nodes");
+        let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
+        let smaller =
+            without_node(&Candidate { scenario, seed: 1 }, 2).expect("three nodes remain");
         let document = smaller.scenario.to_document();
         assert_eq!(document["cluster"]["nodes"], 3);
-        let faults = document["fault"].as_array().expect("a list");
-        assert_eq!(faults.len(), 2, "the fault of the node that is gone goes with it");
+        let faults = document["fault"].as_array().expect("`fault` is an array");
+        assert_eq!(faults.len(), 2, "the removed node's fault should be dropped");
         assert_eq!(faults[0]["crash"]["node"], "n2");
         let groups = serde_json::json!([["n1"], ["n2", "n3"]]);
         assert_eq!(faults[1]["partition"]["groups"], groups);

@@ -98,15 +98,16 @@ mod tests {
                     [[op]]\nclient = 1\nat = '1s'\nget = { key = 'a' }\n\
                     [[op]]\nclient = 2\nat = '2s'\nget = { key = 'a' }\n\
                     [[fault]]\ncrash = { node = 'n1', at = '1s', for = '1s', effect = 9, how = 'kill' }\n";
-        let scenario = squall_scenario::parse_scenario("x.toml", text, &[]).expect("a scenario");
+        let scenario =
+            squall_scenario::parse_scenario("x.toml", text, &[]).expect("valid scenario");
         let best = Candidate { scenario, seed: 1 };
         let mut draw = Chance::new(1).stream(StreamName::Other(1));
         let (mut moved, mut gone) = (0, [0; 2]);
         for _ in 0..100 {
-            let scenario = jolted(&best, &mut draw).expect("three entries").scenario;
+            let scenario = jolted(&best, &mut draw).expect("an entry can be removed").scenario;
             let operations = scenario.workload.script;
             assert_eq!(operations.len() + scenario.faults.len(), 2);
-            assert!(!operations.is_empty(), "clients would draw some");
+            assert!(!operations.is_empty(), "the script must not become empty");
             gone[usize::from(scenario.faults.is_empty())] += 1;
             moved += usize::from(!operations[0].at.is_multiple_of(1_000 * MILLI));
         }

@@ -21,13 +21,13 @@ const FACTOR_MAX: Nanos = 8;
 /// many other seeds fail. Each value is varied on its own. If the search is cancelled, the list is
 /// incomplete.
 pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
-    search.begin("what may vary");
+    search.begin("timing ranges");
     let best = search.best().clone();
     let mut sentences = Vec::new();
     for (place, fault) in best.scenario.faults.iter().enumerate() {
         let name = format!("f{} {}", place + 1, fault.fault.kind());
         let begins = |scenario: &mut Scenario, at| scenario.faults[place].at = at;
-        let begins = sentence(&name, "begin at", range(search, fault.at, begins));
+        let begins = sentence(&name, "start at", range(search, fault.at, begins));
         let lasts = |scenario: &mut Scenario, lasts| scenario.faults[place].lasts = lasts;
         let lasts =
             (fault.lasts > 0).then(|| sentence(&name, "last", range(search, fault.lasts, lasts)));
@@ -42,7 +42,7 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
     });
     let seeds = seeds.count();
     if !search.is_stopped() {
-        sentences.push(format!("{seeds} of {SEEDS} other seeds fail in the same way"));
+        sentences.push(format!("{seeds} of {SEEDS} other seeds fail with the same signature"));
     }
     sentences
 }
@@ -50,7 +50,7 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
 fn sentence(name: &str, verb: &str, (least, most): (Nanos, Nanos)) -> String {
     match least == most {
         true => format!("{name} must {verb} {}", exact_time(least)),
-        false => format!("{name} may {verb} {} to {}", exact_time(least), exact_time(most)),
+        false => format!("{name} can {verb} {} to {}", exact_time(least), exact_time(most)),
     }
 }
 

@@ -88,7 +88,7 @@ impl<'a> Search<'a> {
             size: Size::default(),
             steps: u64::MAX,
             end: 0,
-            step: "the whole run",
+            step: "initial run",
             runs: 0,
             steps_of_all: 0,
             failing: 0,

@@ -24,7 +24,7 @@ const FAULTS: u64 = 3;
 
 /// Samples short runs until the best run is small or the step budget is exhausted.
 pub(super) fn runs(search: &mut Search<'_>) {
-    search.begin("small runs");
+    search.begin("short runs");
     let (long, end) = (search.best().clone(), search.end());
     let steps_max = search.steps_of_all() + STEPS;
     // Start at the step count, so that a second call samples different runs.
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn small_runs_have_few_faults_or_those_before_the_end() {
         let text = include_str!("../../../../../scenarios/swarm.toml");
-        let scenario = squall_scenario::parse_scenario("swarm", text, &[]).expect("a scenario");
+        let scenario = squall_scenario::parse_scenario("swarm", text, &[]).expect("valid scenario");
         let long = Candidate::of(&crate::plan(&scenario, 1));
         let end = 3_000 * MILLI;
         let mut draw = Chance::new(1).stream(StreamName::Other(1));
@@ -113,7 +113,13 @@ mod tests {
             assert!(some(&long.scenario.faults, &mut draw).len() <= FAULTS as usize);
             for fault in last(&long.scenario.faults, end, &mut draw) {
                 let same = |long: &&ScriptedFault| long.id == fault.id;
-                let before = long.scenario.faults.iter().find(same).expect("one of them").at;
+                let before = long
+                    .scenario
+                    .faults
+                    .iter()
+                    .find(same)
+                    .expect("the fault comes from the long run")
+                    .at;
                 assert!(before <= end && before + 1_500 * MILLI >= end, "{}", fault.id);
             }
         }

@@ -19,7 +19,7 @@ fn start(watch: &mut Watch, at: Nanos, node: NodeId) {
 /// Creates a monitor for three connected voters that started at time 0.
 fn three() -> Watch {
     let text = "about = \"a test\"\n[cluster]\nnodes = 3\nclients = 1\n";
-    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).expect("it is sound");
+    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).expect("valid scenario");
     let mut watch = Watch::new(
         &crate::plan(&scenario, 1),
         NodeSet::first(3),
@@ -59,14 +59,20 @@ fn is_due_after(happens: impl Fn(&mut Watch, Nanos)) -> bool {
 #[test]
 fn a_quorum_has_its_time_anew_after_a_disturbance() {
     assert!(is_due_after(|_, _| {}));
-    assert!(!is_due_after(|watch, at| watch.disturb(at, false)), "another fault was on");
-    assert!(is_due_after(|watch, at| watch.disturb(at, true)), "the quorum prevails");
+    assert!(
+        !is_due_after(|watch, at| watch.disturb(at, false)),
+        "an invisible fault restarts the bound"
+    );
+    assert!(
+        is_due_after(|watch, at| watch.disturb(at, true)),
+        "a visible fault does not restart the bound"
+    );
     let disturbs = |watch: &mut Watch, at| {
         watch.undisturbed = false;
         watch.disturb(at, true);
     };
-    assert!(!is_due_after(disturbs), "this system has no pre-vote");
-    assert!(is_due_after(|watch, at| start(watch, at, 2)), "the others are a majority");
+    assert!(!is_due_after(disturbs), "without pre-vote, every fault restarts the bound");
+    assert!(is_due_after(|watch, at| start(watch, at, 2)), "the other two nodes form a quorum");
     assert!(!is_due_after(|watch, at| (2..=3).for_each(|node| start(watch, at, node))));
     let heals = |lonely: NodeId| {
         is_due(|watch, at| {
@@ -77,14 +83,17 @@ fn a_quorum_has_its_time_anew_after_a_disturbance() {
             true
         })
     };
-    assert!(heals(3), "the two others heard each other all the time");
-    assert!(!heals(2), "nobody heard anybody until then");
+    assert!(heals(3), "n1 and n2 were connected throughout");
+    assert!(!heals(2), "no two nodes were connected before 3 s");
 }
 
 #[test]
 fn nothing_is_demanded_of_whom_nobody_asks() {
-    assert!(!is_due(|_, at| at < 4 * SECOND), "nobody asks any more");
-    assert!(!is_due(|_, at| !(3 * SECOND..4 * SECOND).contains(&at)), "nobody asked for a while");
+    assert!(!is_due(|_, at| at < 4 * SECOND), "the client has stopped sending requests");
+    assert!(
+        !is_due(|_, at| !(3 * SECOND..4 * SECOND).contains(&at)),
+        "the client paused for a second"
+    );
 }
 
 #[test]
@@ -96,8 +105,8 @@ fn a_quorum_is_one_of_each_configuration_of_its_time() {
             record(watch, at, Kind::Note { node: 1, note });
         })
     };
-    assert!(leaves(2), "two of three could decide before");
-    assert!(!leaves(1), "one of three could not");
+    assert!(leaves(2), "two nodes are a quorum of the old configuration");
+    assert!(!leaves(1), "one node is not a quorum of the old configuration");
 }
 
 #[test]

@@ -39,8 +39,11 @@ impl<M> World<'_, M> {
         }
         let now = || squall_trace::text::time(self.queue.now());
         if self.steps.within_instant > INSTANT_STEPS_MAX {
-            let message =
-                format!("{INSTANT_STEPS_MAX} steps were taken at {}, and no time passed", now());
+            let message = format!(
+                "livelock: the simulation took {INSTANT_STEPS_MAX} steps at {} without time \
+                     advancing",
+                now()
+            );
             let newest = self.recorder.events() - 1;
             self.not_live(Finding::new(Liveness::Livelock, message).since(Some(newest)));
             return false;
@@ -53,7 +56,7 @@ impl<M> World<'_, M> {
             return true;
         };
         let why = format!(
-            "{max} {what} were spent by {}, before the end; raise limits.{what}-max",
+            "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
             now()
         );
         self.cut_off(Some(why))

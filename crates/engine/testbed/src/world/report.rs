@@ -54,8 +54,8 @@ pub struct Report {
 }
 
 /// The reason why a run that exercised no meaningful check is inconclusive.
-const VACUOUS: &str = "nothing that matters was exercised: no write succeeded (does [workload] mix \
-                       have any?), and no node reported a vote or a log entry";
+const VACUOUS: &str = "the run tested nothing: no write succeeded, and no node reported a vote or a log entry; \
+     check that `workload.mix` includes writes";
 
 /// Details of a power failure with a specified outcome, collected for the exhaustive crash test.
 #[derive(Default)]

@@ -55,7 +55,7 @@ impl<M> World<'_, M> {
         if damage.is_some() {
             self.record(cause, Kind::Corrupt { message: id, kind });
         }
-        let at = sent.fate.arrival.expect("a message that is not lost arrives");
+        let at = sent.fate.arrival.expect("a message that is not lost has an arrival time");
         self.queue.push(at, Due::Arrival(arrival));
         None
     }

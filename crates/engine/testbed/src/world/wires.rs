@@ -37,7 +37,7 @@ impl<M> Wires<M> {
     pub(super) fn new(scenario: &Scenario, link: LinkContract, chance: &Chance) -> Self {
         let cluster = &scenario.cluster;
         let nodes = cluster.nodes + cluster.learners + cluster.spares;
-        assert!(nodes <= NodeSet::MAX, "{nodes} nodes are more than {}", NodeSet::MAX);
+        assert!(nodes <= NodeSet::MAX, "{nodes} nodes exceed the maximum of {}", NodeSet::MAX);
         let network = network(scenario, NodeSet::first(nodes), chance);
         let ends = nodes as usize + 1;
         Wires {

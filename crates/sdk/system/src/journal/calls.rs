@@ -35,7 +35,7 @@ trait Calls {
 }
 
 /// All methods return a [`DiskError`] if the disk fails the operation.
-#[expect(clippy::missing_errors_doc, reason = "stated once, above")]
+#[expect(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl DiskHandle {
     /// Appends `data` to a file, creating the file if necessary.
     pub fn append(&self, path: &str, data: &[u8]) -> Result<(), DiskError> {
@@ -114,7 +114,8 @@ impl<M> Calls for Effects<M> {
     fn call(&self, effect: FileEffect) -> Result<(), DiskError> {
         assert!(
             !self.is_submitting(),
-            "a call to the disk before Input::Completed of a submission"
+            "synchronous file operation while a submission is in flight; wait for \
+                 `Input::Completed` first"
         );
         self.shared.has_calls.set(true);
         self.answer_pushed().map_or(Ok(()), Err)?;

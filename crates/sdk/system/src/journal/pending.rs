@@ -47,7 +47,7 @@ pub(super) fn apply<M>(effect: &Effect<M>, content: &mut Option<Vec<u8>>) {
         Effect::Append { data, .. } => content.get_or_insert_default().extend_from_slice(data),
         Effect::Write { offset, data, .. } => {
             let bytes = content.get_or_insert_default();
-            let start = usize::try_from(*offset).expect("an offset fits the address space");
+            let start = usize::try_from(*offset).expect("offset fits in usize");
             let end = start + data.len();
             if bytes.len() < end {
                 bytes.resize(end, 0);
@@ -59,6 +59,6 @@ pub(super) fn apply<M>(effect: &Effect<M>, content: &mut Option<Vec<u8>>) {
                 bytes.truncate(usize::try_from(*len).unwrap_or(usize::MAX));
             }
         }
-        _ => unreachable!("{} does not change content", effect.name()),
+        _ => unreachable!("`{}` does not modify file contents", effect.name()),
     }
 }

@@ -12,7 +12,7 @@ impl Model for Counter {
     }
 
     fn about(&self) -> &'static str {
-        "a counter: a number is added to it, or it gives the next number"
+        "a counter that can be added to, or incremented and read atomically"
     }
 
     fn calls(&self) -> &'static [CallKind] {

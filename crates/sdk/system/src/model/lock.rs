@@ -13,7 +13,7 @@ impl Model for Lock {
     }
 
     fn about(&self) -> &'static str {
-        "a lock: one client at a time holds it, and only that one can release it"
+        "a lock that one client holds at a time and that only its holder can release"
     }
 
     fn calls(&self) -> &'static [CallKind] {

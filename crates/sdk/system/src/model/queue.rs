@@ -12,7 +12,7 @@ impl Model for Queue {
     }
 
     fn about(&self) -> &'static str {
-        "a queue: what was enqueued first is dequeued first, and once"
+        "a FIFO queue in which each item is dequeued at most once"
     }
 
     fn calls(&self) -> &'static [CallKind] {

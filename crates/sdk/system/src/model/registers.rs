@@ -22,7 +22,7 @@ impl Model for Registers {
     }
 
     fn about(&self) -> &'static str {
-        "several registers: a transaction reads some and writes some at one moment"
+        "several registers that are read and written in atomic transactions"
     }
 
     fn calls(&self) -> &'static [CallKind] {

@@ -15,7 +15,7 @@ impl Model for Set {
     }
 
     fn about(&self) -> &'static str {
-        "a set: elements are added, removed and looked for"
+        "a set with add, remove and membership test"
     }
 
     fn calls(&self) -> &'static [CallKind] {

@@ -51,7 +51,10 @@ impl Delay {
 /// distributed and selects the bucket. The bits after the first one select the position within it.
 /// The bucket that reaches `max` absorbs the remaining probability.
 fn long_tail(random: u64, min: Nanos, median: Nanos, max: Nanos) -> Nanos {
-    assert!(min <= median && median <= max, "{min}, {median}, {max} are not in order");
+    assert!(
+        min <= median && median <= max,
+        "expected min <= median <= max, got {min}, {median}, {max}"
+    );
     let zeros = random.leading_zeros().min(31);
     let rest = random << (zeros + 1);
     let mut low = min;
@@ -65,7 +68,7 @@ fn long_tail(random: u64, min: Nanos, median: Nanos, max: Nanos) -> Nanos {
         span = span.saturating_mul(2);
     }
     let delay = between(rest, low, low.saturating_add(span).min(max));
-    assert!(min <= delay && delay <= max, "a delay of {delay} is not in {min}..={max}");
+    assert!(min <= delay && delay <= max, "sampled delay {delay} is outside {min}..={max}");
     delay
 }
 
@@ -84,7 +87,7 @@ pub fn scale(bits: u64, bound: u64) -> u64 {
 #[inline]
 #[must_use]
 pub fn between(bits: u64, min: u64, max: u64) -> u64 {
-    assert!(min <= max, "{min} is above {max}");
+    assert!(min <= max, "min {min} is greater than max {max}");
     let count = u128::from(max - min) + 1;
     // `count` only overflows if the range covers every `u64`, and then `bits` is the answer.
     u64::try_from(count).map_or(bits, |count| min + scale(bits, count))
@@ -120,9 +123,12 @@ mod tests {
         assert!(draws[0] >= 100 && draws[9_999] <= 10_000);
         for (bound, expected) in [(200, 5_000), (400, 7_500), (800, 8_750), (1_600, 9_375)] {
             let count = draws.partition_point(|&draw| draw < bound);
-            assert!(count.abs_diff(expected) < 250, "{count} of {expected} are below {bound}");
+            assert!(
+                count.abs_diff(expected) < 250,
+                "expected about {expected} samples below {bound}, got {count}"
+            );
         }
-        assert!(draws[9_999] > 3_000, "the tail is never seen");
+        assert!(draws[9_999] > 3_000, "no sample reached the tail");
     }
 
     #[test]
@@ -132,7 +138,10 @@ mod tests {
         {
             for random in [0, 1, 1 << 31, 1 << 32, 1 << 62, 1 << 63, u64::MAX] {
                 let draw = Delay::LongTail { min, median, max }.draw(random);
-                assert!((min..=max).contains(&draw), "{draw} of {min} {median} {max}");
+                assert!(
+                    (min..=max).contains(&draw),
+                    "sample {draw} is out of bounds for min {min}, median {median}, max {max}"
+                );
             }
         }
     }

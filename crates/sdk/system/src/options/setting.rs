@@ -79,7 +79,7 @@ impl Kind {
             (Kind::Int(_, most), Type::Short) => most <= u32::MAX as u64,
             _ => false,
         };
-        assert!(fits, "the type of an option cannot hold what its kind allows");
+        assert!(fits, "the option's Rust type cannot represent every value of its kind");
         self
     }
 }
@@ -96,7 +96,9 @@ macro_rules! setting {
             }
 
             fn of(value: Value) -> Self {
-                let Value::$variant($value) = value else { panic!("{value:?} is of another kind") };
+                let Value::$variant($value) = value else {
+                    panic!("{value:?} has the wrong type for this option")
+                };
                 $back
             }
         }
@@ -104,7 +106,7 @@ macro_rules! setting {
 }
 
 setting!(bool, Flag, Flag, value => value, value);
-setting!(u32, Short, Int, value => value.into(), value.try_into().expect("the kind was checked"));
+setting!(u32, Short, Int, value => value.into(), value.try_into().expect("value is within the option's range"));
 setting!(u64, Long, Int, value => value, value);
 setting!(Option<u64>, Bound, Bound, value => value, value);
 setting!(Delay, Delay, Delay, value => value, value);

@@ -72,7 +72,7 @@ pub(super) fn loaded(index: u64, entry: &Entry) -> openraft::Entry<Types> {
             EntryPayload::Membership(take_members(&mut Reader::new(entry.data.clone())))
         }
     };
-    openraft::Entry { log_id: log_id(index, entry.term).expect("indexes begin at 1"), payload }
+    openraft::Entry { log_id: log_id(index, entry.term).expect("indexes start at 1"), payload }
 }
 
 /// Converts a membership. In a joint configuration, the library lists the outgoing voters first.
@@ -92,7 +92,7 @@ pub(super) fn put_members(out: &mut Vec<u8>, membership: &Membership<NodeId, ()>
 }
 
 pub(super) fn take_members(reader: &mut Reader) -> Membership<NodeId, ()> {
-    let sets: [u64; 3] = reader.take().expect("it was written by this program");
+    let sets: [u64; 3] = reader.take().expect("the membership was encoded by this adapter");
     let [halves @ .., learners] =
         sets.map(|set| BTreeSet::from_iter(NodeSet::from_bits(set).iter()));
     Membership::new(halves.into_iter().filter(|half| !half.is_empty()).collect(), learners)

@@ -105,7 +105,8 @@ impl RaftLogStorage<Types> for Store {
         let entries = (first..).zip(entries).map(|(next, entry)| {
             let given = index(Some(entry.log_id));
             if given != next {
-                let detail = format!("entry {given} is appended where {next} belongs");
+                let detail =
+                    format!("the library appended entry {given}, but the next index is {next}");
                 self.host.effects().halt(Halt { reason: HaltReason::Inconsistent, detail });
             }
             stored(&entry)

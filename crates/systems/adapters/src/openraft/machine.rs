@@ -43,7 +43,8 @@ impl Store {
         let mut reply = Reply::Ok { response: Response::Changed, index: at, path: ReadPath::Log };
         match entry.payload {
             EntryPayload::Normal(data) => {
-                let command = Command::decode(&data).expect("it was written by this program");
+                let command =
+                    Command::decode(&data).expect("the command was encoded by this adapter");
                 reply = state.machine.apply(at, &command);
             }
             EntryPayload::Membership(members) => state.members = Members::new(Some(id), members),

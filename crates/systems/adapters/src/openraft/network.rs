@@ -53,8 +53,8 @@ impl Message {
     }
 
     fn body<T: Any>(&self) -> T {
-        let body = self.body.take().expect("a message arrives once");
-        *body.downcast().expect("the body fits the kind")
+        let body = self.body.take().expect("messages are never duplicated");
+        *body.downcast().expect("the body's type matches the message kind")
     }
 }
 
@@ -131,7 +131,7 @@ impl RaftNetwork<Types> for Network {
     ) -> Answer<AppendEntriesResponse<NodeId>> {
         let is_deposed = request.vote < self.store.state().vote();
         if is_deposed && self.store.workarounds >= Workarounds::Streams {
-            return Err(Unreachable::from(AnyError::error("the node no longer leads")).into());
+            return Err(Unreachable::from(AnyError::error("no longer the leader")).into());
         }
         let summary = Summary {
             entries: request.entries.len() as u32,

@@ -31,7 +31,7 @@ pub(super) struct Handler {
 impl Handler {
     pub(super) async fn serve(self, request: Request) {
         let (Ok(reply) | Err(reply)) = if self.store.workarounds >= Workarounds::Answers {
-            let silent = Err(Reply::Unknown("the library is silent"));
+            let silent = Err(Reply::Unknown("the library did not respond in time"));
             timeout(PATIENCE, self.answer(request)).await.unwrap_or(silent)
         } else {
             self.answer(request).await
@@ -111,14 +111,14 @@ impl Handler {
         use ClientWriteError::{ChangeMembershipError as Change, ForwardToLeader};
         match error.api_error() {
             Some(ForwardToLeader(_)) if self.store.workarounds >= Workarounds::All => {
-                Reply::Unknown("the node no longer leads")
+                Reply::Unknown("no longer the leader")
             }
             Some(ForwardToLeader(to)) => not_leader(to.leader_id),
             Some(Change(ChangeMembershipError::InProgress(_))) => {
                 Reply::Failed(Refusal::ChangePending)
             }
             Some(Change(_)) => Reply::Failed(Refusal::InvalidChange),
-            None => Reply::Unknown("the library has ended"),
+            None => Reply::Unknown("the library has shut down"),
         }
     }
 }

@@ -75,7 +75,7 @@ impl Store {
     pub(super) fn open(host: &Host<Message>, workarounds: Workarounds) -> Result<Store, Halt> {
         let (journal, log) = Journal::open(host.effects())?;
         if log.is_none() && host.has_lived() {
-            let detail = "the disk is empty, and this node has made promises".to_owned();
+            let detail = "the disk is empty, but this node has run before".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let mut state = State {
@@ -206,7 +206,7 @@ impl State {
     }
 
     pub(super) fn restore(&mut self, Snapshot { meta, data }: &Snapshot) {
-        self.machine.restore(data).expect("it was written by this program");
+        self.machine.restore(data).expect("the snapshot was encoded by this adapter");
         (self.applied, self.members) = (meta.last_log_id, meta.last_membership.clone());
     }
 
@@ -243,7 +243,7 @@ impl State {
 }
 
 fn corrupt() -> Halt {
-    Halt { reason: HaltReason::Corrupt, detail: format!("{SNAPSHOT} is damaged") }
+    Halt { reason: HaltReason::Corrupt, detail: format!("{SNAPSHOT} is corrupt") }
 }
 
 fn read_snapshot(effects: &Effects<Message>) -> Result<Option<Snapshot>, Halt> {

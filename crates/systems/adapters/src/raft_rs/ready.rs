@@ -31,7 +31,11 @@ impl Node {
             let snapshot = self.replica.take_snapshot(members, effects);
             // The retained entries are in memory only, so a restart drops them.
             let first_retained = snapshot.index.saturating_sub(self.settings.catch_up_entries);
-            self.raft.store().wl().compact(first_retained).expect("it is applied");
+            self.raft
+                .store()
+                .wl()
+                .compact(first_retained)
+                .expect("the snapshot index has been applied");
         }
     }
 
@@ -46,7 +50,7 @@ impl Node {
             self.send(std::mem::take(&mut messages), effects);
         }
         for read in ready.take_read_states() {
-            let request = read.request_ctx.try_into().expect("the name of a request");
+            let request = read.request_ctx.try_into().expect("the read context is a request ID");
             self.replica.read_at(read.index, u64::from_le_bytes(request), effects);
         }
         let is_late = self.habits.has(Care::LateChanges);
@@ -106,7 +110,10 @@ impl Node {
     fn save(&mut self, ready: &Ready, effects: &Effects<Message>) {
         let storage = self.raft.store().clone();
         if !ready.snapshot().is_empty() {
-            storage.wl().apply_snapshot(ready.snapshot().clone()).expect("it is newer");
+            storage
+                .wl()
+                .apply_snapshot(ready.snapshot().clone())
+                .expect("the snapshot is newer than the log");
             self.replica.install(stored::snapshot(ready.snapshot()), Vec::new(), effects);
             self.enter_snapshot(effects);
         }
@@ -115,7 +122,7 @@ impl Node {
         let has_empty = self.habits.has(Care::EmptyChanges);
         let stored = |entry| stored::stored(entry, has_empty);
         let entries = ready.entries().iter().map(stored).collect();
-        storage.wl().append(ready.entries()).expect("entries follow the log");
+        storage.wl().append(ready.entries()).expect("the entries are contiguous with the log");
         if let Some(state) = ready.hs() {
             storage.wl().set_hardstate(state.clone());
             self.replica.keep_commit(state.commit);
@@ -150,8 +157,12 @@ impl Node {
         for entry in committed {
             let is_change = entry.get_entry_type() != EntryType::EntryNormal;
             if is_change && (has_empty || !entry.data.is_empty()) {
-                let change = ConfChangeV2::parse_from_bytes(&entry.data).expect("it was proposed");
-                let state = self.raft.apply_conf_change(&change).expect("it was checked");
+                let change = ConfChangeV2::parse_from_bytes(&entry.data)
+                    .expect("the entry is a valid ConfChangeV2");
+                let state = self
+                    .raft
+                    .apply_conf_change(&change)
+                    .expect("the change was validated when it was proposed");
                 let members = stored::members(&state);
                 self.raft.store().wl().set_conf_state(state);
                 self.replica.enter(entry.index, members, effects);
@@ -177,7 +188,7 @@ impl Node {
             let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
             if is_snapshot {
                 let index = self.replica.view().applied;
-                let term = self.raft.store().term(index).expect("it is in the log");
+                let term = self.raft.store().term(index).expect("the applied entry is in the log");
                 let (context, data) = (stored::context(&self.conf_state()), self.replica.state());
                 let snapshot = squall_kit::Snapshot { index, term, context, data };
                 message.set_snapshot(stored::proto(&snapshot));

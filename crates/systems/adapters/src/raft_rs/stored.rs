@@ -22,7 +22,7 @@ pub(super) fn storage(snapshot: &squall_kit::Snapshot, past: &Recovered) -> MemS
         eraftpb::Entry { index, term, data, entry_type, ..eraftpb::Entry::default() }
     };
     let entries: Vec<_> = (snapshot.index + 1..).zip(&past.log).map(entry).collect();
-    storage.wl().append(&entries).expect("a log after its snapshot");
+    storage.wl().append(&entries).expect("the log starts right after the snapshot");
     storage.wl().mut_hard_state().term = past.term.max(snapshot.term);
     storage.wl().mut_hard_state().vote = past.vote;
     storage.wl().mut_hard_state().commit = past.commit.max(snapshot.index);
@@ -32,7 +32,8 @@ pub(super) fn storage(snapshot: &squall_kit::Snapshot, past: &Recovered) -> MemS
 /// Converts a snapshot to the library's protobuf form.
 pub(super) fn proto(snapshot: &squall_kit::Snapshot) -> Snapshot {
     let mut proto = Snapshot { data: snapshot.data.to_vec().into(), ..Snapshot::default() };
-    let state = ConfState::parse_from_bytes(&snapshot.context).expect("it was written");
+    let state = ConfState::parse_from_bytes(&snapshot.context)
+        .expect("the configuration was encoded by this adapter");
     proto.mut_metadata().set_conf_state(state);
     (proto.mut_metadata().index, proto.mut_metadata().term) = (snapshot.index, snapshot.term);
     proto
@@ -47,7 +48,7 @@ pub(super) fn snapshot(proto: &Snapshot) -> squall_kit::Snapshot {
 
 /// Encodes a configuration for storage in a snapshot.
 pub(super) fn context(state: &ConfState) -> Bytes {
-    state.write_to_bytes().expect("it fits in memory").into()
+    state.write_to_bytes().expect("encoding to memory cannot fail").into()
 }
 
 /// Converts a configuration to the replica's form.

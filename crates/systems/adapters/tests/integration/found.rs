@@ -4,7 +4,7 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "these tests start a process"
+    reason = "these tests start a real process"
 )]
 
 use std::fs;
@@ -16,7 +16,7 @@ const FOUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../traces/known-
 pub(crate) fn zoo(code: i32, arguments: &[&str]) -> String {
     let mut zoo = Command::new(env!("CARGO_BIN_EXE_zoo"));
     let output = zoo.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).output();
-    let output = output.expect("the program starts");
+    let output = output.expect("cannot start the binary");
     assert_eq!(output.status.code(), Some(code), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
@@ -35,7 +35,10 @@ fn every_case_fails_as_it_did_and_has_a_report() {
         assert!(said.contains(name), "{said}");
         let report = fs::read_to_string(format!("{FOUND}/{name}.md")).expect(name);
         for part in ["Versions", "Schedule", "Expected", "Observed", "Minimal code"] {
-            assert!(report.contains(&format!("**{part}")), "{name} has no {part}");
+            assert!(
+                report.contains(&format!("**{part}")),
+                "the report for {name} has no {part} section"
+            );
         }
     }
 }
@@ -51,7 +54,7 @@ fn a_vote_of_an_earlier_term_is_named_as_the_reason() {
 fn a_library_that_needs_two_voters_gets_them() {
     let run = ["run", "single-node", "--seed", "0", "--sut", "omnipaxos-0.2"];
     let said = zoo(0, &[&run[..], &["--trace", "two-voters.jsonl"]].concat());
-    assert!(said.contains("it needs more voters"), "{said}");
+    assert!(said.contains("it requires more voters"), "{said}");
     zoo(0, &["check", "two-voters.jsonl"]);
     zoo(0, &["replay", "two-voters.jsonl"]);
 }

@@ -17,7 +17,7 @@ impl Model for Bank {
     }
 
     fn about(&self) -> &'static str {
-        "a bank: money moves from one account to another if there is enough"
+        "bank accounts, where a transfer succeeds if the balance is sufficient"
     }
 
     fn calls(&self) -> &'static [CallKind] {
@@ -26,11 +26,14 @@ impl Model for Bank {
 
     fn step(&self, held: &str, _call: &str, argument: &str) -> (String, String) {
         let pairs = held.split(' ').filter_map(|pair| pair.split_once('='));
-        let mut accounts: BTreeMap<&str, i64> =
-            pairs.map(|(name, sum)| (name, sum.parse().expect("it is a sum"))).collect();
+        let mut accounts: BTreeMap<&str, i64> = pairs
+            .map(|(name, sum)| (name, sum.parse().expect("the balance is an integer")))
+            .collect();
         let mut words = argument.split(' ');
-        let mut next = || words.next().expect("from, to, amount");
-        let (from, to, amount) = (next(), next(), next().parse::<i64>().expect("an amount"));
+        let mut next =
+            || words.next().expect("a transfer has a source, a destination and an amount");
+        let (from, to, amount) =
+            (next(), next(), next().parse::<i64>().expect("the amount is an integer"));
         let is_enough = *accounts.entry(from).or_insert(OPENING) >= amount;
         if is_enough {
             *accounts.entry(from).or_insert(OPENING) -= amount;

@@ -21,7 +21,7 @@ mod bank;
 mod counters;
 mod keeper;
 #[path = "../../../../tools/squall/src/cli/init/system/lib.rs"]
-#[allow(unreachable_pub, reason = "they are public in the crate that is written")]
+#[allow(unreachable_pub, reason = "these items are public in the generated crate")]
 mod my_raft;
 mod quorum;
 

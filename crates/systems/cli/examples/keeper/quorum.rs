@@ -84,7 +84,7 @@ impl Program for Quorum {
                 _ => {}
             }
         }
-        Halt { reason: HaltReason::Stopped, detail: "asked to".to_owned() }
+        Halt { reason: HaltReason::Stopped, detail: "stop requested".to_owned() }
     }
 
     fn summary(message: &Message) -> Summary {
@@ -113,7 +113,7 @@ impl Member {
     fn open(options: Options, host: Host<Message>) -> Result<Rc<Member>, Halt> {
         let (journal, past) = Journal::open(host.effects())?;
         if past.is_none() && host.has_lived() {
-            let detail = "what it held is gone".to_owned();
+            let detail = "the data directory was lost".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let log = past.unwrap_or_default().log;
@@ -219,7 +219,7 @@ impl Member {
             }
         }
         self.waits.borrow_mut().remove(&operation);
-        heard.into_values().max_by_key(|held| held.0).expect("a majority is somebody")
+        heard.into_values().max_by_key(|held| held.0).expect("a majority is not empty")
     }
 }
 

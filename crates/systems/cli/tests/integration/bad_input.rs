@@ -8,11 +8,11 @@ use crate::test_dir::{CompletedProcess, TestDir};
 /// Invalid scenarios: a name, the file contents, and the strings that the error must contain.
 const MISTAKES: [(&str, &str, &[&str]); 6] = [
     (
-        "misspelt signature",
+        "misspelled signature",
         "about = \"x\"\n[expect]\nverdict = \"fail\"\nsignatures = [\"durabilty/acked-write-lost\"]\n",
         &["durabilty/acked-write-lost", ":4:", "`durability/acked-write-lost`"],
     ),
-    ("misspelt key", "about = \"x\"\n[workload]\nkyes = 3\n", &["kyes", ":3:"]),
+    ("misspelled key", "about = \"x\"\n[workload]\nkyes = 3\n", &["kyes", ":3:"]),
     ("wrong unit", "about = \"x\"\n[limits]\nstorm = \"10parsecs\"\n", &["10parsecs", ":3:"]),
     (
         "unknown node",
@@ -29,7 +29,7 @@ fn refused(place: &TestDir, ran: &CompletedProcess, words: &[&str], files: &[&st
     assert_eq!(ran.code, 2, "{ran:?}");
     assert_eq!(ran.stdout, "", "{ran:?}");
     for word in words {
-        assert!(ran.stderr.contains(word), "`{word}` is not in {}", ran.stderr);
+        assert!(ran.stderr.contains(word), "expected `{word}` in: {}", ran.stderr);
     }
     assert!(!ran.stderr.contains("panicked"), "{ran:?}");
     assert_eq!(place.entries(), files, "{ran:?}");
@@ -82,7 +82,7 @@ fn what_is_not_there_is_named() {
     let ran = place.run(&["run", "staedy"]);
     refused(&place, &ran, &["staedy", "did you mean `steady`?"], &["scenarios"]);
     let ran = place.run(&["replay", "latest"]);
-    refused(&place, &ran, &["no run is kept"], &["scenarios"]);
+    refused(&place, &ran, &["no saved runs found"], &["scenarios"]);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_seed_below_zero_is_told_what_a_seed_is() {
     let place = TestDir::empty("negative-seed");
     for command in ["run", "sweep"] {
         let ran = place.run(&[command, "steady", "--seed", "-1"]);
-        refused(&place, &ran, &["`-1` is not a seed: expected a number below 2^64"], &[]);
+        refused(&place, &ran, &["invalid seed `-1`: expected a number below 2^64"], &[]);
     }
 }
 
@@ -114,7 +114,7 @@ fn a_bare_timeout_names_the_clocks() {
 fn trace(place: &TestDir) -> Vec<u8> {
     let ran = place.run(&["run", "steady", "--seed", "1", "--trace", "good.jsonl"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    fs::read(place.path("good.jsonl")).expect("a trace")
+    fs::read(place.path("good.jsonl")).expect("cannot read the trace")
 }
 
 #[test]
@@ -129,7 +129,10 @@ fn a_damaged_trace_is_refused_with_the_place() {
 
     let mut flipped = whole.clone();
     let digit = whole.len() / 2
-        + whole[whole.len() / 2..].iter().position(u8::is_ascii_digit).expect("there are digits");
+        + whole[whole.len() / 2..]
+            .iter()
+            .position(u8::is_ascii_digit)
+            .expect("the trace contains a digit");
     flipped[digit] ^= 1;
     place.write("bad.jsonl", &flipped);
     let ran = place.run(&["replay", "bad.jsonl"]);

@@ -53,7 +53,7 @@ fn what_is_no_such_program_is_refused() {
     let place = TestDir::empty("exec-bad");
     place.write("s.toml", SCENARIO);
     for (sut, why) in [
-        ("exec:", "needs the path of a program"),
+        ("exec:", "missing path after `exec:`"),
         ("exec:./nowhere", "cannot start `./nowhere`"),
         ("exec:/bin/true", "`/bin/true` ended instead of answering"),
         ("exec:/bin/echo hello", "`/bin/echo` answers no JSON"),

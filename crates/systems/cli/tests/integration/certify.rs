@@ -12,12 +12,13 @@ fn a_certificate_names_what_it_covers() {
     let place = TestDir::with_scenarios("certify");
     let ran = place.run(&[&SHORT[..], &["-q", "-o", "certificate.json", "--pairs", "9"]].concat());
     assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{ran:?}");
-    for word in ["    PASS  ", " crash points: all pass", "  effects    n1 ", "  pairs      9\n"] {
+    for word in ["    PASS  ", " crash points passed", "  effects    n1: ", "  pairs      9\n"] {
         assert!(ran.stdout.contains(word), "{word}: {ran:?}");
     }
     assert!(ran.stdout.lines().all(|line| line.chars().count() <= 80), "{ran:?}");
-    let text = fs::read_to_string(place.path("certificate.json")).expect("it was written");
-    let output: serde_json::Value = serde_json::from_str(&text).expect("it is JSON");
+    let text =
+        fs::read_to_string(place.path("certificate.json")).expect("cannot read the output file");
+    let output: serde_json::Value = serde_json::from_str(&text).expect("invalid JSON");
     assert_eq!((&output["complete"], &output["pairs"]), (&true.into(), &9.into()), "{output}");
     assert_eq!(output["failures"], serde_json::json!([]));
 }
@@ -38,10 +39,10 @@ fn what_cannot_be_certified_is_refused() {
     let place = TestDir::with_scenarios("certify-bad");
     let ran = place.run(&["certify", "steady", "--seed", "1", "--flaw", "no-fsync"]);
     assert_eq!(ran.code, 100, "{ran:?}");
-    assert!(ran.stderr.contains("it fails without any further crash: "), "{ran:?}");
+    assert!(ran.stderr.contains("fails even without an added crash: "), "{ran:?}");
     for part in ["0/3", "4/3", "half", "1/0"] {
         let ran = place.run(&["certify", "steady", "--part", part]);
         assert_eq!(ran.code, 2, "{ran:?}");
-        assert!(ran.stderr.contains("expected M/N, such as 1/8"), "{ran:?}");
+        assert!(ran.stderr.contains("expected I/N"), "{ran:?}");
     }
 }

@@ -46,7 +46,7 @@ fn a_trace_that_is_cut_is_refused_wherever_it_is_cut() {
             place.run(&[&["run", "steady", "--seed", "3", "--trace", name], &set[..]].concat());
         assert_eq!(ran.code, 0, "{ran:?}");
         assert_eq!(place.run(&["check", name]).code, 0);
-        let whole = std::fs::read(place.path(name)).expect("it was written");
+        let whole = std::fs::read(place.path(name)).expect("cannot read the trace");
         for part in 0..24 {
             let cut = &whole[..whole.len() * part / 24];
             let cut_name = format!("cut-{name}");
@@ -58,7 +58,7 @@ fn a_trace_that_is_cut_is_refused_wherever_it_is_cut() {
         // A trace that only lacks its footer is truncated too.
         if name == "whole.jsonl" {
             let text = String::from_utf8(whole).expect("text");
-            let end = text.trim_end().rfind('\n').expect("many lines");
+            let end = text.trim_end().rfind('\n').expect("the trace has several lines");
             place.write("endless.jsonl", &text[..=end]);
             let ran = place.run(&["check", "endless.jsonl"]);
             assert_eq!(ran.code, 2, "{ran:?}");
@@ -77,8 +77,12 @@ fn a_stale_read_in_a_history_is_named_with_its_operations() {
     assert_eq!(output["verdict"], "fail");
     let violation = &output["violations"][0];
     assert_eq!(violation["sig"], "linearizable/stale-read");
-    let names: Vec<&str> =
-        violation["ops"].as_array().expect("a list").iter().filter_map(|n| n.as_str()).collect();
+    let names: Vec<&str> = violation["ops"]
+        .as_array()
+        .expect("expected an array")
+        .iter()
+        .filter_map(|n| n.as_str())
+        .collect();
     assert!(names.contains(&"c1.2") && names.contains(&"c2.1"), "{output}");
     // The same history passes if the read returns the latest value.
     place.write("fresh.jsonl", STALE.replace(r#""out":"1""#, r#""out":"2""#));
@@ -126,7 +130,7 @@ fn of_a_long_counterexample_the_wrong_answer_and_its_witnesses_are_listed() {
     let proof = &output["proof"];
     assert_eq!((&proof["next"], &proof["witnesses"][0]), (&"c121.1".into(), &"c20.1".into()));
     assert_eq!(proof["part"].as_array().map(Vec::len), Some(42));
-    let ops = output["violations"][0]["ops"].as_array().expect("a list");
+    let ops = output["violations"][0]["ops"].as_array().expect("expected an array");
     assert!(ops.contains(&proof["next"]) && ops.contains(&proof["witnesses"][0]), "{output}");
 }
 
@@ -260,8 +264,8 @@ fn an_export_is_judged_like_its_trace_and_exported_again_is_the_same() {
             assert_eq!(output["violations"][0]["ops"], own["violations"][0]["ops"], "{format}");
             let ran = place.run(&["export", &once, "--to", format, "--out", &twice]);
             assert_eq!(ran.code, 0, "{ran:?}");
-            let read = |name: &str| fs::read(place.path(name)).expect("it was written");
-            assert!(read(&once) == read(&twice), "{once} changes when it is read and written");
+            let read = |name: &str| fs::read(place.path(name)).expect("cannot read the export");
+            assert!(read(&once) == read(&twice), "{once} changed in a round trip");
         }
     }
 }

@@ -90,7 +90,7 @@ fn a_terminal_of_80_columns_is_wide_enough() {
     let mut lines: Vec<String> = LINES.iter().map(ToString::to_string).collect();
     for command in commands {
         let is_run = LINES.iter().any(|line| line.contains(&format!("squall {command} ")));
-        assert!(is_run, "`squall {command}` is missing here");
+        assert!(is_run, "add a `squall {command}` example to LINES");
         lines.push(format!("squall {command} --help; squall {command} -h; squall {command} --no"));
     }
     lines.push("squall --help; squall corpus add --help; squall corpus verify --help".to_owned());
@@ -115,7 +115,7 @@ fn a_command_that_takes_long_shows_how_far_it_is() {
     let run = "timeout --signal INT 4 squall run steady --set limits.storm=9000s --seed 1";
     let screen = place.at_terminal(run, "").stdout;
     let line = screen.split('\r').find(|line| line.starts_with("          2s, after "));
-    assert!(line.is_some_and(|line| line.contains(" events, at sim ")), "{screen}");
+    assert!(line.is_some_and(|line| line.contains(" events, at simulated time ")), "{screen}");
     let quiet = place.at_terminal(&format!("{run} --quiet"), "").stdout;
     assert!(!quiet.contains("2s, after"), "{quiet}");
 }

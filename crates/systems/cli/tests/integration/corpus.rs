@@ -18,7 +18,7 @@ fn with_case(name: &str) -> (TestDir, String) {
     failing(&place, "raftexample");
     let ran = place.run(&["corpus", "add", "latest"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    let path = ran.stdout.split_whitespace().nth(1).expect("a path").to_owned();
+    let path = ran.stdout.split_whitespace().nth(1).expect("the output names the case").to_owned();
     (place, path)
 }
 
@@ -35,7 +35,7 @@ fn what_this_repository_keeps_still_holds() {
     assert_eq!(ran.code, 0, "{ran:?}");
     let files = ran.stdout.lines().count() - 1;
     for word in ["golden", "known-bugs", "regressions"] {
-        assert!(ran.stdout.contains(word), "nothing of {word}: {ran:?}");
+        assert!(ran.stdout.contains(word), "no files from {word} were verified: {ran:?}");
     }
     assert!(files >= 4, "{ran:?}");
 }
@@ -49,7 +49,7 @@ fn a_failure_becomes_a_case_that_needs_nothing_else() {
     fs::remove_dir_all(place.path(".squall")).expect("removed");
     let verified = place.run(&["corpus", "verify"]);
     assert_eq!(verified.code, 0, "{verified:?}");
-    assert!(verified.stdout.contains("1 of 1 file held"), "{verified:?}");
+    assert!(verified.stdout.contains("1 of 1 file verified"), "{verified:?}");
     let replayed = place.run(&["replay", &path]);
     assert_eq!(replayed.code, 100, "{replayed:?}");
     assert!(replayed.stdout.contains("as expected, same hash"), "{replayed:?}");
@@ -59,14 +59,17 @@ fn a_failure_becomes_a_case_that_needs_nothing_else() {
     let run = run.json();
     assert!(run["expected"] == true && run["seed"] == output["seed"], "{run} {output}");
     assert!(
-        run["hash"].as_str().expect("a hash").starts_with(output["hash"].as_str().expect("one"))
+        run["hash"]
+            .as_str()
+            .expect("expected a hash")
+            .starts_with(output["hash"].as_str().expect("one"))
     );
 }
 
 #[test]
 fn a_case_whose_bug_is_fixed_says_so_and_changes_sides() {
     let (place, path) = with_case("fixed");
-    let text = fs::read_to_string(place.path(&path)).expect("a case");
+    let text = fs::read_to_string(place.path(&path)).expect("cannot read the case");
     let fixed = text
         .replace("profile = \"raftexample\"\n", "")
         .replace("read = \"local\"", "read = \"read-index\"");
@@ -74,25 +77,25 @@ fn a_case_whose_bug_is_fixed_says_so_and_changes_sides() {
     place.write(&path, fixed);
     let verified = place.run(&["corpus", "verify"]);
     assert_eq!(verified.code, 7, "{verified:?}");
-    assert!(verified.stdout.contains("GONE") && verified.stdout.contains("it is pass"));
+    assert!(verified.stdout.contains("GONE") && verified.stdout.contains("got pass"));
     assert_eq!(place.run(&["replay", &path]).code, 7);
     let refused = place.run(&["corpus", "add", &path]);
     assert_eq!(refused.code, 7, "{refused:?}");
     assert!(refused.stderr.contains("--expect pass"), "{refused:?}");
     let moved = place.run(&["corpus", "add", &path, "--expect", "pass", "--title", "Fixed."]);
     assert_eq!(moved.code, 0, "{moved:?}");
-    assert!(!place.path(&path).exists(), "it lies in the other folder now");
+    assert!(!place.path(&path).exists(), "the case should have moved to regressions");
     assert_eq!(place.run(&["corpus", "verify"]).code, 0);
     let output = &list(&place)[0];
     assert_eq!((&output["expect"], &output["title"]), (&"pass".into(), &"Fixed.".into()));
-    assert!(output["sig"].is_string(), "what it once failed with is remembered: {output}");
+    assert!(output["sig"].is_string(), "the case should record its former signature: {output}");
 }
 
 #[test]
 fn a_case_that_must_pass_and_fails_is_a_failure() {
     let (place, _) = with_case("red");
     let red = place.run(&["corpus", "add", "latest", "--expect", "pass", "--dir", "red"]);
-    assert!(red.code == 0 && red.stdout.contains("does not hold yet"), "{red:?}");
+    assert!(red.code == 0 && red.stdout.contains("does not pass yet"), "{red:?}");
     let verified = place.run(&["corpus", "verify", "--dir", "red"]);
     assert_eq!(verified.code, 100, "{verified:?}");
     assert!(verified.stdout.contains("FAIL") && verified.stdout.contains("expected pass"));
@@ -105,7 +108,8 @@ fn a_golden_trace_must_replay_event_by_event() {
     assert_eq!(place.run(&["corpus", "verify"]).code, 0);
     // Simulate a build that produces different events. The footer's hash protects the events, so
     // change the seed instead, and update the run ID to match.
-    let text = fs::read_to_string(place.path("traces/golden/good.jsonl")).expect("a trace");
+    let text =
+        fs::read_to_string(place.path("traces/golden/good.jsonl")).expect("cannot read the trace");
     let other = text.replacen("\"seed\":1,", "\"seed\":2,", 1);
     place.write("traces/golden/good.jsonl", &other);
     let refused = place.run(&["corpus", "verify"]);
@@ -121,19 +125,19 @@ fn a_golden_trace_must_replay_event_by_event() {
 #[test]
 fn an_empty_corpus_is_not_green() {
     let place = TestDir::empty("nothing-kept");
-    assert_eq!(place.run(&["corpus", "verify"]).code, 2, "there is no such directory");
-    fs::create_dir(place.path("traces")).expect("a directory");
+    assert_eq!(place.run(&["corpus", "verify"]).code, 2, "the corpus directory is missing");
+    fs::create_dir(place.path("traces")).expect("cannot create directory");
     let ran = place.run(&["corpus", "verify"]);
-    assert!(ran.code == 4 && ran.stderr.contains("nothing is kept"), "{ran:?}");
+    assert!(ran.code == 4 && ran.stderr.contains("no cases or traces found"), "{ran:?}");
 }
 
 #[test]
 fn what_is_there_is_not_overwritten() {
     let (place, path) = with_case("twice");
-    let before = fs::read(place.path(&path)).expect("a case");
+    let before = fs::read(place.path(&path)).expect("cannot read the case");
     let again = place.run(&["corpus", "add", "latest", "--title", "Another one."]);
-    assert!(again.code == 2 && again.stderr.contains("is there already"), "{again:?}");
-    assert_eq!(fs::read(place.path(&path)).expect("a case"), before);
+    assert!(again.code == 2 && again.stderr.contains("already exists"), "{again:?}");
+    assert_eq!(fs::read(place.path(&path)).expect("cannot read the case"), before);
 }
 
 #[test]
@@ -146,7 +150,7 @@ fn prune_removes_only_the_longest_and_only_when_told() {
              system = \"x\", hash = \"0123456789ab\", events = {events} }}\n"
         )
     };
-    fs::create_dir_all(place.path("traces/known-bugs")).expect("a directory");
+    fs::create_dir_all(place.path("traces/known-bugs")).expect("cannot create directory");
     for (name, events, sig) in
         [("long", 900, "a/b"), ("short", 10, "a/b"), ("mid", 90, "a/b"), ("other", 9000, "a/c")]
     {
@@ -156,7 +160,7 @@ fn prune_removes_only_the_longest_and_only_when_told() {
     let shown = place.run(&["corpus", "prune", "--keep", "2"]);
     assert_eq!(shown.code, 0, "{shown:?}");
     assert!(shown.stdout.contains("long.case.toml") && shown.stdout.contains("--yes"), "{shown:?}");
-    assert!(names().contains("long"), "nothing is removed without --yes");
+    assert!(names().contains("long"), "prune must not delete anything without --yes");
     let gone = place.run(&["corpus", "prune", "--keep", "2", "--yes"]);
     assert_eq!(gone.code, 0, "{gone:?}");
     let left = names();
@@ -169,7 +173,7 @@ fn prune_removes_only_the_longest_and_only_when_told() {
 fn refused(ran: &CompletedProcess, words: &[&str]) {
     assert_eq!((ran.code, ran.stdout.as_str()), (2, ""), "{ran:?}");
     for word in words {
-        assert!(ran.stderr.contains(word), "`{word}` is not in {}", ran.stderr);
+        assert!(ran.stderr.contains(word), "expected `{word}` in: {}", ran.stderr);
     }
 }
 
@@ -177,12 +181,12 @@ fn refused(ran: &CompletedProcess, words: &[&str]) {
 fn a_bad_case_is_refused_with_the_place() {
     let place = TestDir::with_scenarios("bad-case");
     let good = "squall-case = \"1.0\"\ntitle = \"x\"\nexpect = { verdict = \"pass\" }\n";
-    fs::create_dir(place.path("traces")).expect("a directory");
+    fs::create_dir(place.path("traces")).expect("cannot create directory");
     let bad = [
         ("seed = -1\n", ":4:", "out of range"),
         ("seed = 1\nscenario = \"staedy\"\n", ":5:", "did you mean `steady`?"),
         ("seed = 1\nscenario = \"steady\"\nsead = 2\n", ":6:", "`seed`"),
-        ("seed = 1\n[[fault]]\ncrash = { at = \"1s\" }\n", ":6:", "needs `for`"),
+        ("seed = 1\n[[fault]]\ncrash = { at = \"1s\" }\n", ":6:", "missing the required key `for`"),
     ];
     for (lines, at, word) in bad {
         place.write("traces/bad.case.toml", format!("{good}{lines}"));
@@ -202,7 +206,7 @@ fn a_bad_case_is_refused_with_the_place() {
 #[test]
 fn a_case_may_name_its_scenario() {
     let place = TestDir::with_scenarios("named");
-    fs::create_dir(place.path("traces")).expect("a directory");
+    fs::create_dir(place.path("traces")).expect("cannot create directory");
     place.write(
         "traces/named.case.toml",
         "squall-case = \"1.0\"\ntitle = \"Steady without faults.\"\nscenario = \"steady\"\n\

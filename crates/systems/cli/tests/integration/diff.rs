@@ -24,7 +24,7 @@ fn equal_runs_are_equal_and_others_say_where_they_part() {
         assert!(other.stdout.contains(word), "{word}: {other:?}");
     }
     let json = place.run(&["diff", "a.jsonl", "c.jsonl", "--format", "json"]).json();
-    let same = json["same"].as_u64().expect("a number");
+    let same = json["same"].as_u64().expect("expected a number");
     assert!(same > 10 && json["first"]["a"]["seq"] == same, "{json}");
     let quiet = place.run(&["diff", "-q", "a.jsonl", "c.jsonl"]);
     assert_eq!((quiet.code, quiet.stdout.as_str()), (100, ""), "{quiet:?}");

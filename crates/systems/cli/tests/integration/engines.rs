@@ -14,12 +14,12 @@ const SEEDS: u64 = 24;
 
 fn file(name: &str) -> Yaml {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/squall/engines").join(name);
-    let text = fs::read_to_string(&path).expect("a file");
+    let text = fs::read_to_string(&path).expect("cannot read the template");
     YamlLoader::load_from_str(&text).expect("YAML").remove(0)
 }
 
 fn texts(list: &Yaml) -> Vec<String> {
-    let list = list.as_vec().expect("a list");
+    let list = list.as_vec().expect("expected a list");
     list.iter().map(|item| item.as_str().expect("a text").to_owned()).collect()
 }
 
@@ -57,26 +57,41 @@ fn the_manifest_means_what_the_worker_needs() {
     let spec = &job["spec"];
     assert_eq!(spec["completionMode"].as_str(), Some("Indexed"));
     assert_eq!(spec["podReplacementPolicy"].as_str(), Some("Failed"));
-    let completions = spec["completions"].as_i64().expect("a number");
+    let completions = spec["completions"].as_i64().expect("expected a number");
     for key in ["parallelism", "maxFailedIndexes"] {
         assert!((1..=completions).contains(&spec[key].as_i64().expect(key)), "{key}");
     }
-    assert!(spec["backoffLimitPerIndex"].as_i64() > Some(0), "an index is tried again");
+    assert!(spec["backoffLimitPerIndex"].as_i64() > Some(0), "a failed index must be retried");
 
     let pod = &spec["template"]["spec"];
-    assert_eq!(pod["restartPolicy"].as_str(), Some("Never"), "else no rule looks at exit codes");
-    let [container] = &pod["containers"].as_vec().expect("a list")[..] else { panic!("{pod:?}") };
+    assert_eq!(
+        pod["restartPolicy"].as_str(),
+        Some("Never"),
+        "podFailurePolicy requires restartPolicy Never"
+    );
+    let [container] = &pod["containers"].as_vec().expect("expected a list")[..] else {
+        panic!("{pod:?}")
+    };
     let command = texts(&container["command"]);
     assert_eq!(command[..2], ["squall", "sweep"]);
-    assert_eq!(behind(&command, "--shards"), completions.to_string(), "as many as indices");
+    assert_eq!(
+        behind(&command, "--shards"),
+        completions.to_string(),
+        "there must be one shard per index"
+    );
     assert_eq!(behind(&command, "--shard"), "auto");
-    assert!(command.iter().any(|word| word == "--worker"), "a finding is no reason to try again");
+    assert!(command.iter().any(|word| word == "--worker"), "a failing seed must not cause a retry");
 
-    let [mount] = &container["volumeMounts"].as_vec().expect("a list")[..] else { panic!() };
+    let [mount] = &container["volumeMounts"].as_vec().expect("expected a list")[..] else {
+        panic!()
+    };
     assert_eq!(mount["name"], pod["volumes"][0]["name"]);
-    let root = mount["mountPath"].as_str().expect("a path");
+    let root = mount["mountPath"].as_str().expect("expected a path");
     for flag in ["--plan", "--out"] {
-        assert!(behind(&command, flag).starts_with(&format!("{root}/")), "{flag} on the volume");
+        assert!(
+            behind(&command, flag).starts_with(&format!("{root}/")),
+            "{flag} must be on the shared volume"
+        );
     }
 
     let rules = spec["podFailurePolicy"]["rules"].as_vec().expect("rules");
@@ -89,7 +104,7 @@ fn the_manifest_means_what_the_worker_needs() {
     assert_eq!(codes["operator"].as_str(), Some("In"));
     let codes: Vec<i64> =
         codes["values"].as_vec().expect("codes").iter().filter_map(Yaml::as_i64).collect();
-    assert_eq!(codes, [2, 8], "not 75, which is to be tried again");
+    assert_eq!(codes, [2, 8], "exit code 75 must remain retryable");
 }
 
 #[test]
@@ -98,7 +113,7 @@ fn the_command_of_the_manifest_shares_the_sweep() {
     let job = file("kubernetes.yaml");
     let command = texts(&job["spec"]["template"]["spec"]["containers"][0]["command"]);
     let volume = place.path("volume");
-    fs::create_dir(&volume).expect("a directory");
+    fs::create_dir(&volume).expect("cannot create directory");
     fs::copy(place.path("plan.json"), volume.join("plan.json")).expect("copied");
     let command: Vec<String> = command[1..]
         .iter()
@@ -112,20 +127,20 @@ fn the_command_of_the_manifest_shares_the_sweep() {
         let index = index.to_string();
         let mut pod = place.squall(&command);
         CompletedProcess::of(
-            pod.env("JOB_COMPLETION_INDEX", index).output().expect("squall starts"),
+            pod.env("JOB_COMPLETION_INDEX", index).output().expect("cannot start squall"),
         )
     };
-    let completions = job["spec"]["completions"].as_i64().expect("a number");
+    let completions = job["spec"]["completions"].as_i64().expect("expected a number");
     for index in 0..completions {
         let ran = run(index);
         assert_eq!(ran.code, 0, "{ran:?}");
-        let chunks = fs::read_dir(volume.join("chunks")).expect("a directory").flatten();
+        let chunks = fs::read_dir(volume.join("chunks")).expect("cannot read directory").flatten();
         let chunks =
             chunks.filter(|entry| entry.file_name().to_string_lossy().starts_with("chunk-"));
-        assert!(chunks.count() > index as usize, "each index adds some");
+        assert!(chunks.count() > index as usize, "each index should add chunks");
     }
     assert_eq!(merged(&place, "volume/plan.json", &["volume/chunks"]), alone);
-    assert_eq!(run(completions).code, 2, "there is no such index");
+    assert_eq!(run(completions).code, 2, "an out-of-range index should be rejected");
 }
 
 /// Runs a workflow's shell commands the way a CI runner would, with stub tools on the `PATH`.
@@ -142,9 +157,9 @@ fn script(place: &TestDir, lines: &str, environment: &[(&str, &str)]) -> Complet
 /// and `buildkite-agent`.
 fn runner(name: &str) -> TestDir {
     let place = TestDir::with_scenarios(name);
-    fs::create_dir_all(place.path("target/release")).expect("a directory");
+    fs::create_dir_all(place.path("target/release")).expect("cannot create directory");
     fs::copy(env!("CARGO_BIN_EXE_squall"), place.path("target/release/squall")).expect("copied");
-    fs::create_dir(place.path("bin")).expect("a directory");
+    fs::create_dir(place.path("bin")).expect("cannot create directory");
     for tool in ["cargo", "buildkite-agent"] {
         place.write(&format!("bin/{tool}"), "#!/bin/sh\nexit 0\n");
         let made = Command::new("chmod").arg("+x").arg(place.path("bin").join(tool)).status();
@@ -162,7 +177,7 @@ fn night(
     merge: &dyn Fn() -> CompletedProcess,
 ) {
     assert_eq!(plan.code, 0, "{plan:?}");
-    let text = fs::read_to_string(place.path("plan.json")).expect("a plan");
+    let text = fs::read_to_string(place.path("plan.json")).expect("cannot read the plan");
     let plan: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     let (first, end) = (&plan["seeds"]["first"], &plan["seeds"]["end"]);
     assert_eq!((first.as_u64(), end.as_u64()), (Some(7 * SEEDS), Some(8 * SEEDS)));
@@ -175,7 +190,7 @@ fn night(
     let ran = place.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     let mut directories = vec!["chunks".to_owned()];
-    let nested = fs::read_dir(place.path("chunks")).expect("a directory").flatten();
+    let nested = fs::read_dir(place.path("chunks")).expect("cannot read directory").flatten();
     directories.extend(
         nested
             .filter(|entry| entry.path().is_dir())
@@ -194,7 +209,7 @@ fn the_github_workflow_runs() {
     assert_eq!(strategy["fail-fast"].as_bool(), Some(false));
     let shards: Vec<i64> = strategy["matrix"]["shard"]
         .as_vec()
-        .expect("a list")
+        .expect("expected a list")
         .iter()
         .filter_map(Yaml::as_i64)
         .collect();
@@ -236,7 +251,7 @@ fn the_buildkite_pipeline_runs() {
     let steps = pipeline["steps"].as_vec().expect("steps");
     let step = |label: &str| {
         let found = steps.iter().find(|step| step["label"].as_str() == Some(label));
-        found.expect("a step")
+        found.expect("the pipeline has this step")
     };
     assert_eq!(step("sweep")["parallelism"].as_i64(), Some(8));
     // The Buildkite agent unescapes `$$` when it uploads the pipeline.

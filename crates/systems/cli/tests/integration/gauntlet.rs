@@ -6,7 +6,7 @@ use crate::test_dir::TestDir;
 
 /// Reads the results written by `--json`.
 fn table(place: &TestDir, name: &str) -> serde_json::Value {
-    let text = fs::read_to_string(place.path(name)).expect("the table");
+    let text = fs::read_to_string(place.path(name)).expect("cannot read the results");
     serde_json::from_str(&text).expect("it is JSON")
 }
 
@@ -39,7 +39,7 @@ fn a_flaw_is_found_as_often_as_it_is_hunted_on_any_number_of_threads() {
     let ran = hunt("3", "three.json");
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stdout.contains("no-fsync    4/4"), "{ran:?}");
-    assert!(ran.stdout.contains("2 of 2 flaws"), "{ran:?}");
+    assert!(ran.stdout.contains("2 of 2 bugs"), "{ran:?}");
     assert_eq!(hunt("1", "one.json").code, 0);
     let three = table(&place, "three.json");
     assert!(three["rows"][1]["hunts"][3]["cpu_us"].as_u64() > Some(0), "{three}");
@@ -75,11 +75,11 @@ fn what_became_harder_to_find_is_named() {
     place.write("before.json", before.to_string());
     let gone = hunt(&["--against", "before.json"]);
     assert_eq!(gone.code, 7, "{gone:?}");
-    assert!(gone.stdout.contains("no-fsync in swarm: not in this table"), "{gone:?}");
+    assert!(gone.stdout.contains("no-fsync in swarm: missing from the new results"), "{gone:?}");
     place.write("before.json", "{\"squall\": 1}");
     let bad = hunt(&["--against", "before.json"]);
     assert_eq!(bad.code, 2, "{bad:?}");
-    assert!(bad.stderr.contains("before.json: no table of a gauntlet"), "{bad:?}");
+    assert!(bad.stderr.contains("before.json: invalid benchmark results"), "{bad:?}");
 }
 
 #[test]
@@ -97,13 +97,16 @@ fn a_flaw_that_only_slows_is_found_by_how_long_recoveries_take() {
     // A scenario without recovery bounds can't detect the bug.
     let blind = place.run(&["gauntlet", flaw, "--scenario", "swarm"]);
     assert_eq!(blind.code, 2, "{blind:?}");
-    assert!(blind.stderr.contains("no `[expect] recovery` in swarm"), "{blind:?}");
+    assert!(blind.stderr.contains("no `[expect] recovery` bounds in swarm"), "{blind:?}");
     // A bound that is exceeded even without the bug doesn't count as a detection.
     let text = "about = 'x'\n[limits]\nstorm = '1s'\n[expect]\nrecovery = { max = '1ms' }\n";
     place.write("strict.toml", text);
     let sound = place.run(&["gauntlet", flaw, "--scenario", "strict.toml"]);
     assert_eq!(sound.code, 100, "{sound:?}");
-    assert!(sound.stderr.contains("fails without a flaw too: recovery/slow"), "{sound:?}");
+    assert!(
+        sound.stderr.contains("also fails without the injected bug: recovery/slow"),
+        "{sound:?}"
+    );
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn a_scenario_that_fails_by_itself_is_no_hunting_ground() {
     let place = TestDir::with_scenarios("gauntlet-fails");
     let ran = place.run(&["gauntlet", "no-fsync", "--scenario", "raftexample"]);
     assert_eq!(ran.code, 100, "{ran:?}");
-    assert!(ran.stderr.contains("fails without a flaw too: linearizable/"), "{ran:?}");
+    assert!(ran.stderr.contains("also fails without the injected bug: linearizable/"), "{ran:?}");
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn flaws_and_strategies_that_do_not_exist_are_refused() {
     let place = TestDir::with_scenarios("gauntlet-refused");
     let flaw = place.run(&["gauntlet", "no-fsnyc"]);
     assert_eq!(flaw.code, 2, "{flaw:?}");
-    assert!(flaw.stderr.contains("there is one named `no-fsync`"), "{flaw:?}");
+    assert!(flaw.stderr.contains("did you mean `no-fsync`?"), "{flaw:?}");
     let strategy = place.run(&["gauntlet", "--strategy", "shrot"]);
     assert_eq!(strategy.code, 2, "{strategy:?}");
     assert!(strategy.stderr.contains("crash-points"), "{strategy:?}");

@@ -32,9 +32,9 @@ fn repository(place: &TestDir) -> String {
         let mut command = place.command("git");
         command.args(["-c", "user.name=a", "-c", "user.email=a@b", "-C", "origin"]);
         command.args(arguments.split(' '));
-        assert!(command.output().expect("git starts").status.success(), "git {arguments}");
+        assert!(command.output().expect("cannot start git").status.success(), "git {arguments}");
     };
-    fs::create_dir(place.path("origin")).expect("a directory");
+    fs::create_dir(place.path("origin")).expect("cannot create directory");
     git("init -q");
     git("commit -q --allow-empty -m first");
     format!("file://{}", place.path("origin").display())
@@ -46,20 +46,20 @@ fn the_workflow_installs_a_revision_that_exists() {
     let place = TestDir::empty("init-workflow");
     let address = repository(&place);
     assert_eq!(place.run(&["init"]).code, 0);
-    assert!(!place.path(WORKFLOW).exists(), "nobody has said where squall comes from");
+    assert!(!place.path(WORKFLOW).exists(), "no workflow should be written without --squall");
     let ran = place.run(&["init", "--squall", &address]);
-    assert_eq!(ran.code, 0, "what is there already is the same: {ran:?}");
-    let text = fs::read_to_string(place.path(WORKFLOW)).expect("a workflow");
+    assert_eq!(ran.code, 0, "identical existing files are not a conflict: {ran:?}");
+    let text = fs::read_to_string(place.path(WORKFLOW)).expect("cannot read the workflow");
     let workflow = yaml_rust2::YamlLoader::load_from_str(&text).expect("YAML").remove(0);
     assert_eq!(workflow["env"]["SQUALL_GIT"].as_str(), Some(&*address));
-    let revision = workflow["env"]["SQUALL_REV"].as_str().expect("a revision");
+    let revision = workflow["env"]["SQUALL_REV"].as_str().expect("the workflow pins a revision");
     assert!(revision.len() == 40 && revision.bytes().all(|digit| digit.is_ascii_hexdigit()));
     let permissions = workflow["permissions"].as_hash().expect("permissions");
     assert_eq!(permissions.len(), 1, "{permissions:?}");
     assert_eq!(workflow["permissions"]["contents"].as_str(), Some("read"));
     for step in workflow["jobs"]["sweep"]["steps"].as_vec().expect("steps") {
         if let Some(action) = step["uses"].as_str() {
-            let (_, pin) = action.split_once('@').expect("a version");
+            let (_, pin) = action.split_once('@').expect("the action has a version");
             assert_eq!(pin.len(), 40, "{action}");
         }
         let command = step["run"].as_str().unwrap_or_default();
@@ -74,7 +74,7 @@ fn the_workflow_installs_a_revision_that_exists() {
     for wrong in ["nowhere", "file:///no/repository", "https://a.b/$(id)"] {
         let ran = place.run(&["init", "--squall", wrong, "other"]);
         assert_eq!((ran.code, place.path("other").exists()), (2, false), "{ran:?}");
-        assert!(ran.stderr.contains("expected the address of a git repository"), "{ran:?}");
+        assert!(ran.stderr.contains("expected the URL of a git repository"), "{ran:?}");
     }
 }
 
@@ -85,7 +85,7 @@ fn the_workflow_comments_how_to_run_it_again() {
     let place = crate::sweep::place("comment");
     let address = repository(&place);
     assert_eq!(place.run(&["init", "--squall", &address]).code, 0);
-    let text = fs::read_to_string(place.path(WORKFLOW)).expect("a workflow");
+    let text = fs::read_to_string(place.path(WORKFLOW)).expect("cannot read the workflow");
     let workflow = yaml_rust2::YamlLoader::load_from_str(&text).expect("YAML").remove(0);
     let comment = &workflow["jobs"]["comment"];
     assert_eq!(comment["permissions"]["pull-requests"].as_str(), Some("write"));
@@ -93,12 +93,18 @@ fn the_workflow_comments_how_to_run_it_again() {
     let steps = comment["steps"].as_vec().expect("steps");
     assert!(steps.iter().all(|step| step["uses"].is_badvalue()), "{steps:?}");
     let steps = workflow["jobs"]["sweep"]["steps"].as_vec().expect("steps");
-    let again = steps.iter().find(|step| step["id"].as_str() == Some("again")).expect("a step");
+    let again = steps
+        .iter()
+        .find(|step| step["id"].as_str() == Some("again"))
+        .expect("the workflow has this step");
     let ran = place.run(&["sweep", "wrong.toml", "--seeds", "0..20"]);
     place.write("sweep.txt", format!("{}  squall run $(touch evil)\nEND\n", ran.stdout));
-    let script = format!("export GITHUB_OUTPUT=out\n{}", again["run"].as_str().expect("a script"));
-    assert_eq!(place.shell(&script).status().expect("a shell").code(), Some(0));
-    let written = fs::read_to_string(place.path("out")).expect("an output");
+    let script = format!(
+        "export GITHUB_OUTPUT=out\n{}",
+        again["run"].as_str().expect("the step has a script")
+    );
+    assert_eq!(place.shell(&script).status().expect("cannot start a shell").code(), Some(0));
+    let written = fs::read_to_string(place.path("out")).expect("cannot read the step's output");
     let lines: Vec<&str> = written.lines().collect();
     let [first, commands @ .., last] = &lines[..] else { panic!("{written}") };
     assert_eq!((*first, *last), ("commands<<END", "END"));
@@ -129,23 +135,26 @@ fn a_system_is_written_with_its_name_and_its_source() {
     assert!(manifest.contains("name = \"oar-raft\"") && manifest.contains("{ path = \""));
     assert!(read("src/lib.rs").contains("Node>(\"oar-raft\""));
     assert!(read("tests/storm.rs").contains("oar_raft::sut()"));
-    for (name, source, expected) in
-        [("Raft", "1", "the name of a crate"), ("raft", "no/where", "there is no crate squall")]
-    {
+    for (name, source, expected) in [
+        ("Raft", "1", "expected a crate name"),
+        ("raft", "no/where", "cannot find the squall crate"),
+    ] {
         let ran = place.run(&["init", "--system", name, "--squall", source]);
         assert_eq!(ran.code, 2, "{ran:?}");
         assert!(ran.stderr.contains(expected), "{ran:?}");
     }
     let ran = place.run(&["init", "--system", "other"]);
-    assert!(ran.code == 2 && ran.stderr.contains("--squall says where"), "{ran:?}");
+    assert!(ran.code == 2 && ran.stderr.contains("missing --squall"), "{ran:?}");
 }
 
 #[test]
 fn the_workflow_of_a_system_finds_the_command_that_a_sweep_prints() {
     let place = TestDir::empty("init-again");
     place.run(&["init", "--system", "oar", "--squall", CHECKOUT]);
-    let text = fs::read_to_string(place.path("oar").join(WORKFLOW)).expect("a workflow");
-    let filter = text.lines().find(|line| line.contains("sed -nE")).expect("a filter");
+    let text =
+        fs::read_to_string(place.path("oar").join(WORKFLOW)).expect("cannot read the workflow");
+    let filter =
+        text.lines().find(|line| line.contains("sed -nE")).expect("the workflow has a sed filter");
     let sweep = "squall sweep partitions --seeds 0..1 --set workload.read=local > sweep.txt";
     let ran =
         CompletedProcess::of(place.shell(&format!("{sweep}; {filter}")).output().expect("sh"));
@@ -159,19 +168,24 @@ fn histories_are_judged_by_their_workflow() {
     let place = TestDir::empty("init-histories");
     let address = repository(&place);
     let ran = place.run(&["init", "--histories"]);
-    assert!(ran.code == 2 && ran.stderr.contains("--squall says where"), "{ran:?}");
+    assert!(ran.code == 2 && ran.stderr.contains("missing --squall"), "{ran:?}");
     let ran = place.run(&["init", "--histories", "--squall", &address]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(!place.path("scenarios").exists(), "histories need no scenario");
-    let text = fs::read_to_string(place.path(WORKFLOW)).expect("a workflow");
+    assert!(!place.path("scenarios").exists(), "--histories should not write a scenario");
+    let text = fs::read_to_string(place.path(WORKFLOW)).expect("cannot read the workflow");
     let workflow = yaml_rust2::YamlLoader::load_from_str(&text).expect("YAML").remove(0);
     assert_eq!(workflow["env"]["SQUALL_GIT"].as_str(), Some(&*address));
     let steps = workflow["jobs"]["check"]["steps"].as_vec().expect("steps");
-    let judge = steps.iter().filter_map(|step| step["run"].as_str()).next_back().expect("a step");
+    let judge = steps
+        .iter()
+        .filter_map(|step| step["run"].as_str())
+        .next_back()
+        .expect("the workflow has a script step");
     let judged = || CompletedProcess::of(place.shell(judge).output().expect("sh"));
     let ran = judged();
     assert!(ran.code == 0 && ran.stdout.contains("PASS"), "{ran:?}");
-    let example = fs::read_to_string(place.path("histories/example.jsonl")).expect("an example");
+    let example = fs::read_to_string(place.path("histories/example.jsonl"))
+        .expect("cannot read the example history");
     place.write("histories/bad.jsonl", example.replace("\"out\":\"7\"", "\"out\":\"9\""));
     let ran = judged();
     assert!(ran.code == 100 && ran.stdout.contains("value-never-written"), "{ran:?}");
@@ -184,23 +198,29 @@ fn somebody_at_a_terminal_is_asked_what_is_under_test() {
     let source = CHECKOUT;
     let ran = place.at_terminal("squall init", &format!("2\noar-raft\n{source}\n"));
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("What is under test?"), "{ran:?}");
+    assert!(ran.stdout.contains("What do you want to test?"), "{ran:?}");
     assert!(ran.stdout.contains("squall init --system oar-raft --squall"), "{ran:?}");
     assert!(place.path("oar-raft/src/lib.rs").is_file());
     let ran = place.at_terminal("squall init --system other --squall 1", "");
-    assert!(ran.code == 0 && !ran.stdout.contains("under test?"), "a flag says it: {ran:?}");
+    assert!(
+        ran.code == 0 && !ran.stdout.contains("want to test?"),
+        "flags should suppress the prompts: {ran:?}"
+    );
 }
 
 #[test]
 fn nothing_is_overwritten() {
     let place = TestDir::empty("init-twice");
-    fs::create_dir(place.path("scenarios")).expect("a directory");
+    fs::create_dir(place.path("scenarios")).expect("cannot create directory");
     place.write(WRITTEN[0], "mine");
     let ran = place.run(&["init"]);
     assert_eq!(ran.code, 2, "{ran:?}");
     assert!(ran.stderr.contains(WRITTEN[0]) && ran.stderr.contains("nothing was written"));
     assert_eq!(fs::read_to_string(place.path(WRITTEN[0])).ok().as_deref(), Some("mine"));
-    assert!(place.entries() == ["scenarios"] && !place.path(WRITTEN[1]).exists(), "all or nothing");
+    assert!(
+        place.entries() == ["scenarios"] && !place.path(WRITTEN[1]).exists(),
+        "no other file should be written"
+    );
 }
 
 #[test]
@@ -208,11 +228,11 @@ fn what_is_ignored_stays_so() {
     let place = TestDir::empty("init-ignore");
     place.write(".gitignore", "target");
     assert_eq!(place.run(&["init"]).code, 0);
-    let ignored = || fs::read_to_string(place.path(".gitignore")).expect("a file");
+    let ignored = || fs::read_to_string(place.path(".gitignore")).expect("cannot read .gitignore");
     assert_eq!(ignored(), "target\n/.squall\n");
     for name in WRITTEN {
         fs::remove_file(place.path(name)).expect("removed");
     }
     assert_eq!(place.run(&["init"]).code, 0);
-    assert_eq!(ignored(), "target\n/.squall\n", "once is enough");
+    assert_eq!(ignored(), "target\n/.squall\n", "the entry should not be duplicated");
 }

@@ -32,10 +32,10 @@ struct Running {
 impl Running {
     fn start(place: &TestDir, name: &str, arguments: &[&str]) -> Self {
         let printed = TestDir::empty(&format!("{name}-printed"));
-        let file = |name: &str| File::create(printed.path(name)).expect("a file");
+        let file = |name: &str| File::create(printed.path(name)).expect("cannot create file");
         let mut command = place.squall(arguments);
         command.stdin(Stdio::piped()).stdout(file("stdout")).stderr(file("stderr"));
-        Running { child: command.spawn().expect("squall starts"), printed }
+        Running { child: command.spawn().expect("cannot start squall"), printed }
     }
 
     fn read(&self, stream: &str) -> String {
@@ -54,16 +54,23 @@ impl Running {
     fn interrupt(mut self, signal: &str, ready: impl Fn(&Self) -> bool) -> CompletedProcess {
         let until = Instant::now() + Duration::from_secs(60);
         while !ready(&self) {
-            let ended = self.child.try_wait().expect("it is ours");
+            let ended = self.child.try_wait().expect("cannot poll the child");
             let printed = self.read("stderr");
-            assert!(ended.is_none() && Instant::now() < until, "{ended:?}, not ready: {printed}");
+            assert!(
+                ended.is_none() && Instant::now() < until,
+                "the process never became ready (status {ended:?}): {printed}"
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
         let status = kill_command().args([signal, &self.child.id().to_string()]).status();
-        assert!(status.expect("kill is there").success());
-        let status = self.child.wait().expect("it ends");
+        assert!(status.expect("cannot run kill").success());
+        let status = self.child.wait().expect("cannot wait for the child");
         let (stdout, stderr) = (self.read("stdout"), self.read("stderr"));
-        CompletedProcess { code: status.code().expect("an exit code"), stdout, stderr }
+        CompletedProcess {
+            code: status.code().expect("the process should exit rather than be killed"),
+            stdout,
+            stderr,
+        }
     }
 }
 
@@ -91,7 +98,7 @@ fn header(name: &str) -> String {
         *header.borrow_mut() = first_line(&place);
         header.borrow().is_some()
     });
-    header.into_inner().expect("it was ready")
+    header.into_inner().expect("the header was read before the signal")
 }
 
 #[test]
@@ -105,7 +112,7 @@ fn an_interrupted_run_leaves_no_partial_trace() {
         assert_eq!(place.entries(), Vec::<String>::new(), "{ran:?}");
         assert!(ran.stderr.contains("steady (built in)  seed 1"), "{ran:?}");
         assert!(ran.stderr.contains(" stopped  by SIG"), "{ran:?}");
-        assert!(ran.stderr.contains(" events, at sim "), "{ran:?}");
+        assert!(ran.stderr.contains(" events, at simulated time "), "{ran:?}");
     }
 }
 
@@ -134,7 +141,10 @@ fn an_interrupted_check_says_how_far_it_was() {
     let ran = running.interrupt("-INT", |running| running.works_on("81 operations on 1 key"));
     assert_eq!((ran.code, ran.stdout.as_str()), (130, ""), "{ran:?}");
     assert!(ran.stderr.contains(" stopped  by SIGINT, after "), "{ran:?}");
-    assert!(ran.stderr.contains(" events of a key; no partial file is left"), "{ran:?}");
+    assert!(
+        ran.stderr.contains(" events of the current key; partial files were removed"),
+        "{ran:?}"
+    );
     assert_eq!(place.entries(), ["h.edn"]);
 }
 
@@ -146,22 +156,22 @@ fn an_interrupted_replay_says_how_far_it_was() {
     assert_eq!(place.run(&short).code, 0);
     // Combine the header of a long run, which determines what is replayed, with the events of a
     // short one.
-    let trace = fs::read_to_string(place.path("t")).expect("a trace");
-    let (_, events) = trace.split_once('\n').expect("a header");
+    let trace = fs::read_to_string(place.path("t")).expect("cannot read the trace");
+    let (_, events) = trace.split_once('\n').expect("the trace has a header");
     place.write("t.jsonl", format!("{}\n{events}", header("interrupted-header")));
     for target in ["long.case.toml", "t.jsonl"] {
         let running = Running::start(&place, "interrupted-replay", &["replay", target]);
         let ran = running.interrupt("-INT", |running| running.works_on("  replay  "));
         assert_eq!((ran.code, ran.stdout.as_str()), (130, ""), "{ran:?}");
         assert!(ran.stderr.contains(" stopped  by SIGINT, after "), "{ran:?}");
-        assert!(ran.stderr.contains(" events, at sim "), "{ran:?}");
+        assert!(ran.stderr.contains(" events, at simulated time "), "{ran:?}");
     }
 }
 
 #[test]
 fn an_interrupted_corpus_keeps_what_was_verified() {
     let place = TestDir::empty("interrupted-corpus");
-    fs::create_dir(place.path("traces")).expect("a directory");
+    fs::create_dir(place.path("traces")).expect("cannot create directory");
     place.write("traces/a.case.toml", case("100ms"));
     place.write("traces/b.case.toml", case("500m"));
     let running = Running::start(&place, "interrupted-corpus", &["corpus", "verify"]);
@@ -186,7 +196,7 @@ fn an_interrupted_shrink_keeps_the_smallest_case_so_far() {
         let run = [&found[..], &[seed.as_str(), "--trace", "t.jsonl", "--no-verify"]].concat();
         place.run(&run).code == 100
     });
-    assert!(seed.is_some(), "no seed fails");
+    assert!(seed.is_some(), "expected a failing seed");
     let shrink = ["shrink", "t.jsonl", "-o", "small.toml", "--budget", "10m"];
     let running = Running::start(&place, "interrupted-shrink", &shrink);
     let ran = running.interrupt("-INT", |running| running.read("stderr").contains("operations:"));
@@ -196,7 +206,7 @@ fn an_interrupted_shrink_keeps_the_smallest_case_so_far() {
 }
 
 fn list(place: &TestDir, directory: &str) -> Vec<String> {
-    let entries = fs::read_dir(place.path(directory)).expect("a directory").flatten();
+    let entries = fs::read_dir(place.path(directory)).expect("cannot read directory").flatten();
     let mut names: Vec<_> = entries.map(|e| e.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     names
@@ -210,15 +220,16 @@ fn an_interrupted_export_leaves_no_partial_file() {
     // Replace the temporary file with a pipe that is never drained, so that the write can't finish.
     let partial = place.path(&format!(".h.edn.{}.partial", running.child.id()));
     assert!(Command::new("mkfifo").arg(&partial).status().is_ok_and(|status| status.success()));
-    let mut pipe = File::options().read(true).write(true).open(&partial).expect("a pipe");
-    let mut stdin = running.child.stdin.take().expect("a pipe");
+    let mut pipe =
+        File::options().read(true).write(true).open(&partial).expect("cannot open the pipe");
+    let mut stdin = running.child.stdin.take().expect("stdin was piped");
     for value in 0..5_000 {
         for kind in ["invoke", "ok"] {
             writeln!(stdin, "{{:process 0 :type :{kind} :f :write :value {value}}}").expect("read");
         }
     }
     drop(stdin);
-    assert_eq!(pipe.read(&mut [0; 10]).expect("it writes"), 10);
+    assert_eq!(pipe.read(&mut [0; 10]).expect("cannot read from the pipe"), 10);
     let ran = running.interrupt("-INT", |_| true);
     assert_eq!(ran.code, 130, "{ran:?}");
     assert!(ran.stderr.contains(" stopped  by SIGINT"), "{ran:?}");
@@ -230,17 +241,17 @@ fn a_process_that_runs_a_plan_again_ends_with_the_one_that_asked() {
     let place = TestDir::empty("interrupted-again");
     let header = header("interrupted-again-header");
     let mut running = Running::start(&place, "interrupted-again", &["__hash"]);
-    let mut stdin = running.child.stdin.take().expect("a pipe");
-    writeln!(stdin, "{header}").expect("it reads");
+    let mut stdin = running.child.stdin.take().expect("stdin was piped");
+    writeln!(stdin, "{header}").expect("cannot write to the child");
     let until = Instant::now() + Duration::from_secs(60);
     while !running.works_on("") {
-        assert!(Instant::now() < until, "it does not work");
+        assert!(Instant::now() < until, "the child never started running");
         std::thread::sleep(Duration::from_millis(10));
     }
-    assert_eq!(running.child.try_wait().expect("it is ours"), None);
+    assert_eq!(running.child.try_wait().expect("cannot poll the child"), None);
     drop(stdin);
-    while running.child.try_wait().expect("it is ours").is_none() {
-        assert!(Instant::now() < until, "it works on for nobody");
+    while running.child.try_wait().expect("cannot poll the child").is_none() {
+        assert!(Instant::now() < until, "the child kept running after stdin was closed");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -260,8 +271,8 @@ fn an_interrupted_gauntlet_writes_no_table() {
         "t.json",
     ];
     let running = Running::start(&place, "interrupted-gauntlet", &arguments);
-    let ran = running.interrupt("-INT", |running| running.works_on("gauntlet  1 flaw"));
+    let ran = running.interrupt("-INT", |running| running.works_on("bench  1 "));
     assert_eq!(ran.code, 130, "{ran:?}");
-    assert!(ran.stderr.contains("hunts are missing"), "{ran:?}");
+    assert!(ran.stderr.contains("the results are incomplete"), "{ran:?}");
     assert_eq!(place.entries(), ["storm.toml"]);
 }

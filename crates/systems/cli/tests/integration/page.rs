@@ -8,13 +8,16 @@ fn a_failure_leaves_its_page_beside_its_trace() {
     let ran = place.run(&["run", "raftexample", "--seed", "3", "--set", "limits.storm=400ms"]);
     assert_eq!(ran.code, 100, "{ran:?}");
     let line = ran.stdout.lines().find_map(|line| line.trim_start().strip_prefix("report "));
-    let page = line.expect("a line names the page").trim();
-    let text = std::fs::read_to_string(place.path(page)).expect("the page is there");
+    let page = line.expect("the output names the report").trim();
+    let text = std::fs::read_to_string(place.path(page)).expect("cannot read the report");
     assert!(text.starts_with("<!doctype html>") && text.len() < 400_000, "{}", text.len());
     // The same trace always produces the same report.
     let again = place.run(&["report", "latest", "--output", "again.html"]);
     assert_eq!((again.code, &*again.stdout), (0, "again.html\n"), "{again:?}");
-    assert_eq!(std::fs::read_to_string(place.path("again.html")).expect("a page"), text);
+    assert_eq!(
+        std::fs::read_to_string(place.path("again.html")).expect("cannot read the report"),
+        text
+    );
 }
 
 #[test]

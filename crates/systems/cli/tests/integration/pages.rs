@@ -39,7 +39,7 @@ fn run(place: &TestDir, block: &str) -> String {
         let Some(command) = line.strip_prefix("$ ") else { continue };
         let command = command.replacen(BY_CARGO, "squall ", 1);
         let shell = place.shell(&format!("{{ {command}\n}} 2>&1")).output();
-        let ran = CompletedProcess::of(shell.expect("a shell"));
+        let ran = CompletedProcess::of(shell.expect("cannot start a shell"));
         text.push_str(&format!("{line}\n{}", ran.stdout));
     }
     text
@@ -77,7 +77,7 @@ fn pages_show_what_is_printed() {
     let is_recording = std::env::var_os("SQUALL_RECORD").is_some();
     let (mut blocks, mut wrong) = (0, String::new());
     for page in pages() {
-        let text = fs::read_to_string(&page).expect("a page");
+        let text = fs::read_to_string(&page).expect("cannot read the page");
         let place = TestDir::with_scenarios("page");
         let mut made = String::new();
         for (number, part) in text.split("```text\n").enumerate() {
@@ -101,11 +101,14 @@ fn pages_show_what_is_printed() {
             made.push_str(&format!("```text\n{}```{rest}", if keeps { block } else { &printed }));
         }
         if is_recording && made != text {
-            fs::write(&page, made).expect("the page is written");
+            fs::write(&page, made).expect("cannot write the page");
         }
     }
     assert!(blocks > 10, "only {blocks} blocks were found");
-    assert!(is_recording || wrong.is_empty(), "these pages should show this:\n{wrong}");
+    assert!(
+        is_recording || wrong.is_empty(),
+        "outdated examples; set SQUALL_RECORD=1 to update them. Actual output:\n{wrong}"
+    );
 }
 
 /// Returns the code blocks of a page that are in the given language.
@@ -120,7 +123,7 @@ fn scenarios_on_pages_can_be_run() {
     let place = TestDir::empty("page-scenarios");
     let mut faults = 0;
     for page in pages() {
-        let text = fs::read_to_string(&page).expect("a page");
+        let text = fs::read_to_string(&page).expect("cannot read the page");
         for block in blocks(&text, "toml") {
             let entries: Vec<String> = match block.starts_with('[') {
                 true => vec![block.to_owned()],
@@ -134,13 +137,13 @@ fn scenarios_on_pages_can_be_run() {
             }
         }
     }
-    assert!(faults > 7, "only {faults} were found");
+    assert!(faults > 7, "only {faults} examples were found");
 }
 
 /// The README's Rust example must match the template of `squall init --system`.
 #[test]
 fn the_code_in_the_readme_is_that_of_the_template() {
-    let readme = fs::read_to_string(&pages()[0]).expect("the README");
+    let readme = fs::read_to_string(&pages()[0]).expect("cannot read the README");
     let template = concat!(
         include_str!("../../../../tools/squall/src/cli/init/system/main.rs"),
         include_str!("../../../../tools/squall/src/cli/init/system/test.rs")

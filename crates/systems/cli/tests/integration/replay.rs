@@ -44,7 +44,7 @@ fn a_trace_of_a_pass_replays_compressed_or_not() {
 /// Copies a trace to `forged.jsonl` with one replacement in its header, and updates the run ID to
 /// match.
 fn forge(place: &TestDir, trace: &str, from: &str, to: &str) {
-    let text = fs::read_to_string(place.path(trace)).expect("a trace");
+    let text = fs::read_to_string(place.path(trace)).expect("cannot read the trace");
     assert!(text.contains(from), "{from}");
     let text = text.replacen(from, to, 1);
     place.write("forged.jsonl", &text);
@@ -77,7 +77,10 @@ fn a_failure_that_is_gone_is_told_apart() {
     forge(&place, "forged.jsonl", "\"read\":\"local\"", "\"read\":\"read-index\"");
     let ran = place.run(&["replay", "forged.jsonl"]);
     assert_eq!(ran.code, 7, "{ran:?}");
-    assert!(ran.stdout.contains("does not reproduce") && ran.stdout.contains("is gone"), "{ran:?}");
+    assert!(
+        ran.stdout.contains("does not reproduce") && ran.stdout.contains("the verdict is now"),
+        "{ran:?}"
+    );
 }
 
 #[test]
@@ -122,19 +125,25 @@ fn the_newest_runs_are_kept_and_those_that_are_marked() {
     let added = place.run(&["corpus", "add", "latest"]);
     assert_eq!(added.code, 0, "{added:?}");
     let runs = place.path(".squall/runs");
-    let marked = std::fs::read_dir(&runs).expect("runs").flatten().next().expect("a run").path();
-    assert!(marked.join("keep").exists(), "a case was made of it");
-    let trace = std::fs::read(marked.join("trace.jsonl.zst")).expect("compressed by default");
+    let marked = std::fs::read_dir(&runs)
+        .expect("runs")
+        .flatten()
+        .next()
+        .expect("the failure was saved")
+        .path();
+    assert!(marked.join("keep").exists(), "`corpus add` should protect the run");
+    let trace =
+        std::fs::read(marked.join("trace.jsonl.zst")).expect("traces are compressed by default");
     for number in 0..25 {
         let other = runs.join(format!("00{number:04}"));
-        std::fs::create_dir(&other).expect("a directory");
+        std::fs::create_dir(&other).expect("cannot create directory");
         std::fs::write(other.join("trace.jsonl.zst"), &trace).expect("written");
     }
     let storm = ["--set", "limits.storm=7s"];
     let run = ["run", "raftexample", "--no-verify", "--seed", &seed.to_string()];
     let ran = place.run(&[&run[..], &storm[..]].concat());
     assert_eq!(ran.code, 100, "{ran:?}");
-    assert!(ran.stderr.contains("tidy  6 older runs removed"), "{ran:?}");
+    assert!(ran.stderr.contains("cleanup  6 old runs removed"), "{ran:?}");
     let left = std::fs::read_dir(&runs).expect("runs").count();
     assert_eq!((left, marked.exists()), (21, true));
 }

@@ -36,10 +36,10 @@ fn what_must_be_seen_and_was_not_is_exit_6() {
     let row = "  ! all-down                               0 /         0  picky\n";
     assert!(ran.stdout.contains(&format!("{row}      NOT REACHED in picky\n")), "{ran:?}");
     assert!(ran.stdout.contains("    follower-read  "), "{ran:?}");
-    let junit = fs::read_to_string(place.path("ci/junit.xml")).expect("it is written");
-    assert!(junit.contains("<testcase name=\"situation follower-read\" classname=\"picky\"/>"));
+    let junit = fs::read_to_string(place.path("ci/junit.xml")).expect("cannot read the report");
+    assert!(junit.contains("<testcase name=\"coverage follower-read\" classname=\"picky\"/>"));
     assert!(junit.contains("<failure message=\"all-down was not reached in 10 runs\""), "{junit}");
-    let markdown = fs::read_to_string(place.path("s.md")).expect("it is written");
+    let markdown = fs::read_to_string(place.path("s.md")).expect("cannot read the report");
     assert!(
         markdown.contains("| **NOT REACHED** in picky: `all-down` | picky | 0 |"),
         "{markdown}"
@@ -62,7 +62,7 @@ fn a_report_is_written_whole_and_a_link_stays_a_link() {
     place.write("old.md", "old");
     std::os::unix::fs::symlink("old.md", place.path("s.md")).expect("linked");
     // A reader that already has the old report open still sees all of it.
-    let mut reader = fs::File::open(place.path("junit.xml")).expect("it is there");
+    let mut reader = fs::File::open(place.path("junit.xml")).expect("cannot open the old report");
     let sweep = "sweep picky.toml --seeds 0..2 --out s --no-require";
     let ran = run(&place, &format!("{sweep} --junit junit.xml --summary-md s.md"));
     assert_eq!(ran.code, 0, "{ran:?}");
@@ -79,8 +79,8 @@ fn a_report_is_written_whole_and_a_link_stays_a_link() {
 fn what_cannot_be_seen_is_refused_before_anything_is_run() {
     let place = picky("impossible");
     for (situation, help) in [
-        ("all-dwon", "there is one named `all-down`"),
-        ("on-fire", "see `squall list situations`"),
+        ("all-dwon", "did you mean `all-down`?"),
+        ("on-fire", "see `squall list coverage`"),
         ("elected-in-pause", "it needs pauses"),
     ] {
         let ran = run(&place, &format!("sweep picky.toml -n 5 --require {situation}"));
@@ -97,7 +97,7 @@ fn github_is_told_where_it_reads_along() {
         let summary = place.path("step.md");
         let mut command = place.squall(&line.split_whitespace().collect::<Vec<_>>());
         command.env("GITHUB_STEP_SUMMARY", &summary).env(name, value);
-        let ran = CompletedProcess::of(command.output().expect("squall starts"));
+        let ran = CompletedProcess::of(command.output().expect("cannot start squall"));
         let text = fs::read_to_string(&summary).unwrap_or_default();
         let _ = fs::remove_file(&summary);
         (ran, text)

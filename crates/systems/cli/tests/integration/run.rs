@@ -15,7 +15,7 @@ pub(crate) fn failing(place: &TestDir, scenario: &str) -> (u64, CompletedProcess
             _ => panic!("{ran:?}"),
         }
     }
-    panic!("no seed of {scenario} fails")
+    panic!("none of the first 50 seeds of {scenario} failed")
 }
 
 #[test]
@@ -36,12 +36,12 @@ fn a_scripted_fault_that_does_nothing_leaves_the_run_undecided() {
     let place = TestDir::with_scenarios("missed");
     let text = "about = \"A spare is asked to jump.\"\n[cluster]\nspares = 1\n[limits]\nstorm = \"3s\"\n\
                 [[fault]]\nid = \"leap\"\njump = { at = \"1s\", node = \"n6\", by = \"1s\" }\n";
-    fs::write(place.path("missed.toml"), text).expect("it is written");
+    fs::write(place.path("missed.toml"), text).expect("cannot write the scenario");
     let ran = place.run(&["run", "missed.toml", "--seed", "1"]);
     assert_eq!(ran.code, 5, "{ran:?}");
-    let sentence = "leap (jump at 1.000s) did nothing: n6 was no member";
+    let sentence = "leap (jump at 1.000s) had no effect: n6 was not a cluster member";
     assert!(ran.stdout.starts_with(&format!(" UNKNOWN  {sentence}")), "{ran:?}");
-    assert!(ran.stdout.contains("  hint       `optional = true` in a [[fault]]"), "{ran:?}");
+    assert!(ran.stdout.contains("  hint       set `optional = true` in the [[fault]]"), "{ran:?}");
     let ran = place.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
     let missed = &ran.json()["missed"][0];
     assert_eq!((&missed["id"], &missed["kind"]), (&"leap".into(), &"jump".into()), "{missed}");
@@ -49,11 +49,11 @@ fn a_scripted_fault_that_does_nothing_leaves_the_run_undecided() {
     // A sweep reports the same problem.
     let ran = place.run(&["sweep", "missed.toml", "-n", "3", "--seed", "1", "--junit", "j.xml"]);
     assert_eq!(ran.code, 5, "{ran:?}");
-    let junit = fs::read_to_string(place.path("j.xml")).expect("it was written");
+    let junit = fs::read_to_string(place.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains(sentence), "{junit}");
     // An optional fault is allowed to have no effect.
     let text = text.replace("[[fault]]", "[[fault]]\noptional = true");
-    fs::write(place.path("missed.toml"), text).expect("it is written");
+    fs::write(place.path("missed.toml"), text).expect("cannot write the scenario");
     let ran = place.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
     assert_eq!((ran.code, &ran.json()["counters"]["faults-missed"]), (0, &1.into()), "{ran:?}");
 }
@@ -76,8 +76,11 @@ fn two_runs_write_the_same_bytes() {
             let ran = place.run(&["run", scenario, "--seed", "3", "--trace", trace]);
             assert!([0, 5].contains(&ran.code), "{ran:?}");
         }
-        let read = |name: &str| fs::read(place.path(name)).expect("a trace");
-        assert!(read("a.jsonl") == read("b.jsonl"), "{scenario}: two traces of one seed differ");
+        let read = |name: &str| fs::read(place.path(name)).expect("cannot read the trace");
+        assert!(
+            read("a.jsonl") == read("b.jsonl"),
+            "{scenario}: two traces of the same seed differ"
+        );
         assert!(read("c.jsonl.zst").len() < read("a.jsonl").len());
     }
 }
@@ -99,22 +102,23 @@ fn failure_output_is_short_and_ends_with_a_reproduction_command() {
     let lines: Vec<&str> = ran.stdout.lines().collect();
     assert!(lines.len() <= 30, "{} lines:\n{}", lines.len(), ran.stdout);
     assert!(lines[0].starts_with("    FAIL  "), "{}", ran.stdout);
-    for word in ["expected by the scenario", "same hash", "trace ", "answered "] {
+    for word in ["the scenario expects this failure", "same hash", "trace ", "answered "] {
         assert!(ran.stdout.contains(word), "{word}: {}", ran.stdout);
     }
-    let command = lines.last().expect("there are lines").trim();
-    let command = command.strip_prefix("reproduce  squall ").expect("a command");
+    let command = lines.last().expect("the output is not empty").trim();
+    let command =
+        command.strip_prefix("reproduce  squall ").expect("the last line is the reproduce command");
     assert_eq!(command, format!("run raftexample --seed {seed}"));
     let mut arguments: Vec<&str> = command.split(' ').collect();
     arguments.extend(["--format", "json"]);
     let again = place.run(&arguments);
     assert_eq!(again.code, 100);
     let again = again.json();
-    let hash = again["hash"].as_str().expect("a hash");
+    let hash = again["hash"].as_str().expect("expected a hash");
     assert!(ran.stdout.contains(&hash[..12]), "{hash}: {}", ran.stdout);
     assert_eq!(again["verified"], true);
     assert_eq!(again["expected"], true);
-    let trace = again["trace"].as_str().expect("a path");
+    let trace = again["trace"].as_str().expect("expected a path");
     assert!(place.path(trace).is_file(), "{trace}");
     assert_eq!(place.entries(), [".squall", "scenarios"]);
 }
@@ -140,7 +144,7 @@ fn artifacts_hold_what_is_kept_of_a_failure() {
     let seed = seed.to_string();
     let ran = place.run(&["run", "raftexample", "--seed", &seed, "--artifacts", "out", "-q"]);
     assert_eq!((ran.code, ran.stderr.as_str()), (100, ""), "{ran:?}");
-    let copied = fs::read_dir(place.path("out")).expect("a directory").count();
+    let copied = fs::read_dir(place.path("out")).expect("cannot read directory").count();
     assert_eq!(copied, 1);
 }
 
@@ -152,9 +156,9 @@ fn a_reader_that_goes_away_is_no_error() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("squall starts");
+        .expect("cannot start squall");
     drop(child.stdout.take());
-    let ran = CompletedProcess::of(child.wait_with_output().expect("squall ends"));
+    let ran = CompletedProcess::of(child.wait_with_output().expect("cannot wait for squall"));
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(!ran.stderr.contains("panicked"), "{ran:?}");
 }
@@ -164,12 +168,17 @@ fn a_dry_run_says_the_plan_and_runs_nothing() {
     let place = TestDir::with_scenarios("dry");
     let ran = place.run(&["run", "raftexample", "--seed", "1", "--dry-run"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("nothing was run") && ran.stdout.contains("crash"), "{ran:?}");
+    assert!(ran.stdout.contains("(dry run)") && ran.stdout.contains("crash"), "{ran:?}");
     assert_eq!(place.entries(), ["scenarios"]);
     // The planned operations must be the ones that the clients actually invoke.
     let planned = |ran: &CompletedProcess, id: &str| {
         let line = ran.stdout.lines().find(|line| line.trim_start().starts_with(id));
-        line.expect(id).rsplit("  ").next().expect("an operation").trim().to_owned()
+        line.expect(id)
+            .rsplit("  ")
+            .next()
+            .expect("the line ends with an operation")
+            .trim()
+            .to_owned()
     };
     let traced = place.run(&["run", "raftexample", "--seed", "1", "--trace", "t.jsonl"]);
     assert!(traced.code == 100 || traced.code == 0, "{traced:?}");
@@ -192,9 +201,10 @@ fn what_a_seed_draws_of_its_scenario_is_said_kept_and_overridden() {
         let seed = seed.to_string();
         let ran = place.run(&["run", "drawn.toml", "--seed", &seed, "--trace", "t.jsonl"]);
         assert_eq!(ran.code, 0, "{ran:?}");
-        let header = std::fs::read_to_string(place.path("t.jsonl")).expect("a trace");
+        let header = std::fs::read_to_string(place.path("t.jsonl")).expect("cannot read the trace");
         let header: serde_json::Value =
-            serde_json::from_str(header.lines().next().expect("a header")).expect("JSON");
+            serde_json::from_str(header.lines().next().expect("the trace has a header"))
+                .expect("JSON");
         let nodes = header["scenario"]["cluster"]["nodes"].as_u64().expect("a number");
         // The header contains the sampled values, not the `[[draw]]` tables.
         assert!(header["scenario"].get("draw").is_none());
@@ -246,7 +256,7 @@ fn a_trace_goes_through_links_and_pipes_and_leaves_them_what_they_are() {
     let steady = ["run", "steady", "--seed", "4", "--set", "limits.storm=100ms", "--trace"];
     let run = |to: &str| place.run(&[&steady[..], &[to]].concat());
     assert_eq!(run("plain.jsonl").code, 0);
-    let plain = fs::read(place.path("plain.jsonl")).expect("it was written");
+    let plain = fs::read(place.path("plain.jsonl")).expect("cannot read the output file");
     // Writing through a symbolic link preserves the link, whether or not its target exists.
     std::fs::write(place.path("old.jsonl"), "old").expect("written");
     for (link, to) in [("one.jsonl", "old.jsonl"), ("two.jsonl", "new.jsonl")] {

@@ -7,11 +7,11 @@ fn a_variable_that_is_no_setting_is_named() {
     let place = TestDir::empty("settings");
     let with = |name: &str| {
         let mut command = place.squall(&["list", "checks"]);
-        CompletedProcess::of(command.env(name, "7").output().expect("squall starts"))
+        CompletedProcess::of(command.env(name, "7").output().expect("cannot start squall"))
     };
     let slip = with("SQUALL_SEDE");
     assert_eq!(slip.code, 0, "{slip:?}");
-    assert!(slip.stderr.contains("SQUALL_SEDE is not a setting"), "{slip:?}");
+    assert!(slip.stderr.contains("unknown environment variable SQUALL_SEDE"), "{slip:?}");
     assert!(slip.stderr.contains("did you mean SQUALL_SEED?"), "{slip:?}");
     let far = with("SQUALL_FAVOURITE_COLOUR_OF_THE_DAY");
     assert!(far.stderr.contains("--wall-limit is SQUALL_WALL_LIMIT"), "{far:?}");
@@ -29,7 +29,9 @@ fn range(first: u64, end: u64) -> serde_json::Value {
 /// Runs `squall` with extra environment variables.
 fn with(place: &TestDir, arguments: &[&str], variables: &[(&str, &str)]) -> CompletedProcess {
     let mut command = place.squall(arguments);
-    CompletedProcess::of(command.envs(variables.iter().copied()).output().expect("squall starts"))
+    CompletedProcess::of(
+        command.envs(variables.iter().copied()).output().expect("cannot start squall"),
+    )
 }
 
 #[test]
@@ -44,7 +46,11 @@ fn every_flag_can_be_a_variable_and_a_typed_one_goes_first() {
     let json = ("SQUALL_FORMAT", "json");
     assert_eq!(seed(&[], &[json, ("SQUALL_SEED", "7")]), 7);
     assert_eq!(seed(&["--seed", "8"], &[json, ("SQUALL_SEED", "7")]), 8);
-    assert_eq!(seed(&["--seed=8"], &[json, ("SQUALL_SEED", "soon")]), 8, "it is not even read");
+    assert_eq!(
+        seed(&["--seed=8"], &[json, ("SQUALL_SEED", "soon")]),
+        8,
+        "an overridden variable is not validated"
+    );
     // A boolean flag can be set too, and an empty variable counts as unset.
     let ran = with(
         &place,
@@ -55,7 +61,10 @@ fn every_flag_can_be_a_variable_and_a_typed_one_goes_first() {
     let ran = with(&place, &run, &[("SQUALL_SEED", "soon")]);
     assert!(ran.code == 2 && ran.stderr.contains("--seed is set by SQUALL_SEED"), "{ran:?}");
     let ran = with(&place, &run, &[("SQUALL_QUIET", "maybe")]);
-    assert!(ran.code == 2 && ran.stderr.contains("SQUALL_QUIET: --quiet is on or off"), "{ran:?}");
+    assert!(
+        ran.code == 2 && ran.stderr.contains("invalid value `maybe` for --quiet in SQUALL_QUIET"),
+        "{ran:?}"
+    );
     // A setting that conflicts with a command-line flag is ignored.
     let sweep = ["plan", "steady", "-n", "3"];
     let ran = with(&place, &sweep, &[("SQUALL_SEEDS", "0..9"), ("SQUALL_SEED", "4")]);
@@ -65,7 +74,7 @@ fn every_flag_can_be_a_variable_and_a_typed_one_goes_first() {
 #[test]
 fn a_repository_agrees_on_flags_in_a_file() {
     let place = TestDir::empty("settings-file");
-    std::fs::create_dir(place.path("mine")).expect("a directory");
+    std::fs::create_dir(place.path("mine")).expect("cannot create directory");
     for name in ["mine/a.toml", "mine/b.toml"] {
         place.write(name, "about = 'mine'\n");
     }
@@ -86,12 +95,12 @@ fn a_repository_agrees_on_flags_in_a_file() {
     assert!(of_profile.to_string().contains("limits.storm"), "{of_profile}");
     let listed = place.run(&["list", "settings", "--profile", "pr"]).stdout;
     assert!(listed.contains("squall.toml [profile.pr]\n"), "{listed}");
-    assert!(listed.contains("squall.toml [default], hidden by the one above\n"), "{listed}");
+    assert!(listed.contains("squall.toml [default] (overridden)\n"), "{listed}");
     let ran = place.run(&["plan", "--profile", "prr"]);
-    assert!(ran.code == 2 && ran.stderr.contains("there is no [profile.prr]"), "{ran:?}");
+    assert!(ran.code == 2 && ran.stderr.contains("cannot find [profile.prr]"), "{ran:?}");
     place.write("squall.toml", "about = 'x'\n[cluster]\nnodes = 1\n[limits]\nstorm = '1s'\n");
     let ran = place.run(&["list", "checks"]);
     assert!(ran.code == 2 && ran.stderr.contains("squall.toml: unknown table"), "{ran:?}");
     let ran = place.run(&["run", "squall.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 0, "it is a scenario here: {ran:?}");
+    assert_eq!(ran.code, 0, "a scenario named squall.toml should still run: {ran:?}");
 }

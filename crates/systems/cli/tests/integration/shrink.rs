@@ -18,13 +18,18 @@ fn a_failing_run_becomes_a_short_case() {
         assert!(ran.stdout.contains(word), "{word}: {ran:?}");
     }
     // The last line of the output is a command that reproduces the shrunk failure.
-    let command = ran.stdout.lines().last().expect("a line").replace("reproduce  squall ", "");
+    let command = ran
+        .stdout
+        .lines()
+        .last()
+        .expect("the output is not empty")
+        .replace("reproduce  squall ", "");
     let arguments: Vec<&str> = command.split_whitespace().collect();
     let again = place.run(&arguments);
     assert_eq!(again.code, 100, "{again:?}");
     assert!(again.stdout.contains("as expected, same hash"), "{again:?}");
-    let text = fs::read_to_string(place.path(arguments[1])).expect("a case");
-    assert!(text.lines().count() < 60 && text.contains("# What may vary"), "{text}");
+    let text = fs::read_to_string(place.path(arguments[1])).expect("cannot read the case");
+    assert!(text.lines().count() < 60 && text.contains("# The failure still occurs"), "{text}");
 }
 
 /// A search that runs out of time must not report ranges that it didn't test.
@@ -45,7 +50,7 @@ fn programs_read_the_sizes() {
     let ran = place.run(&shrink);
     assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{ran:?}");
     let output = ran.json();
-    let size = |when: &str, of: &str| output[when][of].as_u64().expect("a number");
+    let size = |when: &str, of: &str| output[when][of].as_u64().expect("expected a number");
     assert!(size("after", "events") < size("before", "events"), "{output}");
     assert!(size("after", "nodes") < size("before", "nodes"), "{output}");
     assert!(output["minimal"] == true && output["case"] == "small.toml", "{output}");
@@ -67,7 +72,7 @@ fn what_did_not_fail_cannot_be_shrunk() {
     assert_eq!(place.run(&run).code, 0);
     let ran = place.run(&["shrink", "t.jsonl"]);
     assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("t.jsonl did not fail: nothing to shrink"), "{ran:?}");
+    assert!(ran.stderr.contains("cannot use t.jsonl: the run did not fail"), "{ran:?}");
     let ran = place.run(&["shrink", "nowhere"]);
     assert_eq!(ran.code, 2, "{ran:?}");
 }
@@ -79,11 +84,11 @@ fn a_shrunk_case_can_be_explored() {
     assert_eq!(place.run(&["shrink", "latest", "-o", "small.toml"]).code, 0);
     let ran = place.run(&["explore", "small.toml", "--branches", "16"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    for word in ["sim time   P(fail)", " 100%", "links", "timers", "done  it fails at"] {
+    for word in ["sim time   P(fail)", " 100%", "links", "timers", "done  the run fails at"] {
         assert!(ran.stdout.contains(word), "{word}: {ran:?}");
     }
     let json = place.run(&["explore", "small.toml", "--branches", "4", "--format", "json", "-q"]);
     let output = json.json();
-    let moments = output["moments"].as_array().expect("a list");
+    let moments = output["moments"].as_array().expect("expected an array");
     assert!(moments.len() >= 13 && moments[0]["share"]["of"] == 4, "{output}");
 }

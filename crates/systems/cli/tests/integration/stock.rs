@@ -13,25 +13,25 @@ fn stock_scenarios_run_in_any_folder() {
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stderr.contains("steady (built in)  seed 1"), "{ran:?}");
     let ran = place.run(&["run", "scenarios/steady.toml"]);
-    assert_eq!(ran.code, 2, "a path is a path: {ran:?}");
+    assert_eq!(ran.code, 2, "a path must not fall back to a built-in scenario: {ran:?}");
     assert!(place.run(&["run", "staedy"]).stderr.contains("did you mean `steady`?"));
     let list = place.run(&["list", "scenarios"]);
     assert_eq!(list.code, 0, "{list:?}");
     assert!(list.stdout.contains("\nswarm                            (built in) "), "{list:?}");
-    assert!(!list.stdout.contains("not for this program"), "{list:?}");
+    assert!(!list.stdout.contains("not supported by this binary"), "{list:?}");
 }
 
 #[test]
 fn a_scenario_here_goes_first() {
     let place = TestDir::empty("stock-here");
-    fs::create_dir(place.path("scenarios")).expect("a directory");
+    fs::create_dir(place.path("scenarios")).expect("cannot create directory");
     let own = "about = 'mine'\n[cluster]\nnodes = 1\n[limits]\nstorm = '1s'\n";
     place.write("scenarios/steady.toml", own);
     let ran = place.run(&["run", "steady", "--seed", "1"]);
     assert!(ran.stderr.contains("steady  seed 1") && ran.stderr.contains("1 node"), "{ran:?}");
     let list = place.run(&["list", "scenarios"]).stdout;
     assert!(list.contains("steady                           mine\n"), "{list}");
-    let hidden = "(built in, replaced by scenarios/steady.toml) ";
+    let hidden = "(built in, shadowed by scenarios/steady.toml) ";
     assert!(list.contains(hidden) && list.contains("\nchaos "), "{list}");
     let unchanged = TestDir::with_scenarios("stock-unchanged").run(&["list", "scenarios"]).stdout;
     assert!(!unchanged.contains("built in"), "{unchanged}");
@@ -59,7 +59,8 @@ fn head() -> Option<String> {
 fn version_trace_and_plan_name_the_revision() {
     let place = TestDir::empty("revision");
     let said = place.run(&["-V"]).stdout;
-    let version = said.trim().strip_prefix("squall ").expect("its name first");
+    let version =
+        said.trim().strip_prefix("squall ").expect("the version starts with the program name");
     let revision = version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), "+"));
     let revision = revision.unwrap_or_else(|| panic!("no revision in {said}"));
     match head() {
@@ -67,8 +68,8 @@ fn version_trace_and_plan_name_the_revision() {
         None => assert!(!revision.is_empty()),
     }
     place.run(&["run", "steady", "--seed", "1", "--trace", "t.jsonl"]);
-    let trace = fs::read_to_string(place.path("t.jsonl")).expect("a trace");
-    let header = trace.lines().next().expect("a header");
+    let trace = fs::read_to_string(place.path("t.jsonl")).expect("cannot read the trace");
+    let header = trace.lines().next().expect("the trace has a header");
     let header: serde_json::Value = serde_json::from_str(header).expect("JSON");
     assert!(header.to_string().contains(&format!("\"squall\":\"{version}\"")), "{header}");
     assert_eq!(place.run(&["plan", "steady", "-n", "1"]).json()["squall"], version);

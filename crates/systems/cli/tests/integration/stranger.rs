@@ -18,7 +18,7 @@ storm = '1s'
 fn run(place: &TestDir, mistakes: &str, arguments: &[&str]) -> CompletedProcess {
     let mut command = Command::new(example("keeper"));
     command.args(arguments).current_dir(place.path("")).env("KEEPER", mistakes);
-    CompletedProcess::of(command.output().expect("the example starts"))
+    CompletedProcess::of(command.output().expect("cannot start the example"))
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn somebody_elses_system_is_run_and_judged() {
     let ran = run(&place, "forget", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(ran.code, 100, "{ran:?}");
     assert!(ran.stdout.contains("same hash"), "{ran:?}");
-    let last = ran.stdout.lines().last().expect("a block");
+    let last = ran.stdout.lines().last().expect("the output is not empty");
     assert!(last.ends_with("keeper run s.toml --seed 1"), "{last}");
 }
 
@@ -61,7 +61,7 @@ fn the_template_passes_its_own_storm() {
     let ran =
         run(&place, "", &["sweep", "storm.toml", "-n", "50", "--seed", "0", "--sut", "my-raft"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("50 pass, 0 fail"), "{ran:?}");
+    assert!(ran.stdout.contains("50 passed, 0 failed"), "{ran:?}");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn async_code_is_run_and_judged() {
     let sweep = ["sweep", "chaos", "partitions", "-n", "40", "--seed", "0", "--sut", "quorum"];
     let ran = run(&place, "", &sweep);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("80 pass, 0 fail"), "{ran:?}");
+    assert!(ran.stdout.contains("80 passed, 0 failed"), "{ran:?}");
     let ran = run(&place, "once", &sweep);
     assert_eq!(ran.code, 100, "{ran:?}");
     assert!(ran.stdout.contains("linearizable/"), "{ran:?}");
@@ -100,8 +100,9 @@ fn what_was_not_exercised_is_not_called_passed() {
     let ran = run(&place, "", &sweep);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stdout.contains("\n  not exercised: "), "{ran:?}");
-    let junit = std::fs::read_to_string(place.path("j.xml")).expect("it was written");
-    let skipped = "<skipped message=\"not exercised: none of 3 runs had anything to judge\"/>";
+    let junit = std::fs::read_to_string(place.path("j.xml")).expect("cannot read the report");
+    let skipped =
+        "<skipped message=\"not exercised: none of the 3 runs gave this check any input\"/>";
     assert!(junit.contains(skipped), "{junit}");
     assert!(junit.contains("<skipped message=\"not exercised: it has no leases\"/>"), "{junit}");
 }
@@ -115,7 +116,7 @@ fn results_of_one_mode_are_not_taken_for_those_of_another() {
     let sweep = ["sweep", "s.toml", "-n", "5", "--seed", "1"];
     assert_eq!(run(&place, "", &sweep).code, 0);
     let ran = run(&place, "forget", &sweep);
-    assert_eq!(ran.code, 100, "the results of the sound mode were reused: {ran:?}");
+    assert_eq!(ran.code, 100, "the results of the bug-free sweep were reused: {ran:?}");
     assert_eq!(run(&place, "", &sweep).code, 0);
     // A results directory or plan can't be reused with different options.
     let out = [&sweep[..], &["--out", "out"]].concat();
@@ -135,8 +136,8 @@ fn a_check_that_does_not_exist_cannot_be_excused() {
     place.write("s.toml", format!("{SCENARIO}[excuse]\nleese = 'it has none'\n"));
     let ran = run(&place, "", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("s.toml:11: `leese` names no check"), "{ran:?}");
-    assert!(ran.stderr.contains("there is a check named `lease`"), "{ran:?}");
+    assert!(ran.stderr.contains("s.toml:11: `leese` is not a known check"), "{ran:?}");
+    assert!(ran.stderr.contains("did you mean the check `lease`?"), "{ran:?}");
 }
 
 #[test]

@@ -49,17 +49,17 @@ pub(crate) fn run(place: &TestDir, line: &str) -> CompletedProcess {
 
 /// Parses the JSON summary from the last line of stdout.
 pub(crate) fn summary(ran: &CompletedProcess) -> Value {
-    let line = ran.stdout.lines().last().unwrap_or_else(|| panic!("nothing was said: {ran:?}"));
+    let line = ran.stdout.lines().last().unwrap_or_else(|| panic!("no output: {ran:?}"));
     serde_json::from_str(line).unwrap_or_else(|error| panic!("{error} in {ran:?}"))
 }
 
 /// Returns the name and contents of every chunk file in a directory, sorted by name.
 pub(crate) fn chunks(place: &TestDir, directory: &str) -> Vec<(String, Vec<u8>)> {
-    let entries = fs::read_dir(place.path(directory)).expect("a directory").flatten();
+    let entries = fs::read_dir(place.path(directory)).expect("cannot read directory").flatten();
     let named = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry));
     let mut found: Vec<(String, Vec<u8>)> = named
         .filter(|(name, _)| name.starts_with("chunk-"))
-        .map(|(name, entry)| (name, fs::read(entry.path()).expect("a file")))
+        .map(|(name, entry)| (name, fs::read(entry.path()).expect("cannot read the chunk")))
         .collect();
     found.sort();
     found
@@ -78,13 +78,16 @@ fn a_sweep_of_what_fails_as_it_expects_is_green() {
     let line = "sweep short.toml known.toml -n 20 --seed 1 --junit j.xml --progress none";
     let ran = run(&place, line);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("0 fail, ") && ran.stdout.contains(" fail as expected"), "{ran:?}");
+    assert!(
+        ran.stdout.contains("0 failed, ") && ran.stdout.contains(" failed as expected"),
+        "{ran:?}"
+    );
     assert!(!ran.stdout.contains("reproduce"), "{ran:?}");
-    let junit = fs::read_to_string(place.path("j.xml")).expect("it was written");
+    let junit = fs::read_to_string(place.path("j.xml")).expect("cannot read the report");
     assert!(!junit.contains("<failure"), "{junit}");
     let ran = run(&place, "sweep other.toml -n 20 --seed 1 --progress none");
     assert_eq!(ran.code, 100, "{ran:?}");
-    assert!(ran.stdout.contains("! missed  other must fail with election-safety/*"), "{ran:?}");
+    assert!(ran.stdout.contains("! missed  other should fail with election-safety/*"), "{ran:?}");
 }
 
 #[test]
@@ -96,12 +99,14 @@ fn a_sweep_that_passes_caught_its_canary_and_is_resumed_for_nothing() {
     assert_eq!(first["run"], 20);
     assert_eq!(first["conclusion"], "pass");
     assert_eq!(first["canary"]["caught"], true);
-    assert_eq!(first["twice"], 1, "one of a hundred, and at least one");
-    let kept = fs::read_dir(place.path(".squall/sweeps")).expect("it is kept").count();
+    assert_eq!(first["twice"], 1, "the first seed of every hundred is rerun");
+    let kept = fs::read_dir(place.path(".squall/sweeps"))
+        .expect("cannot read the sweeps directory")
+        .count();
     assert_eq!(kept, 1);
     let again = run(&place, "sweep short.toml --seeds 0..20 --chunk 5 --format json");
     assert_eq!(summary(&again), first);
-    assert!(again.stderr.contains("20 of 20 runs were done before"), "{again:?}");
+    assert!(again.stderr.contains("20 of 20 runs were already complete"), "{again:?}");
     let status = run(&place, "status");
     assert_eq!(status.code, 0, "{status:?}");
     assert!(status.stdout.contains("5 of 5 chunks, 20 of 20 runs"), "{status:?}");
@@ -147,7 +152,7 @@ fn jobs_and_shards_change_no_byte() {
         "--out s3 --shard 17/18",
     ] {
         let ran = run(&place, &format!("sweep --plan plan.json --worker {line}"));
-        assert_eq!(ran.code, 0, "a finding is no failure of a worker: {ran:?}");
+        assert_eq!(ran.code, 0, "a failing seed must not fail the worker: {ran:?}");
     }
     let all = run(&place, "merge --plan plan.json s1 s2 s3");
     assert_eq!(all.code, 100, "{all:?}");
@@ -160,7 +165,7 @@ fn jobs_and_shards_change_no_byte() {
     assert_eq!(shared, results[0].1);
     assert_eq!(whole, 17);
     let partial = run(&place, "merge --plan plan.json s1 s2 --format json");
-    assert_eq!(partial.code, 100, "a failure is one whatever is missing: {partial:?}");
+    assert_eq!(partial.code, 100, "a failure takes precedence over missing chunks: {partial:?}");
     assert!(summary(&partial)["chunks"]["missing"][0].is_array(), "{partial:?}");
 }
 
@@ -174,13 +179,13 @@ fn records_may_come_from_a_pipe() {
     place.write("log", format!("pod started\n{}pod ended\n", printed.stdout));
     let merged = run(&place, "merge --plan plan.json log");
     assert_eq!(
-        (merged.code, merged.stdout.contains("6 of 6 runs: 6 pass")),
+        (merged.code, merged.stdout.contains("6 of 6 runs: 6 passed")),
         (0, true),
         "{merged:?}"
     );
     let mut command = place.squall(&["merge", "--plan", "plan.json", "-"]);
-    command.stdin(fs::File::open(place.path("log")).expect("a file"));
-    let piped = CompletedProcess::of(command.output().expect("squall starts"));
+    command.stdin(fs::File::open(place.path("log")).expect("cannot open the log"));
+    let piped = CompletedProcess::of(command.output().expect("cannot start squall"));
     assert_eq!((piped.code, piped.stdout), (0, merged.stdout));
 }
 
@@ -192,31 +197,35 @@ fn torn_and_altered_records_are_run_again_and_foreign_ones_refused() {
     assert_eq!(first.code, 100, "{first:?}");
     let before = chunks(&place, "out");
     let torn = place.path("out/chunk-000001.jsonl");
-    let bytes = fs::read(&torn).expect("a chunk");
+    let bytes = fs::read(&torn).expect("cannot read the chunk");
     fs::write(&torn, &bytes[..bytes.len() / 2]).expect("written");
     let altered = place.path("out/chunk-000002.jsonl");
-    let mut bytes = fs::read(&altered).expect("a chunk");
-    let at = bytes.windows(7).position(|text| text == b"\"pass\":").expect("a count") + 7;
+    let mut bytes = fs::read(&altered).expect("cannot read the chunk");
+    let at = bytes
+        .windows(7)
+        .position(|text| text == b"\"pass\":")
+        .expect("the footer has a pass count")
+        + 7;
     bytes[at] ^= 1;
     fs::write(&altered, &bytes).expect("written");
     let merged = run(&place, "merge out --format json");
     assert_eq!(summary(&merged)["chunks"]["missing"], serde_json::json!([[1, 2]]));
-    assert!(merged.stderr.contains("torn, it has no footer"), "{merged:?}");
-    assert!(merged.stderr.contains("its checksum does not fit"), "{merged:?}");
+    assert!(merged.stderr.contains("truncated record (no footer)"), "{merged:?}");
+    assert!(merged.stderr.contains("checksum mismatch"), "{merged:?}");
     let again = run(&place, line);
     assert_eq!((again.code, &again.stdout), (100, &first.stdout));
     assert_eq!(chunks(&place, "out"), before);
     // Try a different plan in the same directory, and then a stray record from a different plan.
     let other = run(&place, "sweep wrong.toml --seeds 0..13 --chunk 3 --out out");
     assert_eq!(other.code, 2, "{other:?}");
-    assert!(other.stderr.contains("holds records of another plan"), "{other:?}");
+    assert!(other.stderr.contains("contains results for a different plan"), "{other:?}");
     assert_eq!(run(&place, "sweep short.toml --seeds 0..3 --chunk 3 --out b").code, 0);
     fs::copy(place.path("b/chunk-000000.jsonl"), place.path("out/chunk-000000.jsonl"))
         .expect("copied");
     for line in [line, "merge out"] {
         let mixed = run(&place, line);
         assert_eq!(mixed.code, 2, "{mixed:?}");
-        assert!(mixed.stderr.contains("belongs to another plan"), "{mixed:?}");
+        assert!(mixed.stderr.contains("belongs to a different plan"), "{mixed:?}");
     }
 }
 
@@ -226,7 +235,7 @@ fn a_seed_that_ends_its_process_is_a_finding_and_the_sweep_goes_on() {
     for (fault, sig, words) in [
         ("abort", "sut/aborted", "SIGABRT"),
         ("hang", "sut/hung", "--wall-limit"),
-        ("panic", "testbed/panicked", "planted panic at seed 7"),
+        ("panic", "testbed/panicked", "injected panic at seed 7"),
     ] {
         let line = format!(
             "sweep short.toml --seeds 0..12 --chunk 6 --worker-fault {fault}:7 --format json --out {fault} \
@@ -239,7 +248,7 @@ fn a_seed_that_ends_its_process_is_a_finding_and_the_sweep_goes_on() {
         assert_eq!(counts, (&12.into(), &11.into(), &1.into()), "{fault}");
         let found = &summary["signatures"][0];
         assert_eq!((&found["sig"], &found["first"]["seed"]), (&sig.into(), &7.into()), "{fault}");
-        let message = found["message"].as_str().expect("a sentence");
+        let message = found["message"].as_str().expect("expected a message");
         assert!(message.contains(words), "{message}");
         assert!(!place.path(&format!("{fault}/inflight-0-1")).exists());
     }
@@ -256,15 +265,15 @@ fn a_seed_whose_process_is_killed_each_time_is_no_finding() {
     let summary = summary(&ran);
     let counts = (&summary["pass"], &summary["fail"], &summary["unknown"]);
     assert_eq!(counts, (&11.into(), &0.into(), &1.into()), "{summary}");
-    let reason = summary["unknowns"][0]["reason"].as_str().expect("a sentence");
-    assert!(reason.contains("ended from outside each time: SIGKILL"), "{reason}");
+    let reason = summary["unknowns"][0]["reason"].as_str().expect("expected a reason");
+    assert!(reason.contains("killed externally on every attempt: SIGKILL"), "{reason}");
     assert_eq!(summary["unknowns"][0]["examples"][0]["seed"], 7);
 }
 
 #[test]
 fn recoveries_are_held_to_their_bounds() {
     let place = place("slow");
-    let short = fs::read_to_string(place.path("short.toml")).expect("it is there");
+    let short = fs::read_to_string(place.path("short.toml")).expect("cannot read the scenario");
     let bounded = |bounds: &str| {
         let text = format!("{short}\n[expect]\nrecovery = {{ {bounds} }}\n");
         place.write("bounded.toml", &text);
@@ -273,18 +282,18 @@ fn recoveries_are_held_to_their_bounds() {
     let ran = bounded("p50 = \"1ms\", max = \"1ms\"");
     assert_eq!(ran.code, 100, "{ran:?}");
     assert!(ran.stdout.contains("!   slow  bounded: p50 of "), "{ran:?}");
-    assert!(ran.stdout.contains("; the bound is 0.001s"), "{ran:?}");
+    assert!(ran.stdout.contains(", above the limit of 0.001s"), "{ran:?}");
     assert!(ran.stdout.contains("\n          squall run bounded.toml --seed "), "{ran:?}");
-    let junit = fs::read_to_string(place.path("j.xml")).expect("it was written");
+    let junit = fs::read_to_string(place.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
     let ran = bounded("max = \"30s\"");
     assert_eq!(ran.code, 0, "{ran:?}");
-    let junit = fs::read_to_string(place.path("j.xml")).expect("it was written");
+    let junit = fs::read_to_string(place.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("<testcase name=\"recovery\" classname=\"bounded\"/>"), "{junit}");
     place.write("few.toml", format!("{short}\n[expect]\nrecovery = {{ p99 = \"1ms\" }}\n"));
     let ran = run(&place, "sweep few.toml -n 2 --seed 1");
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("few: p99 is not judged: "), "{ran:?}");
+    assert!(ran.stdout.contains("few: p99 was not checked: "), "{ran:?}");
 }
 
 #[test]
@@ -297,7 +306,7 @@ fn a_flaw_that_only_slows_turns_a_sweep_red_without_a_run_that_fails() {
     assert_eq!(slowed.code, 100, "{slowed:?}");
     let summary = summary(&slowed);
     assert_eq!((&summary["pass"], &summary["fail"]), (&20.into(), &0.into()), "{summary}");
-    let junit = fs::read_to_string(place.path("j.xml")).expect("it was written");
+    let junit = fs::read_to_string(place.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
 }
 
@@ -322,20 +331,21 @@ fn two_records_of_one_chunk_that_differ_are_nondeterminism() {
     assert_eq!(run(&place, plan).code, 0);
     assert_eq!(run(&place, "sweep --plan plan.json --out one --worker").code, 0);
     // Simulate a machine with faulty memory: a different digest, but a valid checksum.
-    let text = fs::read_to_string(place.path("one/chunk-000000.jsonl")).expect("a chunk");
+    let text =
+        fs::read_to_string(place.path("one/chunk-000000.jsonl")).expect("cannot read the chunk");
     let plan = squall_sweep::SweepPlan::read(
-        &fs::read_to_string(place.path("plan.json")).expect("a plan"),
+        &fs::read_to_string(place.path("plan.json")).expect("cannot read the plan"),
     );
-    let plan = plan.expect("a plan");
+    let plan = plan.expect("cannot read the plan");
     let mut set = squall_sweep::RecordSet::new(&plan);
-    set.read("one", text.as_bytes()).expect("it is in memory");
-    let mut record = set.get(0).expect("a record");
+    set.read("one", text.as_bytes()).expect("reading from memory cannot fail");
+    let mut record = set.get(0).expect("chunk 0 has a record");
     record.footer.digest = "0123456789abcdef".to_owned();
-    fs::create_dir(place.path("two")).expect("a directory");
+    fs::create_dir(place.path("two")).expect("cannot create directory");
     place.write("two/chunk-000000.jsonl", record.write());
     let merged = run(&place, "merge --plan plan.json one two");
     assert_eq!(merged.code, 8, "{merged:?}");
-    assert!(merged.stdout.contains("2 different records of chunk 0"), "{merged:?}");
+    assert!(merged.stdout.contains("2 conflicting records for chunk 0"), "{merged:?}");
     assert_eq!(run(&place, "merge --plan plan.json one one").code, 0);
 }
 
@@ -344,7 +354,10 @@ fn a_sweep_whose_canary_lives_is_blind() {
     let place = place("canary");
     let ran = run(&place, "sweep short.toml --seeds 0..3 --canary short.toml");
     assert_eq!(ran.code, 6, "{ran:?}");
-    assert!(ran.stdout.contains("! canary  short must fail and did not, in 50 seeds"), "{ran:?}");
+    assert!(
+        ran.stdout.contains("! canary  short has a known bug, but passed all 50 seeds"),
+        "{ran:?}"
+    );
 }
 
 #[test]
@@ -367,8 +380,11 @@ fn a_sweep_ends_after_so_many_signatures_at_the_same_chunk_whatever_j() {
     let files = fs::read_dir(place.path("x1/traces")).expect("traces").flatten();
     let mut traces =
         files.map(|file| file.path()).filter(|path| path.extension() == Some("zst".as_ref()));
-    let trace = traces.next().expect("a trace was kept");
-    assert!(trace.with_extension("").with_extension("html").exists(), "it has a page");
+    let trace = traces.next().expect("a trace should be saved");
+    assert!(
+        trace.with_extension("").with_extension("html").exists(),
+        "a report should be saved with the trace"
+    );
     let replayed = run(&place, &format!("replay {}", trace.display()));
     assert_eq!(replayed.code, 100, "{replayed:?}");
 }
@@ -379,14 +395,14 @@ fn a_budget_is_a_planned_stop_and_no_seed_is_none() {
     let ran = run(&place, "sweep short.toml --seeds 0..100000 --budget 300ms --format json");
     assert_eq!(ran.code, 0, "{ran:?}");
     let summary = summary(&ran);
-    let run_count = summary["run"].as_u64().expect("a count");
+    let run_count = summary["run"].as_u64().expect("expected a number");
     assert!((1..100_000).contains(&run_count), "{summary}");
     assert!(summary["stopped"].as_str().is_some_and(|why| why.contains("--budget")), "{summary}");
     let none = run(&place, "sweep short.toml --seeds 5..5");
     assert_eq!(none.code, 4, "{none:?}");
     assert_eq!(run(&place, "sweep short.toml --seeds 5..5 --no-seeds pass").code, 0);
     let warned = run(&place, "sweep short.toml --seeds 5..5 --no-seeds warn");
-    assert_eq!((warned.code, warned.stderr.contains("nothing to run")), (0, true), "{warned:?}");
+    assert_eq!((warned.code, warned.stderr.contains("no seeds to run")), (0, true), "{warned:?}");
 }
 
 #[test]
@@ -397,11 +413,14 @@ fn seeds_of_a_file_are_run_in_its_order_and_reproduced_with_what_was_set() {
         run(&place, "sweep wrong.toml --seeds @seeds --set limits.storm=1200ms --format json");
     let summary = summary(&ran);
     assert_eq!(summary["seeds"], serde_json::json!([17, 4, 23]));
-    let reproduce = summary["signatures"][0]["reproduce"].as_str().expect("a command");
+    let reproduce = summary["signatures"][0]["reproduce"].as_str().expect("expected a command");
     assert!(reproduce.ends_with("--set limits.storm=1200ms"), "{reproduce}");
-    let again = run(&place, reproduce.strip_prefix("squall ").expect("our program"));
+    let again = run(
+        &place,
+        reproduce.strip_prefix("squall ").expect("the command starts with the program name"),
+    );
     assert_eq!(again.code, 100, "{again:?}");
-    let sig = summary["signatures"][0]["sig"].as_str().expect("a signature");
+    let sig = summary["signatures"][0]["sig"].as_str().expect("expected a signature");
     assert!(again.stdout.contains(sig), "{again:?}");
 }
 
@@ -411,22 +430,22 @@ fn shards_are_what_the_engine_says() {
     let auto = |env: &[(&str, &str)], line: &str| {
         let mut command = place.squall(&line.split(' ').collect::<Vec<_>>());
         command.envs(env.iter().copied());
-        CompletedProcess::of(command.output().expect("squall starts"))
+        CompletedProcess::of(command.output().expect("cannot start squall"))
     };
     let line = "sweep short.toml --seeds 0..4 --chunk 1 --out auto --worker --shard auto";
     let kubernetes = [("JOB_COMPLETION_INDEX", "2")];
-    assert_eq!(auto(&kubernetes, line).code, 2, "it does not say how many");
+    assert_eq!(auto(&kubernetes, line).code, 2, "Kubernetes doesn't provide the shard count");
     let output = auto(&kubernetes, &format!("{line} --shards 3"));
     assert_eq!(output.code, 0, "{output:?}");
     assert!(output.stderr.contains("shard 3/3 (Kubernetes Indexed Job"), "{output:?}");
     // Of chunks 0 to 4, this shard owns only chunk 2. The canary is chunk 4.
     let names: Vec<String> = chunks(&place, "auto").into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["chunk-000002.jsonl"]);
-    assert_eq!(auto(&[], line).code, 2, "nobody says anything");
+    assert_eq!(auto(&[], line).code, 2, "no CI variables are set");
     let gitlab = [("GITLAB_CI", "true"), ("CI_NODE_INDEX", "1"), ("CI_NODE_TOTAL", "2")];
     let unasked = auto(&gitlab, "sweep short.toml --seeds 0..4 --chunk 1 --out all");
-    assert!(unasked.stderr.contains("warning: this seems to be one of several"), "{unasked:?}");
-    assert_eq!(chunks(&place, "all").len(), 5, "without a shard, all chunks are run");
+    assert!(unasked.stderr.contains("warning: this looks like one of several"), "{unasked:?}");
+    assert_eq!(chunks(&place, "all").len(), 5, "without --shard, every chunk should run");
 }
 
 #[test]
@@ -434,20 +453,20 @@ fn what_makes_no_sense_is_refused_before_anything_is_written() {
     let place = place("refused");
     place.write("bad", "17\nseventeen\n");
     for (line, words) in [
-        ("sweep", "no scenario to sweep"),
-        ("sweep short.toml --seeds nine", "`nine` is not N, A..B"),
-        ("sweep short.toml --seeds 0..3 --seed 7", "and so does --seed 7"),
-        ("sweep short.toml --seeds 9..3", "run backwards"),
+        ("sweep", "no scenario specified"),
+        ("sweep short.toml --seeds nine", "invalid --seeds value `nine`"),
+        ("sweep short.toml --seeds 0..3 --seed 7", "conflicts with --seed 7"),
+        ("sweep short.toml --seeds 9..3", "invalid seed range"),
         ("sweep short.toml --seeds @bad", "bad:2: `seventeen`"),
-        ("sweep short.toml short.toml -n 3", "is there twice"),
+        ("sweep short.toml short.toml -n 3", "is listed twice"),
         ("sweep short.toml --shard 0/3", "from 1/N to N/N"),
         ("sweep short.toml --shards 3", "--shard-index"),
-        ("sweep short.toml --seed 18446744073709551615 -n 2", "beyond 2^64"),
-        ("sweep short.toml --budget soon", "is not a duration"),
-        ("sweep shrot.toml", "no scenario file"),
+        ("sweep short.toml --seed 18446744073709551615 -n 2", "would exceed the largest seed"),
+        ("sweep short.toml --budget soon", "invalid duration"),
+        ("sweep shrot.toml", "cannot find scenario"),
         ("sweep --plan nowhere.json", "cannot read plan"),
-        ("merge nowhere", "name it with --plan"),
-        ("status nowhere", "name it with --plan"),
+        ("merge nowhere", "specify the plan with --plan"),
+        ("status nowhere", "specify the plan with --plan"),
     ] {
         let ran = run(&place, line);
         assert_eq!(ran.code, 2, "{line}: {ran:?}");
@@ -460,12 +479,13 @@ fn what_makes_no_sense_is_refused_before_anything_is_written() {
 fn a_plan_of_another_build_is_refused() {
     let place = place("build");
     assert_eq!(run(&place, "plan short.toml --seeds 0..2 --out plan.json").code, 0);
-    let text = fs::read_to_string(place.path("plan.json")).expect("a plan");
-    let other = squall_sweep::SweepPlan::read(&text).expect("a plan").of_build("another one");
+    let text = fs::read_to_string(place.path("plan.json")).expect("cannot read the plan");
+    let other =
+        squall_sweep::SweepPlan::read(&text).expect("cannot read the plan").of_build("another one");
     place.write("plan.json", other.write());
     let ran = run(&place, "sweep --plan plan.json --out out");
     assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("made by build another one"), "{ran:?}");
+    assert!(ran.stderr.contains("created by build another one"), "{ran:?}");
 }
 
 #[test]

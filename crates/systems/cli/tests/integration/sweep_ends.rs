@@ -19,13 +19,13 @@ const SEEDS_PER_KILL: u64 = 20;
 
 fn start(place: &TestDir, line: &str) -> Child {
     let mut command = place.squall(&line.split_whitespace().collect::<Vec<_>>());
-    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("squall starts")
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("cannot start squall")
 }
 
 /// Sends a signal such as `-TERM` to a child process.
 fn signal(child: &Child, name: &str) {
     let status = kill_command().args([name, &child.id().to_string()]).status();
-    assert!(status.expect("kill is there").success());
+    assert!(status.expect("cannot run kill").success());
 }
 
 /// Waits until `directory` contains at least `count` chunks.
@@ -55,14 +55,14 @@ fn a_sweep_that_is_killed_again_and_again_comes_to_the_same_result() {
         luck = luck.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let mut child = start(&place, &format!("sweep {what} --out out"));
         sleep(Duration::from_millis(20 + (luck >> 33) % 400));
-        early += u64::from(child.try_wait().expect("it was started").is_none());
+        early += u64::from(child.try_wait().expect("cannot poll the child").is_none());
         let _ = child.kill();
         let _ = child.wait();
         let stored = if place.path("out").is_dir() { chunks(&place, "out").len() } else { 0 };
-        assert!(stored >= resumed, "a chunk was lost: {stored} of {resumed}");
+        assert!(stored >= resumed, "a chunk was lost: {stored} remain of {resumed}");
         resumed = stored;
     }
-    assert!(early > kills / 2, "only {early} of {kills} sweeps were killed before their end");
+    assert!(early > kills / 2, "only {early} of {kills} sweeps were still running when killed");
     let last = run(&place, &format!("sweep {what} --out out"));
     assert_eq!((last.code, &last.stdout), (100, &whole.stdout), "{last:?}");
     assert_eq!(chunks(&place, "out"), chunks(&place, "whole"));
@@ -76,16 +76,19 @@ fn a_chunk_that_ends_everything_is_run_one_seed_at_a_time_and_a_seed_that_does_i
     let line = format!("sweep {WHAT} --out out");
     let plan = run(
         &place,
-        &format!("plan {} --out plan.json", WHAT.split(" --max").next().expect("a part")),
+        &format!(
+            "plan {} --out plan.json",
+            WHAT.split(" --max").next().expect("split yields at least one part")
+        ),
     );
     assert_eq!(plan.code, 0, "{plan:?}");
-    fs::create_dir(place.path("out")).expect("a directory");
+    fs::create_dir(place.path("out")).expect("cannot create directory");
     place.write("out/inflight-0-1", "{\"2\":2}");
     let alone = run(&place, &line);
     assert!(alone.stderr.contains("a worker died in chunk 2"), "{alone:?}");
     assert_eq!((alone.code, &alone.stdout), (100, &whole.stdout));
     assert_eq!(chunks(&place, "out"), chunks(&place, "whole"));
-    fs::remove_file(place.path("out/chunk-000002.jsonl")).expect("it was stored");
+    fs::remove_file(place.path("out/chunk-000002.jsonl")).expect("cannot remove the chunk");
     place.write("out/inflight-0-1", "{\"2\":7,\"2/7\":5}");
     let named = run(&place, &format!("{line} --format json"));
     let found = summary(&named);
@@ -93,9 +96,12 @@ fn a_chunk_that_ends_everything_is_run_one_seed_at_a_time_and_a_seed_that_does_i
     assert!(!named.stdout.contains("sut/aborted"), "{named:?}");
     let open = &found["unknowns"][0];
     assert_eq!((&open["seeds"], &open["examples"][0]["seed"]), (&1.into(), &7.into()));
-    let reason = open["reason"].as_str().expect("a sentence");
-    assert!(reason.contains("ended from outside each time"), "{reason}");
-    assert!(!place.path("out/inflight-0-1").exists(), "it is struck out when it is done");
+    let reason = open["reason"].as_str().expect("expected a reason");
+    assert!(reason.contains("killed externally on every attempt"), "{reason}");
+    assert!(
+        !place.path("out/inflight-0-1").exists(),
+        "the crash record should be removed on completion"
+    );
 }
 
 #[test]
@@ -105,18 +111,18 @@ fn a_signal_ends_a_sweep_in_good_order() {
         let child = start(&place, "sweep short.toml --seeds 0..100000 --chunk 5 --out out");
         until_chunks(&place, "out", 2);
         signal(&child, name);
-        let ran = CompletedProcess::of(child.wait_with_output().expect("it ends"));
+        let ran = CompletedProcess::of(child.wait_with_output().expect("cannot wait for squall"));
         assert_eq!(ran.code, 75, "{ran:?}");
         assert!(ran.stdout.contains("missing") && ran.stdout.contains("finish"), "{ran:?}");
         let partial: Vec<String> = fs::read_dir(place.path("out"))
-            .expect("a directory")
+            .expect("cannot read directory")
             .flatten()
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
             .filter(|name| {
                 !name.starts_with("chunk-") && name != "plan.json" && name != "report.html"
             })
             .collect();
-        assert_eq!(partial, Vec::<String>::new(), "nothing half done is left");
+        assert_eq!(partial, Vec::<String>::new(), "no partial files should remain");
         let merged = run(&place, "merge out --allow-partial --format json");
         assert_eq!(merged.code, 0, "{merged:?}");
         assert_eq!(summary(&merged)["conclusion"], "pass");
@@ -129,7 +135,7 @@ fn a_signal_ends_a_sweep_in_good_order() {
 #[cfg(target_os = "linux")]
 fn child_of(parent: &str) -> Option<String> {
     let line = format!("\nPPid:\t{parent}\n");
-    let mut processes = std::fs::read_dir("/proc").expect("processes are listed").flatten();
+    let mut processes = std::fs::read_dir("/proc").expect("cannot read /proc").flatten();
     let child = processes.find(|process| {
         std::fs::read_to_string(process.path().join("status"))
             .is_ok_and(|text| text.contains(&line))
@@ -152,10 +158,10 @@ fn a_worker_that_somebody_kills_is_no_finding() {
         }
         sleep(Duration::from_millis(5));
     }
-    assert!(killed, "there was no worker to kill");
-    let ran = CompletedProcess::of(child.wait_with_output().expect("it ends"));
+    assert!(killed, "found no worker to kill");
+    let ran = CompletedProcess::of(child.wait_with_output().expect("cannot wait for squall"));
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("300 of 300 runs: 300 pass"), "{ran:?}");
+    assert!(ran.stdout.contains("300 of 300 runs: 300 passed"), "{ran:?}");
     assert!(ran.stderr.contains("a worker died"), "{ran:?}");
 }
 
@@ -166,18 +172,18 @@ fn a_full_disk_is_said_and_leaves_nothing_torn() {
     let largest = chunks(&place, "whole").iter().map(|(_, bytes)| bytes.len()).max();
     // Choose a file size limit below the largest chunk, whether `ulimit` counts blocks of 512 or
     // 1024 bytes.
-    let blocks = largest.expect("there are chunks") / 1024 - 1;
+    let blocks = largest.expect("the sweep wrote chunks") / 1024 - 1;
     let line = "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out out";
     let mut limited = Command::new("bash");
     limited.args(["-c", &format!("ulimit -f {blocks}; exec \"$0\" {line}")]);
     limited.arg(env!("CARGO_BIN_EXE_squall")).current_dir(place.path(""));
-    let ran = CompletedProcess::of(limited.output().expect("bash starts"));
+    let ran = CompletedProcess::of(limited.output().expect("cannot start bash"));
     assert_eq!(ran.code, 75, "{ran:?}");
-    assert!(ran.stderr.contains("no room to write out/chunk-"), "{ran:?}");
-    assert!(ran.stderr.contains("start again with the same --out"), "{ran:?}");
+    assert!(ran.stderr.contains("not enough space to write out/chunk-"), "{ran:?}");
+    assert!(ran.stderr.contains("rerun with the same --out"), "{ran:?}");
     let whole_chunks = chunks(&place, "whole");
     for (name, bytes) in chunks(&place, "out") {
-        assert!(whole_chunks.contains(&(name.clone(), bytes)), "{name} is torn");
+        assert!(whole_chunks.contains(&(name.clone(), bytes)), "{name} is corrupt");
     }
     assert!(chunks(&place, "out").len() < whole_chunks.len());
     let again = run(&place, line);
@@ -190,7 +196,7 @@ fn a_reader_that_goes_away_is_no_error_of_a_sweep() {
     let place = place("reader");
     let mut child = start(&place, "sweep short.toml --seeds 0..20 --format json");
     drop(child.stdout.take());
-    let ran = CompletedProcess::of(child.wait_with_output().expect("it ends"));
+    let ran = CompletedProcess::of(child.wait_with_output().expect("cannot wait for squall"));
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(!ran.stderr.contains("panicked"), "{ran:?}");
 }
@@ -217,9 +223,11 @@ fn a_file_system_without_room_is_said_and_the_sweep_goes_on_when_there_is_room()
     let place = place("enospc");
     let line = "sweep wrong.toml --seeds 0..40 --chunk 5 --max-fail 0";
     let whole = run(&place, &format!("{line} --out whole"));
-    let files = fs::read_dir(place.path("whole")).expect("a directory").flatten();
+    let files = fs::read_dir(place.path("whole")).expect("cannot read directory").flatten();
     let files = files.filter(|file| file.file_name() != "report.html");
-    let sizes = files.map(|file| file.metadata().expect("a file").len().next_multiple_of(PAGE));
+    let sizes = files.map(|file| {
+        file.metadata().expect("cannot read file metadata").len().next_multiple_of(PAGE)
+    });
     let room = sizes.sum::<u64>() - PAGE;
     let mut small = Command::new("unshare");
     small.args(["--user", "--map-root-user", "--mount", "bash", "-c", SMALL_DISK]);
@@ -228,18 +236,19 @@ fn a_file_system_without_room_is_said_and_the_sweep_goes_on_when_there_is_room()
     let ran = match small.current_dir(place.path("")).output() {
         Ok(output) if place.path("mounted").exists() => CompletedProcess::of(output),
         refused => {
-            println!("skipped: no file system of our own can be mounted here: {refused:?}");
+            println!("skipped: cannot mount a private tmpfs here: {refused:?}");
             return;
         }
     };
-    let read = |name: &str| fs::read_to_string(place.path(name)).expect("it was written");
+    let read =
+        |name: &str| fs::read_to_string(place.path(name)).expect("cannot read the captured output");
     let said = read("first.err");
     assert_eq!(read("first.code").trim(), "75", "{said}");
-    assert!(said.contains("no room to write out/chunk-"), "{said}");
+    assert!(said.contains("not enough space to write out/chunk-"), "{said}");
     let whole_chunks = chunks(&place, "whole");
     let first = chunks(&place, "first");
     assert!(!first.is_empty() && first.len() < whole_chunks.len(), "{} chunks", first.len());
-    assert!(first.iter().all(|chunk| whole_chunks.contains(chunk)), "one is torn");
+    assert!(first.iter().all(|chunk| whole_chunks.contains(chunk)), "a chunk is corrupt");
     assert_eq!((ran.code, &ran.stdout), (100, &whole.stdout), "{ran:?}");
     assert_eq!(chunks(&place, "second"), whole_chunks);
 }
@@ -267,7 +276,8 @@ fn two_that_write_the_same_chunk_at_once_do_no_harm() {
             sleep(Duration::from_millis(1));
         }
         for twin in twins {
-            let ran = CompletedProcess::of(twin.wait_with_output().expect("it ends"));
+            let ran =
+                CompletedProcess::of(twin.wait_with_output().expect("cannot wait for squall"));
             assert_eq!((ran.code, &ran.stdout), (100, &whole.stdout), "{ran:?}");
         }
         assert_eq!(chunks(&place, &out), chunks(&place, "whole"));

@@ -25,7 +25,7 @@ impl TestDir {
     /// Creates a directory with a copy of the built-in scenarios.
     pub(crate) fn with_scenarios(name: &str) -> Self {
         let place = TestDir::empty(name);
-        fs::create_dir(place.path("scenarios")).expect("a directory");
+        fs::create_dir(place.path("scenarios")).expect("cannot create directory");
         for entry in fs::read_dir(scenarios()).expect("scenarios").flatten() {
             if entry.path().is_file() {
                 let to = place.path("scenarios").join(entry.file_name());
@@ -47,7 +47,7 @@ impl TestDir {
 
     /// Returns the sorted names of the directory's entries.
     pub(crate) fn entries(&self) -> Vec<String> {
-        let entries = fs::read_dir(&self.0).expect("the directory").flatten();
+        let entries = fs::read_dir(&self.0).expect("cannot read directory").flatten();
         let mut names: Vec<String> =
             entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
         names.sort();
@@ -89,7 +89,9 @@ impl TestDir {
 
     /// Builds a command that runs a shell line with `squall` on the `PATH`.
     pub(crate) fn shell(&self, line: &str) -> Command {
-        let program = Path::new(env!("CARGO_BIN_EXE_squall")).parent().expect("a directory");
+        let program = Path::new(env!("CARGO_BIN_EXE_squall"))
+            .parent()
+            .expect("the binary has a parent directory");
         let path = std::env::var("PATH").unwrap_or_default();
         let mut shell = self.command("sh");
         shell.args(["-c", line]).env("PATH", format!("{}:{path}", program.display()));
@@ -107,17 +109,17 @@ impl TestDir {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("`script` makes a terminal");
-        let mut keyboard = terminal.stdin.take().expect("a pipe");
+            .expect("cannot start `script`");
+        let mut keyboard = terminal.stdin.take().expect("stdin was piped");
         keyboard.write_all(typed.as_bytes()).expect("it is typed");
         // Close the input, so that an unexpected prompt can't block forever.
         drop(keyboard);
-        CompletedProcess::of(terminal.wait_with_output().expect("it ends"))
+        CompletedProcess::of(terminal.wait_with_output().expect("cannot wait for `script`"))
     }
 
     /// Runs `squall` to completion and captures its output.
     pub(crate) fn run(&self, arguments: &[&str]) -> CompletedProcess {
-        CompletedProcess::of(self.squall(arguments).output().expect("squall starts"))
+        CompletedProcess::of(self.squall(arguments).output().expect("cannot start squall"))
     }
 }
 
@@ -139,7 +141,7 @@ impl CompletedProcess {
     /// Converts the output of a process that exited normally.
     pub(crate) fn of(output: Output) -> Self {
         CompletedProcess {
-            code: output.status.code().expect("no signal"),
+            code: output.status.code().expect("the process was killed by a signal"),
             stdout: String::from_utf8(output.stdout).expect("UTF-8"),
             stderr: String::from_utf8(output.stderr).expect("UTF-8"),
         }

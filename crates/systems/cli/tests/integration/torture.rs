@@ -16,7 +16,7 @@ fn raftkv() -> &'static str {
 
 /// Returns the `/proc` entries of the raftkv processes whose command line contains `path`.
 fn processes(path: &Path) -> Vec<PathBuf> {
-    let path = path.to_str().expect("a plain path");
+    let path = path.to_str().expect("the path is valid UTF-8");
     let entries = fs::read_dir("/proc").expect("Linux").flatten().map(|entry| entry.path());
     let names = |entry: &PathBuf| {
         let line = fs::read(entry.join("cmdline")).unwrap_or_default();
@@ -40,7 +40,11 @@ fn the_plan_follows_from_the_seed_and_is_the_simulators() {
     };
     let one = plan("3", &["torture", "processes", "--time", "10s"]);
     assert_eq!(one, plan("3", &["torture", "processes", "--time", "10s"]));
-    assert_eq!(one, plan("3", &["torture", "--time", "10s"]), "the scenario if none is named");
+    assert_eq!(
+        one,
+        plan("3", &["torture", "--time", "10s"]),
+        "the default scenario is `processes`"
+    );
     assert_eq!(one, plan("3", &["run", "processes"]));
     assert_ne!(one, plan("4", &["torture", "processes", "--time", "10s"]));
     assert!(one.contains("crash") && one.contains("partition"), "{one}");
@@ -49,12 +53,12 @@ fn the_plan_follows_from_the_seed_and_is_the_simulators() {
 #[test]
 fn what_is_wrong_is_said_before_anything_starts() {
     let place = TestDir::empty("torture-wrong");
-    fs::create_dir(place.path("kept")).expect("a directory");
+    fs::create_dir(place.path("kept")).expect("cannot create directory");
     place.write("kept/file", "");
     for (arguments, words) in [
-        (&["--program", "nowhere"][..], "--program nowhere: there is no such program"),
-        (&["--program", raftkv(), "--keep", "kept"], "it is not empty"),
-        (&["nothing"], "no scenario file `nothing`"),
+        (&["--program", "nowhere"][..], "cannot find the --program executable `nowhere`"),
+        (&["--program", raftkv(), "--keep", "kept"], "is not empty"),
+        (&["nothing"], "cannot find scenario `nothing`"),
         (&["--time", "2"], "expected a number and a unit"),
         (&["--nodes", "64"], "64"),
     ] {
@@ -74,9 +78,14 @@ fn real_processes_bear_kills_cuts_and_stops() {
     let output = ran.json();
     let count = |name: &str| output[name].as_u64().unwrap_or(0);
     assert!(count("ok") > 100 && count("kills") > 3, "{output}");
-    assert_eq!(count("starts") - count("kills"), 3, "all were started again: {output}");
-    assert!(ran.stderr.contains("does not, and nothing replays"), "{ran:?}");
-    let history = fs::read_to_string(place.path("kept/history.jsonl")).expect("it is kept");
+    assert_eq!(
+        count("starts") - count("kills"),
+        3,
+        "every killed node should be restarted: {output}"
+    );
+    assert!(ran.stderr.contains("the run cannot be replayed"), "{ran:?}");
+    let history =
+        fs::read_to_string(place.path("kept/history.jsonl")).expect("cannot read the history");
     for client in 1..=5 {
         let wrote = history.contains(&format!("\"key\":\"end{client}\""));
         assert!(wrote, "c{client} completed no write after healing");
@@ -104,7 +113,8 @@ fn a_wiped_member_is_refused_and_replaced_while_clients_use_tls() {
     let flags = "wipes.toml --seed 1 --client-tls --ballast-mib 2 --keep kept --format json";
     let ran = torture(&place, &flags.split(' ').collect::<Vec<_>>());
     assert_eq!((ran.code, ran.json()["faults"]["disk"].as_u64()), (0, Some(1)), "{ran:?}");
-    let spare = fs::read_to_string(place.path("kept/n4.log")).expect("it was started");
+    let spare =
+        fs::read_to_string(place.path("kept/n4.log")).expect("the spare should have started");
     assert!(spare.contains("serving clients at https://"), "{spare}");
 }
 
@@ -114,10 +124,10 @@ fn the_semantics_of_raftexample_are_found_wanting() {
     let seeds = ["1", "2", "3", "4"];
     let flags = ["--compat", "raftexample", "--time", "2s", "--format", "json", "--seed"];
     let ran = seeds.iter().map(|seed| torture(&place, &[&flags[..], &[*seed]].concat()));
-    let failed = ran.into_iter().find(|ran| ran.code == 100).expect("a seed fails");
+    let failed = ran.into_iter().find(|ran| ran.code == 100).expect("expected a failing seed");
     let output = failed.json();
     assert!(output["sig"].as_str().is_some_and(|sig| sig.starts_with("linearizable/")), "{output}");
-    let history = output["history"].as_str().expect("it is kept");
+    let history = output["history"].as_str().expect("the history should be saved");
     assert_eq!(place.run(&["check", history]).code, 100);
 }
 
@@ -146,16 +156,16 @@ fn an_interrupted_torture_leaves_nothing_behind() {
     let place = TestDir::empty("torture-interrupted");
     let mut command = place.squall(&["torture", "--program", raftkv(), "--time", "5m"]);
     command.env("TMPDIR", place.path("")).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut squall = command.spawn().expect("squall starts");
+    let mut squall = command.spawn().expect("cannot start squall");
     let until = Instant::now() + Duration::from_secs(30);
     while processes(&place.path("")).len() < 3 {
-        assert!(Instant::now() < until, "three processes");
+        assert!(Instant::now() < until, "timed out waiting for three processes");
         std::thread::sleep(Duration::from_millis(20));
     }
     let pid = squall.id().to_string();
-    let sent = kill_command().args(["-INT", &pid]).status().expect("kill starts");
+    let sent = kill_command().args(["-INT", &pid]).status().expect("cannot run kill");
     assert!(sent.success());
-    let status = squall.wait().expect("it ends");
+    let status = squall.wait().expect("cannot wait for squall");
     assert_eq!(status.code(), Some(130));
     assert_eq!(processes(&place.path("")), Vec::<PathBuf>::new());
     assert_eq!(place.entries(), Vec::<String>::new());

@@ -8,13 +8,14 @@ fn the_failure_block_leads_to_the_cause() {
     let ran = dir.run(&["run", "raftexample", "--seed", "3", "--trace", "t.jsonl"]);
     assert_eq!(ran.code, 100, "{ran:?}");
     let line = ran.stdout.lines().find(|line| line.starts_with("  inspect"));
-    let words: Vec<&str> = line.expect("a line that leads on").split_whitespace().collect();
+    let words: Vec<&str> =
+        line.expect("the failure suggests an inspect command").split_whitespace().collect();
     let why = dir.run(&words[2..]);
     let sentence = why.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(why.code == 0 && sentence.contains("without asking whether"), "{why:?}");
     // Every kind of reference in the explanation is a valid `--why` target.
     let seq = why.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
-    for target in [seq.expect("an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {
+    for target in [seq.expect("the explanation cites an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {
         let asked = dir.run(&["inspect", "t.jsonl", "--why", target]);
         assert!(asked.code == 0 && asked.stdout.contains("seq "), "{target}: {asked:?}");
     }

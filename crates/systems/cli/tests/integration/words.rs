@@ -11,8 +11,7 @@ fn help_is_short_and_says_the_exit_codes() {
     let ran = place.run(&["--help"]);
     assert_eq!(ran.code, 0);
     assert!(ran.stdout.lines().count() <= 50, "{}", ran.stdout);
-    for word in ["Exit codes", "100  a failure was found", "  8  non-determinism", "run", "replay"]
-    {
+    for word in ["Exit codes", "100  a failure was found", "  8  nondeterminism", "run", "replay"] {
         assert!(ran.stdout.contains(word), "{word}: {}", ran.stdout);
     }
     assert!(!ran.stdout.contains("__hash"));
@@ -27,11 +26,14 @@ fn colour_is_used_only_where_it_is_wanted() {
     let arguments = ["run", "steady", "--seed", "3"];
     let with = |name: &str, value: &str| {
         CompletedProcess::of(
-            place.squall(&arguments).env(name, value).output().expect("squall starts"),
+            place.squall(&arguments).env(name, value).output().expect("cannot start squall"),
         )
     };
     let plain = place.run(&arguments);
-    assert!(!plain.stdout.contains('\x1b') && !plain.stderr.contains('\x1b'), "a pipe: {plain:?}");
+    assert!(
+        !plain.stdout.contains('\x1b') && !plain.stderr.contains('\x1b'),
+        "piped output should have no color: {plain:?}"
+    );
     let forced = with("CLICOLOR_FORCE", "1");
     assert!(forced.stdout.contains('\x1b'), "{forced:?}");
     let never = CompletedProcess::of(
@@ -40,7 +42,7 @@ fn colour_is_used_only_where_it_is_wanted() {
             .env("CLICOLOR_FORCE", "1")
             .env("NO_COLOR", "1")
             .output()
-            .expect("squall starts"),
+            .expect("cannot start squall"),
     );
     assert!(!never.stdout.contains('\x1b'), "{never:?}");
     let always = place.run(&["run", "steady", "--seed", "3", "--color", "always"]);
@@ -52,7 +54,7 @@ fn what_there_is_can_be_listed() {
     let place = TestDir::with_scenarios("lists");
     let scenarios = place.run(&["list", "scenarios"]);
     assert!(scenarios.stdout.contains("steady ") && scenarios.code == 0, "{scenarios:?}");
-    assert!(!scenarios.stdout.contains("cannot be read"), "{scenarios:?}");
+    assert!(!scenarios.stdout.contains("invalid; for details"), "{scenarios:?}");
     let checks = place.run(&["list", "checks"]).stdout;
     assert!(checks.contains("election-safety ") && checks.contains("determinism "), "{checks}");
     let faults = place.run(&["list", "faults"]).stdout;
@@ -83,7 +85,7 @@ fn what_there_is_can_be_listed() {
             "  needs  a vote that a node grants; a run without that reports `not exercised`";
         assert!(explained.contains(needs), "{explained}");
     }
-    assert!(place.run(&["explain", "liveness"]).stdout.contains("  needs  a run that lasts"));
+    assert!(place.run(&["explain", "liveness"]).stdout.contains("  needs  a run that continues"));
     for (kind, about) in Kind::CHECK.kinds {
         let signature = format!("linearizable/{kind}");
         let explained = place.run(&["explain", &signature]);
@@ -116,7 +118,8 @@ fn shells_and_manuals_know_the_commands() {
         assert!(script.contains("wall-limit") && !script.contains("__worker"), "{shell}");
     }
     assert_eq!(place.run(&["man", "man1"]).code, 0);
-    let page = std::fs::read_to_string(place.path("man1/squall-sweep.1")).expect("a page");
+    let page = std::fs::read_to_string(place.path("man1/squall-sweep.1"))
+        .expect("cannot read the man page");
     assert!(page.contains("wall\\-limit"), "{page}");
     assert!(!place.path("man1/squall-__worker.1").exists());
 }
@@ -148,8 +151,8 @@ fn every_word_that_is_printed_can_be_explained() {
         assert!(ran.stdout.contains(": "), "{word}: {ran:?}");
     }
     for (slip, words) in [
-        ("vote-kept/chagned", "there is `vote-kept/changed`"),
-        ("vote-kept/eaten", "there are vote-kept/changed, vote-kept/forgotten"),
+        ("vote-kept/chagned", "did you mean `vote-kept/changed`?"),
+        ("vote-kept/eaten", "expected one of vote-kept/changed, vote-kept/forgotten"),
         ("exit/77", "exit/CODE"),
     ] {
         let ran = place.run(&["explain", slip]);
@@ -162,9 +165,9 @@ fn a_kind_that_no_check_reports_cannot_be_expected() {
     let place = TestDir::empty("expect-kind");
     for (signature, words) in [
         ("vote-kept/forgoten", "s.toml:4: `vote-kept/forgoten`"),
-        ("vote-kept/forgoten", "there is `vote-kept/forgotten`"),
-        ("vote-kpt/*", "there is a check named `vote-kept`"),
-        ("recovery/slow", "only a sweep can fail with it"),
+        ("vote-kept/forgoten", "did you mean `vote-kept/forgotten`?"),
+        ("vote-kpt/*", "did you mean the check `vote-kept`?"),
+        ("recovery/slow", "applies to a whole sweep"),
     ] {
         let text =
             format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");

@@ -109,7 +109,7 @@ impl RaftNode {
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
         for step in steps_to(forced, set(&state.voters), set(&state.learners)) {
             let change = conf_change(&[step], Transition::Auto);
-            self.raw.apply_conf_change(&change).expect("a voter remains after each step");
+            self.raw.apply_conf_change(&change).expect("every step leaves at least one voter");
         }
     }
 }

@@ -7,10 +7,10 @@ use squall_scenario::Scenario;
 use squall_system::EffectKind;
 use squall_trace::{Event, Kind, Verdict};
 
-#[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
+#[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn scenario(name: &str) -> Scenario {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
-    let text = std::fs::read_to_string(root.join(name)).expect("the scenario is there");
+    let text = std::fs::read_to_string(root.join(name)).expect("the scenario file exists");
     let mut scenario = squall_scenario::parse_scenario(name, &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     scenario.system_options.set("async-persist", squall_system::options::Value::Flag(true));

@@ -48,7 +48,7 @@ impl Engine for Log {
         let Some(&(at, len)) = self.places.get(key) else { return Ok(None) };
         let mut bytes = vec![0; len];
         match self.disk.read_at(LOG, at, &mut bytes) {
-            Ok(read) => assert_eq!(read, Some(len), "the log is shorter than it was"),
+            Ok(read) => assert_eq!(read, Some(len), "the log was truncated unexpectedly"),
             Err(_) => return Err(Trouble::Refused),
         }
         match record(&bytes) {
@@ -104,7 +104,9 @@ fn encoded(key: &Key, value: Option<&Value>) -> Vec<u8> {
 /// incomplete or corrupt.
 fn record(bytes: &[u8]) -> Option<(Key, Option<Value>, &[u8])> {
     let (head, rest) = bytes.split_at_checked(HEAD)?;
-    let number = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("four bytes"));
+    let number = |at: usize| {
+        u32::from_le_bytes(head[at..at + 4].try_into().expect("the slice has four bytes"))
+    };
     let (key_len, value_len) = (number(8) as usize, number(12));
     let value_bytes = if value_len == ABSENT { 0 } else { value_len as usize };
     let (key, rest) = rest.split_at_checked(key_len)?;

@@ -11,7 +11,8 @@ use squall_testbed::certify::{Certificate, Extent, Unfit, certify, script};
 /// Builds a short plan from the `crash-points` scenario with the given overrides.
 fn short(operations: usize, overrides: &[(&str, &str)]) -> Result<Plan, Unfit> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
-    let text = std::fs::read_to_string(root.join("crash-points.toml")).expect("it is there");
+    let text =
+        std::fs::read_to_string(root.join("crash-points.toml")).expect("the scenario file exists");
     let overrides: Vec<_> =
         overrides.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let scenario = squall_scenario::parse_scenario("crash-points.toml", &text, &overrides)
@@ -27,7 +28,7 @@ const EXTENT: Extent = Extent { outcomes: 4, pairs: 0, down: 50_000_000, part: (
 
 #[test]
 fn a_sound_node_passes_wherever_it_crashes() {
-    let plan = short(24, &[]).expect("it passes");
+    let plan = short(24, &[]).expect("the run passes without crashes");
     let found = covered(&plan, Extent { pairs: 500, ..EXTENT });
     assert!(found.failures.is_empty(), "{:?}", found.failures.keys());
     assert_eq!(found.undecided, (0, String::new()));
@@ -43,7 +44,7 @@ fn a_sound_node_passes_wherever_it_crashes() {
 fn a_scenario_may_crash_nodes_itself() {
     let own =
         "[{ crash = { at = '250ms', node = 'n1', effect = 1, place = 'before', for = '20ms' } }]";
-    let plan = short(12, &[("fault", own)]).expect("it passes");
+    let plan = short(12, &[("fault", own)]).expect("the run passes without crashes");
     let mut runs = 0;
     let go_on = &mut |_| {
         runs += 1;
@@ -55,7 +56,7 @@ fn a_scenario_may_crash_nodes_itself() {
 
 #[test]
 fn parts_cover_the_whole() {
-    let plan = short(3, &[]).expect("it passes");
+    let plan = short(3, &[]).expect("the run passes without crashes");
     let whole = covered(&plan, EXTENT);
     let parts = [1, 2, 3].map(|part| covered(&plan, Extent { part: (part, 3), ..EXTENT }));
     assert!(whole.runs() > 100);

@@ -70,16 +70,16 @@ const DECLARATIONS: [(&str, Contract); 5] = [
     ("the least", Contract::LEAST),
 ];
 
-#[expect(clippy::disallowed_methods, reason = "a test reads the files it is about")]
+#[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn stock() -> Vec<Scenario> {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scenarios");
-    let entries = std::fs::read_dir(directory).expect("the stock scenarios").flatten();
+    let entries = std::fs::read_dir(directory).expect("the scenarios directory exists").flatten();
     let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|kind| kind == "toml"));
     paths.sort();
     let read = |path: &std::path::PathBuf| {
         let name = path.display().to_string();
-        let text = std::fs::read_to_string(path).expect("it can be read");
+        let text = std::fs::read_to_string(path).expect("the scenario file is readable");
         let scenario = squall_scenario::parse_scenario(&name, &text, &[]);
         scenario.unwrap_or_else(|problems| panic!("{}", problems.render(false)))
     };
@@ -137,9 +137,9 @@ fn convicted(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
 /// By default, runs one seed with a shortened fault phase. Set `SEEDS=A..B` to run those seeds in
 /// full.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "how many seeds is asked from outside")]
+#[expect(clippy::disallowed_methods, reason = "the seed range comes from the environment")]
 fn a_system_that_declares_less_is_not_convicted_for_it() {
-    let number = |text: &str| text.parse().expect("a number");
+    let number = |text: &str| text.parse().expect("SEEDS contains numbers");
     let convicted = match std::env::var("SEEDS") {
         Ok(seeds) => {
             let (first, end) = seeds.split_once("..").expect("A..B");
@@ -161,7 +161,7 @@ fn a_node_that_cannot_restart_is_not_added_again() {
 
 fn membership() -> Scenario {
     let mut all = stock().into_iter();
-    all.find(|scenario| scenario.name == "membership").expect("a scenario with scripted changes")
+    all.find(|scenario| scenario.name == "membership").expect("the `membership` scenario exists")
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn what_is_left_out_is_said() {
     assert_eq!((report.counters.outside, report.counters.missed), (7, 0));
     assert!(report.missed.iter().all(|fault| fault.outside && !fault.optional));
     let sentence = report.missed[0].sentence();
-    let why = "not applicable to this system: its members cannot change";
+    let why = "unsupported by this system, because it does not support membership changes";
     assert!(sentence.ends_with(why), "{sentence}");
     let left_out = report.left_out.iter().map(|(left, times)| (left.what.as_ref(), *times));
     assert_eq!(left_out.collect::<Vec<_>>(), [("reconfigure", 6), ("transfer", 1)]);

@@ -8,10 +8,10 @@ use squall_scenario::{DiskFaultKind, Loss, Scenario};
 use squall_system::{DiskFault, EffectKind, Note};
 use squall_trace::{Event, Kind, Verdict};
 
-#[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
+#[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn scenario(name: &str) -> Scenario {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
-    let text = std::fs::read_to_string(root.join(name)).expect("the scenario is there");
+    let text = std::fs::read_to_string(root.join(name)).expect("the scenario file exists");
     squall_scenario::parse_scenario(name, &text, &[])
         .unwrap_or_else(|p| panic!("{}", p.render(false)))
 }
@@ -92,7 +92,10 @@ fn a_slow_disk_takes_its_time() {
         events.iter().filter(|event| (from..to).contains(&event.at)).filter(is_one).count()
     };
     let [sound, slow] = [syncs(500_000_000, 1_000_000_000), syncs(1_500_000_000, 2_000_000_000)];
-    assert!(slow > 0 && 4 * slow < sound, "{slow} syncs when the disk is slow, {sound} before");
+    assert!(
+        slow > 0 && 4 * slow < sound,
+        "{slow} syncs on the slow disk, {sound} before the fault"
+    );
     let is_struck = |event: &&Event| {
         matches!(event.kind, Kind::DiskFault { node: 2, what: DiskFault::Slow, .. })
     };
@@ -115,10 +118,10 @@ fn a_sync_takes_as_long_as_a_fault_says() {
 /// Returns n2's last log index before its crash and after its recovery.
 fn logs_of_n2(events: &[Event]) -> (u64, u64) {
     let crash = events.iter().position(|event| matches!(event.kind, Kind::Crash { node: 2, .. }));
-    let (before, after) = events.split_at(crash.expect("it crashes"));
+    let (before, after) = events.split_at(crash.expect("n2 crashes"));
     let is_start =
         |event: &&Event| matches!(event.kind, Kind::Note { node: 2, note: Note::Recovered { .. } });
-    let start = after.iter().find(is_start).expect("it starts again").at;
+    let start = after.iter().find(is_start).expect("n2 restarts").at;
     let last = |events: &[Event], until: u64| {
         let indexes = events.iter().filter_map(|event| match event.kind {
             Kind::Note { node: 2, note: Note::Append { index, .. } } => Some((event.at, index)),
@@ -144,7 +147,7 @@ fn a_backup_brings_an_earlier_log_back() {
     assert_eq!(life_of_n2(&events), ["start", "crash", "start"]);
     let (_, events) = restored(1, "age = \"500ms\"");
     let (had, has) = logs_of_n2(&events);
-    assert!(0 < has && has < had, "the log went back from {had} to {has}");
+    assert!(0 < has && has < had, "the last index should decrease, but went from {had} to {has}");
 }
 
 #[test]
@@ -159,12 +162,12 @@ fn a_node_starts_on_the_files_of_another_one() {
             }
             _ => None,
         });
-        votes.expect("it has voted")
+        votes.expect("the node has persisted a vote")
     };
     let at = events.iter().position(|event| {
         matches!(event.kind, Kind::DiskFault { node: 2, what: DiskFault::Restore, .. })
     });
-    let (before, after) = events.split_at(at.expect("it strikes"));
+    let (before, after) = events.split_at(at.expect("the restore fault takes effect"));
     let recovered = after.iter().find_map(|event| match event.kind {
         Kind::Note { node: 2, note: Note::Recovered { term, vote, .. } } => Some((term, vote)),
         _ => None,
@@ -206,10 +209,10 @@ fn every_fault_of_a_disk_strikes() {
     }
     for what in DiskFaultKind::ALL {
         let name = format!("disk-{}", what.name());
-        assert!(struck[name.as_str()] > 0, "{name} never struck");
+        assert!(struck[name.as_str()] > 0, "{name} never took effect");
     }
     for name in ["torn-writes", "lost-names", "tails-cut", "disk-kept-out"] {
-        assert!(struck[name] > 0, "{name}: never");
+        assert!(struck[name] > 0, "{name} never occurred");
     }
 }
 
@@ -239,7 +242,7 @@ fn without_a_budget_nothing_is_lost() {
     one.faults[0].optional = true;
     let (report, _) = run(&one, 1);
     assert_eq!((report.verdict, report.counters.disks_wiped), (Verdict::Pass, 0));
-    assert_eq!(report.missed[0].why, "[budget] data-loss was spent");
+    assert_eq!(report.missed[0].why, "it would have exceeded `budget.data-loss`");
 }
 
 #[test]
@@ -261,9 +264,9 @@ fn a_node_with_a_disk_that_stands_still_waits() {
     let stalled = events.iter().position(|event| {
         matches!(event.kind, Kind::DiskFault { node: 2, what: DiskFault::Stall, .. })
     });
-    let behind = &events[stalled.expect("it stands still")..];
+    let behind = &events[stalled.expect("the disk stalls")..];
     let next = behind.iter().find(|event| matches!(event.kind, Kind::Disk { node: 2, .. }));
-    assert!(next.expect("it goes on").at >= 1_700_000_000);
+    assert!(next.expect("the disk resumes").at >= 1_700_000_000);
 }
 
 #[test]
@@ -277,7 +280,7 @@ fn a_node_that_finds_damage_stays_down_and_the_others_go_on() {
             assert_eq!(report.verdict, Verdict::Pass, "{what}, seed {seed}");
             life_of_n2(&events).last() == Some(&reason)
         });
-        assert!(found, "{what} was never found");
+        assert!(found, "{what} was never detected");
     }
 }
 
@@ -288,7 +291,7 @@ fn a_node_that_does_not_know_what_it_lost_is_kept_out() {
         let (report, _) = run(&with_fault(&fault), 1);
         assert_eq!(report.verdict, Verdict::Pass, "{what}");
         let kept_out = report.counters.kept_out + report.counters.halts;
-        assert!(kept_out > 0, "{what}: the node came back");
+        assert!(kept_out > 0, "{what}: the node rejoined");
     }
 }
 

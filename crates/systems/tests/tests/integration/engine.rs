@@ -125,5 +125,5 @@ fn an_engine_runs_unmodified_and_is_struck_by_every_fault() {
 fn a_full_disk_loses_nothing() {
     let outcome = storm::<Redb>(DiskFaultKind::Full, 0..20, (400, 12_000));
     assert!(outcome.failures.is_empty(), "{:#?}", outcome.failures);
-    assert!(outcome.struck > 5, "{} struck", outcome.struck);
+    assert!(outcome.struck > 5, "the fault took effect {} times", outcome.struck);
 }

@@ -68,8 +68,8 @@ fn a_node_that_says_nothing_is_judged_by_its_clients_alone() {
 fn a_run_in_which_nothing_could_go_wrong_has_not_passed() {
     let text = "[workload]\nmix = { get = 1 }\n[limits]\nstorm = \"2s\"";
     let Verdict::Unknown(why) = report(text, Some(NO_NOTES)).verdict else {
-        panic!("a store that is empty was read");
+        panic!("a run that only reads an empty store should be inconclusive");
     };
-    assert!(why.starts_with("nothing that matters was exercised"), "{why}");
+    assert!(why.starts_with("the run tested nothing"), "{why}");
     assert_eq!(report(text, None).verdict, Verdict::Pass);
 }

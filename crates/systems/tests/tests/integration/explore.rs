@@ -29,7 +29,7 @@ fn events(plan: &Plan) -> Vec<(u64, String)> {
 fn a_branch_is_the_same_run_up_to_its_moment() {
     let text = include_str!("../../../../../scenarios/chaos.toml");
     let storm = ("limits.storm".to_owned(), "2s".to_owned());
-    let scenario = parse_scenario("chaos.toml", text, &[storm]).expect("a stock scenario");
+    let scenario = parse_scenario("chaos.toml", text, &[storm]).expect("valid built-in scenario");
     let plan = squall_testbed::plan(&scenario, 7);
     let run = events(&plan);
     let at = 1_000_000_000;
@@ -39,8 +39,11 @@ fn a_branch_is_the_same_run_up_to_its_moment() {
         let first = run.iter().zip(&branch).position(|(a, b)| a != b);
         // The remaining faults may not involve any random choices.
         let may_be_equal = only == Some(RandomSource::Nemesis);
-        assert!(first.is_some() || may_be_equal, "{only:?} changes nothing");
-        assert!(first.is_none_or(|first| run[first].0 >= at), "{only:?} differs too early");
+        assert!(first.is_some() || may_be_equal, "reseeding {only:?} had no effect");
+        assert!(
+            first.is_none_or(|first| run[first].0 >= at),
+            "reseeding {only:?} changed an earlier event"
+        );
     }
     // The original plan is unaffected by its branches.
     assert_eq!(run, events(&plan));
@@ -48,22 +51,23 @@ fn a_branch_is_the_same_run_up_to_its_moment() {
 
 #[test]
 fn a_failure_becomes_certain() {
-    let scenario = parse_scenario("stale.toml", STALE_READ, &[]).expect("a scenario");
+    let scenario = parse_scenario("stale.toml", STALE_READ, &[]).expect("valid scenario");
     let fails = |seed: &u64| {
         let report = squall_bugs::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
         report.verdict.signature().as_deref() == Some("linearizable/stale-read")
     };
-    let seed = (0..200).find(fails).expect("a read overtakes the commit");
+    let seed = (0..200).find(fails).expect("some seed produces a stale read");
     let plan = squall_testbed::plan(&scenario, seed);
     let signature = "linearizable/stale-read";
-    let found =
-        explore(&plan, signature, 40, &mut squall_bugs::run, &mut |_| true).expect("it fails");
+    let found = explore(&plan, signature, 40, &mut squall_bugs::run, &mut |_| true)
+        .expect("the plan fails");
     let [first, last] = [found.moments[0].1, found.moments[found.moments.len() - 1].1];
     assert!(first.percent() < 90 && last.percent() == 100, "{found:?}");
     assert!(found.moments.is_sorted_by_key(|(at, _)| *at), "{found:?}");
     // The operations are scripted and there are no faults, so reseeding clients or the nemesis
     // changes nothing.
-    let part = |name| found.parts.iter().find(|(part, _)| *part == name).expect("a part").1;
+    let part =
+        |name| found.parts.iter().find(|(part, _)| *part == name).expect("the source is listed").1;
     assert_eq!([part("clients").percent(), part("nemesis").percent()], [100, 100], "{found:?}");
     assert!(part("links").percent() < 100, "{found:?}");
     let gone = explore(&plan, "liveness/no-leader", 4, &mut squall_bugs::run, &mut |_| true);

@@ -123,8 +123,8 @@ fn a_quorum_that_elects_nobody_is_found_in_the_storm() {
     let quiet = scenario("[limits]\nstorm = \"8s\"");
     let (signature, message) = found(verdict(NO_VOTES, &quiet, 1));
     assert_eq!(signature, "liveness/no-progress");
-    assert!(message.contains("{n1 n2 n3 n4 n5} were up"), "{message}");
-    assert!(message.contains("asks for votes in term"), "{message}");
+    assert!(message.contains("{n1 n2 n3 n4 n5} had been up"), "{message}");
+    assert!(message.contains("is a candidate in term"), "{message}");
     assert_eq!(verdict(NOTHING, &quiet, 1), Verdict::Pass);
 }
 
@@ -133,7 +133,7 @@ fn a_quorum_that_commits_nothing_is_found_in_the_storm() {
     let quiet = scenario("[limits]\nstorm = \"8s\"");
     let (signature, message) = found(verdict(NO_ACKNOWLEDGEMENTS, &quiet, 1));
     assert_eq!(signature, "liveness/no-progress");
-    assert!(message.contains("and has committed 0 of"), "{message}");
+    assert!(message.contains("(commit index 0 of"), "{message}");
 }
 
 #[test]
@@ -147,11 +147,14 @@ fn each_kind_of_operation_must_make_progress() {
         assert_eq!(verdict(NOTHING, &quiet, 1), Verdict::Pass);
         let (signature, message) = found(verdict(NO_WRITES, &quiet, 1));
         assert_eq!(signature, "liveness/no-write");
-        assert!(message.starts_with("no client completed a write from the beginning"), "{message}");
-        assert!(message.contains("{n1 n2 n3 n4 n5} were up"), "{message}");
+        assert!(
+            message.starts_with("no write has completed since the start of the run"),
+            "{message}"
+        );
+        assert!(message.contains("{n1 n2 n3 n4 n5} had been up"), "{message}");
         let (signature, message) = found(verdict(NO_READS, &quiet, 1));
         assert_eq!(signature, "liveness/no-read");
-        assert!(message.contains("was the last to end without an answer"), "{message}");
+        assert!(message.contains("(last failure: operation c"), "{message}");
     }
 }
 
@@ -166,14 +169,14 @@ fn a_change_of_the_cluster_that_is_never_done_is_found() {
     assert_eq!(verdict(NOTHING, &change, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_CHANGES, &change, 1));
     assert_eq!(signature, "liveness/no-member-change");
-    let begins = "\"add learner n6\" was asked for since 1.000s and was not done";
+    let begins = "the request \"add learner n6\" has been pending since 1.000s";
     assert!(message.starts_with(begins), "{message}");
 
     let transfer = with("transfer = { at = \"1s\", for = \"7s\", to = \"n2\" }");
     assert_eq!(verdict(NOTHING, &transfer, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_TRANSFERS, &transfer, 1));
     assert_eq!(signature, "liveness/no-transfer");
-    assert!(message.contains("the last answer was transfer-failed"), "{message}");
+    assert!(message.contains("(last response: transfer-failed)"), "{message}");
     // A transfer to a node that is down is not required to complete.
     let away = "transfer = { at = \"1s\", for = \"7s\", to = \"n2\" }\n\
                 [[fault]]\ncrash = { at = \"900ms\", for = \"8s\", node = \"n2\" }";
@@ -188,8 +191,12 @@ fn every_client_completes_a_write_when_all_is_healed() {
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_WRITES, &silent, 1));
     assert_eq!(signature, "liveness/no-write");
-    assert!(message.starts_with("c1 has completed no write (c1."), "{message}");
-    assert!(message.ends_with("after all was healed"), "{message}");
+    assert!(
+        message
+            .starts_with("client c1 did not complete its final write (last attempt: operation c1."),
+        "{message}"
+    );
+    assert!(message.ends_with("after all faults were healed)"), "{message}");
     // A read-only workload has no final writes.
     let readers = scenario(&format!("[workload]\nmix = {{ get = 1 }}\n{text}"));
     assert_eq!(verdict(NO_WRITES, &readers, 1), Verdict::Pass);
@@ -200,7 +207,7 @@ fn every_key_can_be_read_when_all_is_healed() {
     let silent = scenario("[limits]\nstorm = \"2s\"\navailable-within = \"0s\"");
     let (signature, message) = found(verdict(NO_READS, &silent, 1));
     assert_eq!(signature, "liveness/no-read");
-    assert!(message.ends_with("could not read a key at the end"), "{message}");
+    assert!(message.ends_with("failed, although the cluster was healed"), "{message}");
 }
 
 #[test]
@@ -210,7 +217,7 @@ fn every_request_is_answered_in_the_end() {
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_HINTS, &silent, 1));
     assert_eq!(signature, "liveness/no-answer");
-    assert!(message.ends_with("runs, and never answered it"), "{message}");
+    assert!(message.ends_with("is still running, but never responded"), "{message}");
 }
 
 #[test]
@@ -227,7 +234,8 @@ fn a_violation_points_to_the_moment_from_which_nothing_moved() {
 /// Asserts that the run has a liveness violation that cites exactly one event, and returns it.
 fn proven(plant: Option<Plant>, text: &str) -> Violation {
     let Verdict::Fail(found) = verdict(plant, &scenario(text), 1) else { panic!("{text}") };
-    let found = found.into_iter().find(|found| found.check == "liveness").expect("not live");
+    let found =
+        found.into_iter().find(|found| found.check == "liveness").expect("a liveness violation");
     assert_eq!(found.core.len(), 1, "{found:?}");
     found
 }
@@ -249,7 +257,7 @@ fn a_node_that_stands_still_is_named_with_the_moment_from_which_it_does() {
     assert_eq!(signature, "liveness/not-converged");
     // The node stalls long before the fault phase ends.
     assert!(message.starts_with("n3 has applied 20 of "), "{message}");
-    assert!(message.contains(", no more since 0."), "{message}");
+    assert!(message.contains(", with no progress since 0."), "{message}");
 }
 
 #[test]
@@ -265,7 +273,7 @@ fn nothing_is_demanded_of_half_a_cluster() {
     assert_eq!(verdict(NOTHING, &three, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_VOTES, &three, 1));
     assert_eq!(signature, "liveness/no-progress");
-    assert!(message.contains("{n1 n2 n3} were up"), "{message}");
+    assert!(message.contains("{n1 n2 n3} had been up"), "{message}");
 }
 
 #[test]
@@ -285,15 +293,15 @@ fn a_healed_quorum_must_elect() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
+#[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn what_is_not_healed_stays_broken() {
     let text = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../../scenarios/quorum-only.toml"
     ));
-    let text = text.expect("the scenario is there");
+    let text = text.expect("the scenario file exists");
     let scenario =
-        squall_scenario::parse_scenario("quorum-only.toml", &text, &[]).expect("it is sound");
+        squall_scenario::parse_scenario("quorum-only.toml", &text, &[]).expect("valid scenario");
     let (mut ever_down, mut ever_cut) = (0, 0);
     for seed in 0..20 {
         let mut broken: Option<NodeSet> = None;
@@ -308,14 +316,18 @@ fn what_is_not_healed_stays_broken() {
                     Kind::Start { node, .. } => {
                         up.insert(*node, true);
                         let stays = broken.is_some_and(|broken| broken.contains(*node));
-                        assert!(!stays, "seed {seed}: n{node} starts, and should stay broken");
+                        assert!(!stays, "seed {seed}: n{node} was not healed but restarted");
                     }
                     Kind::Crash { node, .. } | Kind::Halt { node, .. } => {
                         up.insert(*node, false);
                     }
                     Kind::Receive { message, .. } => {
                         let cut = broken.is_some_and(|broken| broken.contains(message.to));
-                        assert!(!cut, "seed {seed}: n{} hears, and should not", message.to);
+                        assert!(
+                            !cut,
+                            "seed {seed}: n{} was not healed but received a message",
+                            message.to
+                        );
                     }
                     _ => {}
                 },
@@ -329,7 +341,10 @@ fn what_is_not_healed_stays_broken() {
             }
         }
     }
-    assert!(ever_down > 0 && ever_cut > 0, "{ever_down} stayed down, {ever_cut} cut");
+    assert!(
+        ever_down > 0 && ever_cut > 0,
+        "{ever_down} nodes stayed down and {ever_cut} stayed isolated"
+    );
 }
 
 #[test]
@@ -343,9 +358,9 @@ fn recoveries_are_measured() {
     }
     // There is one recovery at startup and one after each cluster-wide crash.
     assert!(all.count() > 20, "{} recoveries", all.count());
-    let median = all.at_most(500).expect("there are some");
+    let median = all.at_most(500).expect("recoveries were recorded");
     // A recovery takes between one and a few election timeouts.
-    assert!((100_000_000..2_000_000_000).contains(&median), "the median takes {median} ns");
+    assert!((100_000_000..2_000_000_000).contains(&median), "the median is {median} ns");
 }
 
 #[test]
@@ -354,10 +369,10 @@ fn a_leader_that_takes_more_than_it_was_told_to_is_found() {
                 [workload]\nkeys = 12\nvalue-bytes = 500\nmix = { put = 1 }\n[limits]\nstorm = \"2s\"";
     let sound = scenario(text);
     assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
-    let flaw = squall_bugs::named("unbounded-uncommitted").expect("it is listed");
+    let flaw = squall_bugs::named("unbounded-uncommitted").expect("the bug exists");
     let (signature, message) = found(verdict(Some(flaw.injection), &sound, 1));
     assert_eq!(signature, "liveness/backlog");
-    assert!(message.contains("bytes of open proposals, and it declares at most 2048"), "{message}");
+    assert!(message.contains(", but its declared limit is 2048"), "{message}");
 }
 
 /// Shrinks the cluster to two voters, one of which has already lost its disk.

@@ -36,12 +36,12 @@ fn who_is_not_there_is_not_struck() {
     let stop = "crash = { at = \"1s\", for = \"2s\", node = \"n1\", how = \"stop\" }";
     assert_eq!(why(&[stop, PAUSE_N1], ""), "n1 was down");
     let wipe = "disk = { at = \"1s\", for = \"100ms\", node = \"n1\", what = \"wipe\" }";
-    assert_eq!(why(&[wipe, PAUSE_N1], "[budget]\ndata-loss = 1"), "n1 had ended itself");
+    assert_eq!(why(&[wipe, PAUSE_N1], "[budget]\ndata-loss = 1"), "n1 had exited permanently");
     let spare = "jump = { at = \"2s\", node = \"n6\", by = \"1s\" }";
-    assert_eq!(why(&[spare], "[cluster]\nspares = 1"), "n6 was no member");
+    assert_eq!(why(&[spare], "[cluster]\nspares = 1"), "n6 was not a cluster member");
     let alone = "[cluster]\nnodes = 1";
     let any = "tick-stall = { at = \"2s\", for = \"1s\", target = \"any\" }";
-    assert_eq!(why(&[stop, any], alone), "no node that fits its target was up");
+    assert_eq!(why(&[stop, any], alone), "no running node matched the target");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn who_stops_is_not_stopped_again() {
         format!("crash = {{ at = \"{at}\", for = \"1s\", node = \"n1\", how = \"stop\" }}")
     };
     let faults = [pause, &stop("1500ms"), &stop("2s")];
-    assert_eq!(why(&faults, ""), "its target was stopping already");
+    assert_eq!(why(&faults, ""), "the target was already shutting down");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn what_a_budget_does_not_allow_is_not_done() {
         format!("crash = {{ at = \"{at}\", for = \"1s\", node = \"{node}\" }}")
     };
     let faults = [&*crash("1s", "n1"), &crash("1500ms", "n2")];
-    let spent = "[budget] unavailable was spent";
+    let spent = "it would have exceeded `budget.unavailable`";
     assert_eq!(why(&faults, "[budget]\nunavailable = 1"), spent);
     let cut = "partition = { at = \"1500ms\", for = \"1s\", shape = \"isolate-n2\" }";
     assert_eq!(why(&[&*crash("1s", "n1"), cut], "[budget]\nunavailable = 1"), spent);
@@ -68,33 +68,33 @@ fn what_a_budget_does_not_allow_is_not_done() {
         format!("disk = {{ at = \"1s\", for = \"1s\", node = \"{node}\", what = \"{what}\" }}")
     };
     let faults = [&*disk("n1", "bit-rot"), &disk("n2", "unreadable")];
-    assert_eq!(why(&faults, "[budget]\ndata-loss = 1"), "[budget] data-loss was spent");
+    assert_eq!(
+        why(&faults, "[budget]\ndata-loss = 1"),
+        "it would have exceeded `budget.data-loss`"
+    );
 }
 
 #[test]
 fn what_is_not_there_is_not_cut_or_changed() {
     let bridge = "partition = { at = \"1s\", for = \"1s\", shape = \"bridge\" }";
-    assert_eq!(why(&[bridge], "[cluster]\nnodes = 2"), "there was no such link");
+    assert_eq!(why(&[bridge], "[cluster]\nnodes = 2"), "its shape selected no links");
     let add = "membership = { at = \"1s\", kind = \"add\" }";
-    assert_eq!(why(&[add], ""), "no such change made sense for the members of the moment");
+    assert_eq!(why(&[add], ""), "no such change was possible with the current members");
     let stop = "crash = { at = \"1s\", for = \"2s\", node = \"n1\", how = \"stop\" }";
     let transfer = "transfer = { at = \"1500ms\", for = \"500ms\", to = \"n1\" }";
     let reason = why(&[stop, transfer], "");
-    assert!(reason.starts_with("the change was not done"), "{reason}");
+    assert!(reason.starts_with("the change did not complete"), "{reason}");
     let again = "reconfigure = { at = \"1s\", for = \"500ms\", add = [\"n2\"] }";
-    assert_eq!(
-        why(&[again], ""),
-        "the change was not done, and the last answer was invalid-change"
-    );
+    assert_eq!(why(&[again], ""), "the change did not complete (last response: invalid-change)");
 }
 
 #[test]
 fn what_waits_for_something_that_does_not_come_has_done_nothing() {
     let crash = "crash = { at = \"1s\", for = \"1s\", node = \"n1\", effect = 4000000 }";
-    assert_eq!(why(&[crash], ""), "the effect that it waits for did not come");
+    assert_eq!(why(&[crash], ""), "the node never reached the specified effect");
     let disk = "disk = { at = \"1s\", for = \"10ms\", node = \"n1\", what = \"io-error\", \
                 chance = \"1ppm\" }";
-    assert_eq!(why(&[disk], ""), "no operation of the disk met it");
+    assert_eq!(why(&[disk], ""), "no disk operation was affected");
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn what_is_optional_may_do_nothing() {
     let [MissedFault { optional: true, why, .. }] = &report.missed[..] else {
         panic!("{:?}", report.missed)
     };
-    assert_eq!(why, "the storm had ended");
+    assert_eq!(why, "the fault phase had ended");
 }
 
 #[test]
@@ -137,6 +137,7 @@ fn several_are_counted_in_the_reason() {
         .collect();
     let faults: Vec<&str> = faults.iter().map(String::as_str).collect();
     let report = run(&scenario(&faults, "[cluster]\nspares = 1"));
-    let reason = "f1 (jump at 1.000s) did nothing: n6 was no member; 2 other scripted faults did nothing either";
+    let reason = "fault f1 (jump at 1.000s) had no effect: n6 was not a cluster member; 2 other scripted \
+         faults also had no effect";
     assert_eq!(report.verdict, Verdict::Unknown(reason.to_owned()));
 }

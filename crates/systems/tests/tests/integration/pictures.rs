@@ -68,7 +68,8 @@ impl Pictures {
             picture.digest = view.digest;
         }
         if picture != view {
-            self.wrong = Some(format!("n{id} is {view:?} and its picture is {picture:?}"));
+            self.wrong =
+                Some(format!("n{id} has the state {view:?}, but the model has {picture:?}"));
             return;
         }
         let mut first = view.first_index;
@@ -81,7 +82,9 @@ impl Pictures {
             let (judged, held) = (self.judge.entry(id, index), node.entry(index));
             let is_outside = index < view.first_index || index > view.last_index;
             if judged != held || judged.is_none() != is_outside {
-                self.wrong = Some(format!("n{id} holds {held:?} at {index}, pictured {judged:?}"));
+                self.wrong = Some(format!(
+                    "n{id} has {held:?} at index {index}, but the model has {judged:?}"
+                ));
                 return;
             }
         }
@@ -139,10 +142,10 @@ impl System for Mirrored {
     forward_to_node!();
 }
 
-#[expect(clippy::disallowed_methods, reason = "a test reads the files it is about")]
+#[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn stock(name: &str) -> Scenario {
     let path = format!("{}/../../../scenarios/{name}.toml", env!("CARGO_MANIFEST_DIR"));
-    let text = std::fs::read_to_string(path).expect("a stock scenario");
+    let text = std::fs::read_to_string(path).expect("the scenario file exists");
     let scenario = squall_scenario::parse_scenario(name, &text, &[]);
     scenario.unwrap_or_else(|problems| panic!("{}", problems.render(false)))
 }
@@ -193,13 +196,13 @@ fn the_pictures_of_logs_are_the_logs_themselves() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a test reads the file it is about")]
+#[expect(clippy::disallowed_methods, reason = "the test reads a case file")]
 fn a_change_that_a_snapshot_replaced_is_not_under_way() {
     // n3 appends a membership change at index 745, a snapshot at 716 replaces its log, and it then
     // becomes leader and appends another change at 750.
     let name = "swarm-pass-1a53c2.case.toml";
     let path = format!("{}/../../../traces/regressions/{name}", env!("CARGO_MANIFEST_DIR"));
-    let text = std::fs::read(path).expect("a kept run");
+    let text = std::fs::read(path).expect("the case file exists");
     let case = squall_scenario::parse_case_bytes(name, &text, &[], &mut |_| Err(String::new()));
     let case = case.unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let [installed, ..] = mirror(&case.scenario, [case.seed]);

@@ -112,5 +112,5 @@ fn a_program_with_one_release_is_asked_for_no_other() {
     let scenario = squall_scenario::parse_scenario("one.toml", text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
-    assert_eq!(report.missed[0].why, "not applicable to this system: it has one release");
+    assert_eq!(report.missed[0].why, "unsupported by this system, because it has only one release");
 }

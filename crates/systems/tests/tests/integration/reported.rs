@@ -27,19 +27,20 @@ fn problems(name: &str, file: &str) -> Vec<String> {
     let [mut wanted, never] = ["# shows:", "# never:"].map(|mark| filters(file, mark));
     let mut problems = Vec::new();
     if wanted.is_empty() {
-        problems.push(format!("{name} does not say what it shows"));
+        problems.push(format!("{name} has no `# shows:` line"));
     }
     let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |event| {
         wanted.retain(|query| !query.matches(event));
         for query in never.iter().filter(|query| query.matches(event)) {
             problems.push(format!(
-                "{name}: {} though never {}",
+                "{name}: the event {} matches the forbidden filter {}",
                 text::event_line(event),
                 query.text()
             ));
         }
     });
-    problems.extend(wanted.iter().map(|query| format!("{name} does not show {}", query.text())));
+    problems
+        .extend(wanted.iter().map(|query| format!("{name}: no event matches {}", query.text())));
     let missed = report.missed.iter().filter(|fault| !fault.optional);
     problems.extend(missed.map(|fault| format!("{name}: {}", fault.sentence())));
     problems
@@ -48,14 +49,15 @@ fn problems(name: &str, file: &str) -> Vec<String> {
 #[test]
 fn every_report_can_be_said_and_happens() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reported");
-    let files = fs::read_dir(directory).expect("the directory is there");
-    let mut paths: Vec<_> = files.map(|file| file.expect("it can be read").path()).collect();
+    let files = fs::read_dir(directory).expect("the directory exists");
+    let mut paths: Vec<_> =
+        files.map(|file| file.expect("the directory is readable").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     paths.sort();
     assert!(paths.len() > 15, "{} scenarios", paths.len());
     let found = paths.iter().flat_map(|path| {
         let name = path.file_name().expect("a file has a name").to_string_lossy();
-        problems(&name, &fs::read_to_string(path).expect("it can be read"))
+        problems(&name, &fs::read_to_string(path).expect("the scenario file is readable"))
     });
     let found: Vec<String> = found.collect();
     assert!(found.is_empty(), "{}", found.join("\n"));

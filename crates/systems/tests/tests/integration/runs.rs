@@ -7,17 +7,18 @@ use squall_scenario::{Expect, Scenario};
 use squall_testbed::Counters;
 use squall_trace::Verdict;
 
-#[expect(clippy::disallowed_methods, reason = "a test reads the files it is about")]
+#[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 pub(crate) fn scenarios() -> Vec<Scenario> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     let mut scenarios = Vec::new();
     for dir in [root.clone(), root.join("known")] {
         let Ok(files) = std::fs::read_dir(&dir) else { continue };
-        let mut paths: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
+        let mut paths: Vec<_> =
+            files.map(|file| file.expect("the directory is readable").path()).collect();
         paths.sort();
         for path in paths.iter().filter(|path| path.extension().is_some_and(|e| e == "toml")) {
-            let text = std::fs::read_to_string(path).expect("a text");
-            let name = path.file_name().expect("a name").to_string_lossy();
+            let text = std::fs::read_to_string(path).expect("the scenario file is readable");
+            let name = path.file_name().expect("the path has a file name").to_string_lossy();
             let scenario = squall_scenario::parse_scenario(&name, &text, &[]);
             scenarios.push(scenario.unwrap_or_else(|p| panic!("{}", p.render(false))));
         }
@@ -75,14 +76,16 @@ fn equal_plans_give_equal_bytes() {
 
 #[test]
 fn different_seeds_give_different_runs() {
-    let chaos = scenarios().into_iter().find(|s| s.name == "chaos").expect("chaos is there");
+    let chaos =
+        scenarios().into_iter().find(|s| s.name == "chaos").expect("the `chaos` scenario exists");
     let hash = |seed| squall_bugs::run(&squall_testbed::plan(&chaos, seed), &mut |_| {}).hash;
     assert_ne!(hash(1), hash(2));
 }
 
 #[test]
 fn chaos_is_not_a_quiet_world() {
-    let chaos = scenarios().into_iter().find(|s| s.name == "chaos").expect("chaos is there");
+    let chaos =
+        scenarios().into_iter().find(|s| s.name == "chaos").expect("the `chaos` scenario exists");
     let mut reached: Vec<(&str, u64)> = Counters::default().each();
     let (mut ok, mut elections) = (Vec::new(), Vec::new());
     for seed in 0..100 {
@@ -110,7 +113,7 @@ fn chaos_is_not_a_quiet_world() {
 #[test]
 fn a_run_that_spends_its_limits_is_inconclusive() {
     let steady = scenarios().into_iter().find(|scenario| scenario.name == "steady");
-    let steady = steady.expect("it is shipped");
+    let steady = steady.expect("the `steady` scenario exists");
     let verdict = |change: &dyn Fn(&mut Scenario)| {
         let mut scenario = steady.clone();
         change(&mut scenario);
@@ -119,9 +122,9 @@ fn a_run_that_spends_its_limits_is_inconclusive() {
     };
     let (found, steps) = verdict(&|scenario| scenario.limits.steps_max = 5_000);
     let Verdict::Unknown(why) = &found else { panic!("{found:?}") };
-    assert!(why.contains("5000 steps were spent") && why.contains("limits.steps-max"), "{why}");
+    assert!(why.contains("limit of 5000 steps") && why.contains("limits.steps-max"), "{why}");
     assert_eq!(steps, 5_001);
     let (found, _) = verdict(&|scenario| scenario.limits.events_max = 5_000);
     let Verdict::Unknown(why) = &found else { panic!("{found:?}") };
-    assert!(why.contains("5000 events were spent") && why.contains("limits.events-max"), "{why}");
+    assert!(why.contains("limit of 5000 events") && why.contains("limits.events-max"), "{why}");
 }

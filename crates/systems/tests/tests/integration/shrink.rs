@@ -8,7 +8,7 @@ use squall_testbed::shrink::{Progress, Shrunk, shrink};
 fn swarm(flaw: &str) -> Scenario {
     let text = include_str!("../../../../../scenarios/swarm.toml");
     let flaw = ("flaw".to_owned(), flaw.to_owned());
-    parse_scenario("swarm.toml", text, &[flaw]).expect("a stock scenario")
+    parse_scenario("swarm.toml", text, &[flaw]).expect("valid built-in scenario")
 }
 
 /// Returns the plan and signature of the first failing seed.
@@ -73,13 +73,14 @@ fn what_is_found_does_not_fail_without_the_flaw() {
 fn a_failure_without_a_name_gets_one() {
     let text = include_str!("../../../../../scenarios/single-node.toml");
     let flaw = ("flaw".to_owned(), "single-voter-early-ack".to_owned());
-    let scenario = parse_scenario("single-node.toml", text, &[flaw]).expect("a stock scenario");
+    let scenario =
+        parse_scenario("single-node.toml", text, &[flaw]).expect("valid built-in scenario");
     let unnamed = "linearizable/not-linearizable";
     let fails = |seed: &u64| {
         let report = squall_bugs::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
         report.verdict.signature().as_deref() == Some(unnamed)
     };
-    let seed = (0..50).find(fails).expect("one of 50 seeds shows no anomaly with a name");
+    let seed = (0..50).find(fails).expect("one of 50 seeds fails with the generic signature");
     let plan = squall_testbed::plan(&scenario, seed);
     let small = shrunk(&plan, unnamed, &mut |progress| progress.runs < 2_000);
     assert_ne!(small.signature, unnamed);
@@ -115,5 +116,8 @@ fn shrinking_is_a_function_of_the_run() {
 fn another_failure_is_not_taken_for_this_one() {
     let (plan, _) = failing(&swarm("send-before-persist"));
     let refused = shrink(&plan, "liveness/no-leader", &mut squall_bugs::run, &mut |_| true);
-    assert!(refused.is_err_and(|now| now.contains('/')), "it fails with another signature");
+    assert!(
+        refused.is_err_and(|now| now.contains('/')),
+        "the error should be the actual signature"
+    );
 }

@@ -17,7 +17,8 @@ fn scenario() -> Scenario {
 #[test]
 fn a_system_without_raft_runs_and_is_judged() {
     let plan = squall_testbed::plan(&scenario(), 7);
-    let report = squall_testbed::twice::<Keeper>(&plan, &Options::default()).expect("same bytes");
+    let report = squall_testbed::twice::<Keeper>(&plan, &Options::default())
+        .expect("the system is deterministic");
     assert_eq!(report.verdict, squall_trace::Verdict::Pass, "{:?}", report.counters);
     assert!(report.counters.ok > 50, "{:?}", report.counters);
 }

@@ -76,7 +76,8 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         || squall_scenario::parse::quantity::parse_duration(text).map(Duration::from_nanos);
     seconds.or_else(shorter).ok_or_else(|| {
         format!(
-            "`{text}` is not a duration: expected a number and a unit, such as 500ms, 90s or 2h"
+            "invalid duration `{text}`: expected a number and a unit, such as 500ms, 90s or \
+                 2h"
         )
     })
 }
@@ -90,9 +91,9 @@ pub(crate) struct TimeoutArgs {
 }
 
 fn no_timeout(_: &str) -> Result<String, String> {
-    Err("there are two clocks, so there is no bare --timeout: use --set limits.storm=DURATION or \
-         --set limits.settle=DURATION (simulated time), --set limits.events-max=N (length of a \
-         run), or --set limits.check-max=N (work of the checker)"
+    Err("--timeout is ambiguous in a simulation. Use --set limits.duration=DURATION or --set \
+         limits.settle=DURATION to limit simulated time, --set limits.events-max=N to limit the \
+         length of a run, or --set limits.check-max=N to limit the checker's work"
         .to_owned())
 }
 

@@ -124,7 +124,7 @@ pub(crate) fn moved(case: &Case, report: &Report) -> String {
     let now = squall_trace::hash_text(report.hash);
     match &case.recorded {
         Some(recorded) if recorded.hash != now => format!(
-            "  (other events than recorded with squall {}: hash {}, now {now})",
+            "  (the trace changed since squall {} recorded it: hash was {}, now {now})",
             recorded.squall, recorded.hash
         ),
         _ => String::new(),

@@ -81,7 +81,10 @@ pub(crate) fn list(what: Listing, color: Color) -> Result<u8, CommandError> {
             for (flaw, sut_flag) in program::injected_bugs() {
                 let expected = flaw.expected.join(", ");
                 text.push_str(&format!("{:<32} {}\n", flaw.id, flaw.about));
-                text.push_str(&format!("{:<32} as in {}; {expected}\n", "", flaw.origin));
+                text.push_str(&format!(
+                    "{:<32} seen in: {}; detected as: {expected}\n",
+                    "", flaw.origin
+                ));
                 if !sut_flag.is_empty() {
                     text.push_str(&format!("{:<32} requires{sut_flag}\n", ""));
                 }
@@ -117,15 +120,18 @@ fn notes() -> String {
     for (name, checks) in &fed {
         let checks = if checks.is_empty() { "no check".to_owned() } else { checks.join(", ") };
         text.push_str(&format!("{name:<32} {}\n", about[name]));
-        text.push_str(&format!("{:<32} feeds {}\n", "", words::folded(&checks, 39, 39)));
+        text.push_str(&format!("{:<32} used by {}\n", "", words::folded(&checks, 39, 39)));
     }
     let is_free = |check: &&str| !fed.iter().any(|(_, checks)| checks.contains(check));
     let free: Vec<&str> = squall_testbed::checks().map(|(name, _)| name).filter(is_free).collect();
     let free = words::folded(&free.join(", "), 33, 33);
-    text.push_str(&format!("{:<32} {free}\n", "(without any)"));
+    text.push_str(&format!("{:<32} {free}\n", "(checks that need no events)"));
     let order = squall_checker::NOTE_ORDER.iter().map(|(first, then)| format!("{first} < {then}"));
     let order = words::folded(&order.collect::<Vec<_>>().join(", "), 33, 33);
-    text.push_str(&format!("{:<32} Recovered < all others, {order}\n", "(order in a turn)"));
+    text.push_str(&format!(
+        "{:<32} Recovered < all others, {order}\n",
+        "(required order in one step)"
+    ));
     text
 }
 
@@ -137,7 +143,7 @@ fn scenarios(color: Color) -> String {
     for file in &local {
         let about = match find::scenario(&file.display().to_string(), &[], color) {
             Ok(scenario) => words::one_line(&scenario.about),
-            Err(_) => format!("cannot be read: squall run {}", file.display()),
+            Err(_) => format!("invalid; for details, use `squall run {}`", file.display()),
         };
         text.push_str(&format!("{:<32} {about}\n", lookup::stem(file)));
     }
@@ -145,12 +151,12 @@ fn scenarios(color: Color) -> String {
         let first = local.iter().find(|file| lookup::stem(file) == *name);
         let place = match first {
             Some(file) if lookup::read(file).is_ok_and(|here| here == stock.as_bytes()) => continue,
-            Some(file) => format!("built in, replaced by {}", file.display()),
+            Some(file) => format!("built in, shadowed by {}", file.display()),
             None => "built in".to_owned(),
         };
         let about = match find::stock(name, &[], color) {
             Ok(scenario) => words::one_line(&scenario.about),
-            Err(_) => "not for this program".to_owned(),
+            Err(_) => "not supported by this binary".to_owned(),
         };
         text.push_str(&format!("{name:<32} ({place}) {about}\n"));
     }
@@ -165,7 +171,7 @@ pub(crate) fn schema(what: SchemaOf) -> Result<u8, CommandError> {
         SchemaOf::Trace => squall_trace::trace_schema(),
         SchemaOf::Summary => squall_sweep::summary_schema(),
     };
-    let text = serde_json::to_string_pretty(&schema).expect("a schema has no odd keys");
+    let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
     output::result(&format!("{text}\n"))?;
     Ok(exit::PASS)
 }

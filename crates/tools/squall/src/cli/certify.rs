@@ -56,7 +56,9 @@ pub(crate) struct CertifyArgs {
 fn part(text: &str) -> Result<(u64, u64), String> {
     let parts = text.split_once('/').and_then(|(i, n)| Some((i.parse().ok()?, n.parse().ok()?)));
     let is_one = |(i, n): &(u64, u64)| (1..=*n).contains(i) && *n <= 10_000;
-    parts.filter(is_one).ok_or_else(|| format!("`{text}` is not a part: expected M/N, such as 1/8"))
+    parts.filter(is_one).ok_or_else(|| {
+        format!("invalid part `{text}`: expected I/N with 1 <= I <= N <= 10000, such as 1/8")
+    })
 }
 
 /// A failure signature, with the saved trace of the first run that produced it.
@@ -114,11 +116,15 @@ fn stop(unfit: Unfit, scenario: &str, seed: u64, overrides: &[(String, String)])
     match unfit {
         Unfit::Fails(signature) => {
             let command = program::reproduce(scenario, seed, overrides);
-            let message =
-                format!("error: it fails without any further crash: {signature}\n  {command}");
+            let message = format!(
+                "error: the scenario fails even without an added crash: {signature}\n  \
+                     {command}"
+            );
             CommandError { code: exit::FAIL, message }
         }
-        Unfit::Idle => CommandError::bad_input(format!("{scenario}: clients ask for nothing")),
+        Unfit::Idle => CommandError::bad_input(format!(
+            "cannot crash-test `{scenario}`: its clients send no requests"
+        )),
     }
 }
 
@@ -168,8 +174,8 @@ fn in_words(fault: &Fault) -> String {
         return format!("n{node} crashes");
     };
     let ends = if *how == CrashHow::Power { "loses power" } else { "is killed" };
-    let outcome = outcome.map_or(String::new(), |outcome| format!(", outcome {outcome}"));
-    format!("n{node} {ends} {} its effect {n}{outcome}", place.name())
+    let outcome = outcome.map_or(String::new(), |outcome| format!(", disk state {outcome}"));
+    format!("n{node} {ends} {} effect {n}{outcome}", place.name())
 }
 
 fn human(found: &Certificate, kept: &[Kept], wall: Duration, color: bool) -> String {
@@ -177,14 +183,14 @@ fn human(found: &Certificate, kept: &[Kept], wall: Duration, color: bool) -> Str
     let points = format!("{} crash points", words::grouped(runs));
     let mut text = match kept {
         [] if found.is_stopped => {
-            format!("{}  {points} pass so far\n", label("stopped", Style::Open, color))
+            format!("{}  {points} passed so far\n", label("stopped", Style::Open, color))
         }
         [] if found.undecided.0 > 0 => {
             let (count, why) = &found.undecided;
             let label = label("UNKNOWN", Style::Open, color);
-            format!("{label}  {} of {points} have no verdict: {why}\n", words::grouped(*count))
+            format!("{label}  {} of {points} were inconclusive: {why}\n", words::grouped(*count))
         }
-        [] => format!("{}  {points}: all pass\n", label("PASS", Style::Good, color)),
+        [] => format!("{}  all {points} passed\n", label("PASS", Style::Good, color)),
         _ => String::new(),
     };
     for Kept { signature, count, crash, trace } in kept {
@@ -198,18 +204,19 @@ fn human(found: &Certificate, kept: &[Kept], wall: Duration, color: bool) -> Str
         ));
     }
     let effects: Vec<String> =
-        found.effects.iter().map(|(node, effects)| format!("n{node} {effects}")).collect();
+        found.effects.iter().map(|(node, effects)| format!("n{node}: {effects}")).collect();
     text.push_str(&output::detail("effects", &effects.join(", ")));
     let kinds =
-        found.points.iter().map(|(kind, points)| format!("{kind} {}", words::grouped(*points)));
+        found.points.iter().map(|(kind, points)| format!("{kind}: {}", words::grouped(*points)));
     let kinds = kinds.collect::<Vec<_>>().join(", ");
     text.push_str(&output::detail("points", &words::folded(&kinds, 13, 13)));
     if found.pairs > 0 {
         text.push_str(&output::detail("pairs", &words::grouped(found.pairs)));
     }
-    let left = format!("{} outcomes beyond --outcomes", words::grouped(found.left_out));
+    let left =
+        format!("{} disk states; raise --outcomes to test them", words::grouped(found.left_out));
     if found.left_out > 0 {
-        text.push_str(&output::detail("left out", &left));
+        text.push_str(&output::detail("skipped", &left));
     }
     text + &output::detail("wall", &words::wall(wall))
 }

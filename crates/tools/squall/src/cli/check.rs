@@ -99,8 +99,9 @@ fn written(
         }
         None => {
             let mut text = Vec::new();
-            write(&mut text)
-                .map_err(|error| CommandError::environment(format!("cannot write: {error}")))?;
+            write(&mut text).map_err(|error| {
+                CommandError::environment(format!("cannot write the export: {error}"))
+            })?;
             output::file(&String::from_utf8_lossy(&text))?;
         }
     }
@@ -124,7 +125,7 @@ pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
     if bytes.len() as u64 > HISTORY_BYTES_MAX {
         let max = HISTORY_BYTES_MAX >> 20;
         return Err(CommandError::bad_input(format!(
-            "{} is larger than {max} MiB",
+            "{} is too large: the limit is {max} MiB",
             path.display()
         )));
     }
@@ -161,7 +162,9 @@ pub(crate) fn decide(found: &Foreign, effort: Effort) -> Explained {
 pub(crate) fn decide_unless(stop: &AtomicBool, found: &Foreign, effort: Effort) -> Explained {
     let history = &found.history;
     if !history.operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { .. })) {
-        return Explained::Unknown("no operation succeeded: nothing was checked".to_owned());
+        return Explained::Unknown(
+            "no operation succeeded, so there is nothing to check".to_owned(),
+        );
     }
     let started = Instant::now();
     let limits = Limits { bytes_max: effort.check_memory, ..Limits::new(u64::MAX) };

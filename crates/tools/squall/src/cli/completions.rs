@@ -31,7 +31,7 @@ pub(crate) fn man(squall: Command, directory: &Path) -> Result<u8, CommandError>
     })?;
     let label = output::label("wrote", Style::Good, false);
     output::note(&format!(
-        "{label}  the pages; read them with `man -l {}/squall.1`",
+        "{label}  man pages; view them with `man -l {}/squall.1`",
         directory.display()
     ));
     Ok(exit::PASS)

@@ -92,7 +92,7 @@ fn entries(directory: &Path) -> Result<Vec<Entry>, CommandError> {
     while let Some(directory) = open.pop() {
         let listed = std::fs::read_dir(&directory).map_err(|error| {
             CommandError::bad_input(format!(
-                "cannot read the corpus {}: {error}",
+                "cannot read corpus directory {}: {error}",
                 directory.display()
             ))
         })?;

@@ -60,7 +60,7 @@ fn document(args: &DiffArgs, found: &squall_report::diff::Difference<'_>) -> Val
         event.map(|event| {
             let mut line = String::new();
             squall_trace::write_line(event, &mut line);
-            serde_json::from_str::<Value>(&line).expect("a line is JSON")
+            serde_json::from_str::<Value>(&line).expect("a trace line is valid JSON")
         })
     };
     let then = found.then.iter().map(|(name, [a, b])| json!({ "name": name, "a": a, "b": b }));

@@ -29,7 +29,7 @@ fn human(plan: &Plan) -> String {
     let plan = &*scope.plan;
     let faults = words::count(plan.faults.len() as u64, "fault", "faults");
     let (name, seed) = (&plan.scenario.name, plan.seed);
-    let mut text = format!("    plan  {name}  seed {seed}  {faults}; nothing was run");
+    let mut text = format!("    plan  {name}  seed {seed}  {faults} (dry run)");
     for line in words::drawn(plan) {
         text.push_str(&format!("\n  {line}"));
     }
@@ -40,7 +40,7 @@ fn human(plan: &Plan) -> String {
         let from = squall_trace::text::time(fault.at);
         let to = squall_trace::text::time(fault.at + fault.lasts);
         let what = words::entry(&squall_scenario::fault_document(fault));
-        let left_out = scope.rules_out(number).map_or("", |_| "  (left out)");
+        let left_out = scope.rules_out(number).map_or("", |_| "  (unsupported)");
         text.push_str(&format!("\n  {from}-{to}  {what}{left_out}"));
     }
     for client in 1..=plan.scenario.cluster.clients {
@@ -62,7 +62,7 @@ fn line(planned: &PlannedOp) -> String {
     let op = match &planned.op {
         squall_system::Op::Cas { key, value, .. } if !planned.scripted => {
             let (key, value) = (squall_trace::text::bytes(key), squall_trace::text::bytes(value));
-            format!("cas {key} (what was seen) -> {value}")
+            format!("cas {key} (last value seen) -> {value}")
         }
         op => squall_trace::text::operation(op),
     };

@@ -51,22 +51,22 @@ const fn code(code: u8, verdicts: &'static [&'static str], about: &'static str) 
 /// shell convention for signals.
 pub(crate) const CODES: &[Code] = &[
     code(PASS, &["PASS", "held"], "passed"),
-    code(ENVIRONMENT, &[], "the environment failed (a file, a process)"),
-    code(BAD_INPUT, &[], "bad arguments, scenario, case or trace; nothing was written"),
-    code(NOTHING, &["NOTHING"], "nothing was run"),
-    code(UNKNOWN, &["UNKNOWN"], "inconclusive: a budget was spent, or there was nothing to judge"),
-    code(BLIND, &["BLIND"], "a sweep is blind: the scenario that must fail did not"),
-    code(GONE, &["GONE"], "the recorded failure is gone, or is another one"),
+    code(ENVIRONMENT, &[], "system error, such as a file that can't be written"),
+    code(BAD_INPUT, &[], "invalid arguments or input file"),
+    code(NOTHING, &["NOTHING"], "there was nothing to run"),
+    code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
+    code(BLIND, &["BLIND"], "vacuous pass: a sweep missed its canary bug or required coverage"),
+    code(GONE, &["GONE"], "the recorded failure no longer reproduces"),
     code(
         NONDETERMINISM,
         &["NONDET", "NONDETERMINISTIC"],
-        "non-determinism: one plan, two different runs",
+        "nondeterminism: the same seed produced two different runs",
     ),
-    code(INCOMPLETE, &["INCOMPLETE"], "incomplete: the same command continues where it stopped"),
+    code(INCOMPLETE, &["INCOMPLETE"], "incomplete: run the same command again to resume"),
     code(FAIL, &["FAIL"], "a failure was found"),
-    code(101, &[], "squall itself panicked"),
-    code(130, &[], "SIGINT ended it"),
-    code(143, &[], "SIGTERM ended it"),
+    code(101, &[], "internal error: squall itself panicked"),
+    code(130, &[], "interrupted by SIGINT"),
+    code(143, &[], "terminated by SIGTERM"),
 ];
 
 /// Returns the text shown at the end of `squall --help`.
@@ -76,6 +76,7 @@ pub(crate) fn help() -> String {
     for Code { code, about, .. } in CODES.iter().filter(|code| code.code < 126) {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }
-    text + "\nSQUALL_SEED=7 is --seed 7, and so for every flag; a squall.toml has `seed = 7`.\n\
-            Human output may change; flags, exit codes, JSON and files are stable."
+    text + "\nAny flag can also be set in the environment (SQUALL_SEED=7) or in \
+         squall.toml.\nFlags, exit codes, JSON and file formats are stable; text output may \
+         change."
 }

@@ -10,8 +10,8 @@ use crate::cli::{exit, keys, program, words};
 
 /// The signatures that a sweep reports when a seed crashes or hangs its worker process.
 const OF_WORKERS: &[(&str, &str)] = &[
-    ("sut/aborted", "the process that ran the seed died of it, twice"),
-    ("sut/hung", "the seed took more real time than --wall-limit allows"),
+    ("sut/aborted", "the seed crashed its worker process in two separate attempts"),
+    ("sut/hung", "the seed ran for longer than --wall-limit in wall-clock time"),
 ];
 
 /// Runs `squall explain`.
@@ -59,24 +59,24 @@ pub(crate) fn is_signature(text: &str) -> bool {
 /// result is empty if nothing is similar.
 pub(crate) fn hint(word: &str) -> String {
     if squall_sweep::SIGNATURES.iter().any(|(known, _)| *known == word) {
-        return "; only a sweep can fail with it, not a single run".to_owned();
+        return "; this signature applies to a whole sweep, not to a single run".to_owned();
     }
     let known: Vec<String> = signatures().into_iter().map(|(signature, _)| signature).collect();
     let known: Vec<&str> = known.iter().map(String::as_str).collect();
     if let Some(near) = squall_trace::nearest(squall_checker::without_place(word), &known) {
-        return format!("; there is `{near}`");
+        return format!("; did you mean `{near}`?");
     }
     let check = word.split('/').next().unwrap_or(word);
     let checks: Vec<&str> = squall_testbed::checks().map(|(name, _)| name).collect();
     if let Some(near) = squall_trace::nearest(check, &checks).filter(|near| *near != check) {
-        return format!("; there is a check named `{near}`");
+        return format!("; did you mean the check `{near}`?");
     }
     let beginning = format!("{check}/");
     let kinds: Vec<&str> =
         known.into_iter().filter(|signature| signature.starts_with(&beginning)).collect();
     match kinds.is_empty() {
         true => String::new(),
-        false => format!("; there are {}", kinds.join(", ")),
+        false => format!("; expected one of {}", kinds.join(", ")),
     }
 }
 
@@ -105,11 +105,11 @@ fn exit_code(word: &str) -> Option<String> {
 /// run exercises it.
 fn needs(check: &str) -> String {
     let needs = match check {
-        "liveness" => Some("a run that lasts until all faults are healed".to_owned()),
+        "liveness" => Some("a run that continues until all faults are healed".to_owned()),
         _ => squall_checker::exercised::needs(check),
     };
     needs.map_or(String::new(), |needs| {
-        format!("  needs  {needs}; a run without that reports `not exercised`\n")
+        format!("  needs  {needs}; otherwise the check is reported as `not exercised`\n")
     })
 }
 
@@ -145,11 +145,8 @@ fn signature(word: &str) -> Option<String> {
     let (_, promise) = squall_testbed::checks().find(|(known, _)| *known == check)?;
     let program = program::command();
     Some(format!(
-        "{signature}: {about}
-  check  {check}: {promise}
-{}  next   `{program} inspect TRACE --why` \
-         shows what led to it
-",
+        "{signature}: {about}\n  check  {check}: {promise}\n{}  next   use `{program} \
+             inspect TRACE --why` to find the cause\n",
         needs(check)
     ))
 }
@@ -158,13 +155,14 @@ fn signature(word: &str) -> Option<String> {
 fn of_sweep(word: &str) -> Option<String> {
     let (signature, about) = squall_sweep::SIGNATURES.iter().find(|(known, _)| *known == word)?;
     let mut text =
-        format!("{signature}: {about}\n  check  of a whole sweep, not of a single run\n");
+        format!("{signature}: {about}\n  check  applies to a whole sweep, not to a single run\n");
     if *signature == RecoveryBounds::BROKEN {
         let program = program::command();
         text.push_str(&format!(
-            "  next   the sweep names the seed that was slowest: `{program} run SCENARIO --seed N \
-             --trace FILE`\nA scenario sets the bounds by:\n\n[expect]\nrecovery = {{ p50 = \
-             \"300ms\", p99 = \"600ms\", max = \"2s\" }}\n"
+            "  next   rerun the slowest seed from the sweep's summary with `{program} run \
+                 SCENARIO --seed N --trace FILE`\nTo set the bounds, add this to the \
+                 scenario:\n\n[expect]\nrecovery = {{ p50 = \"300ms\", p99 = \"600ms\", max = \
+                 \"2s\" }}\n"
         ));
     }
     Some(text)
@@ -177,13 +175,14 @@ fn unknown(word: &str) -> CommandError {
                 squall_scenario::problem::CODES.iter().map(|(code, _)| *code).collect();
             let codes = codes.join(" ");
             format!(
-                "; there are {codes}, check/NAME, CHECK/KIND, exit/CODE, situation/NAME, flaw/ID, keys \
-                 such as cluster.nodes and events such as raft.commit"
+                "; expected an error code ({codes}), check/NAME, CHECK/KIND, exit/CODE, \
+                     coverage/NAME, bug/ID, a scenario key such as cluster.nodes, or an event \
+                     kind such as raft.commit"
             )
         }
         hint => hint,
     };
-    CommandError::bad_input(format!("no code `{word}`{hint}"))
+    CommandError::bad_input(format!("unknown term `{word}`{hint}"))
 }
 
 fn flaw(flaw: &InjectedBug, sut_flag: &str) -> String {
@@ -210,16 +209,18 @@ fn situation(name: &str) -> Result<String, CommandError> {
     let Some(situation) = Situation::named(name) else {
         let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
         let help = match squall_trace::nearest(name, &names) {
-            Some(near) => format!("there is one named `{near}`"),
-            None => "see `squall list situations`".to_owned(),
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "see `squall list coverage`".to_owned(),
         };
-        return Err(CommandError::bad_input(format!("no situation `{name}`; {help}")));
+        return Err(CommandError::bad_input(format!("unknown coverage point `{name}`; {help}")));
     };
     let mut text = format!("situation/{name}: {}\n", situation.about());
     for need in situation.needs() {
         text.push_str(&format!("  needs {need}\n"));
     }
-    text.push_str(&format!("A scenario requires it by:\n\n[require]\nsituations = [\"{name}\"]\n"));
+    text.push_str(&format!(
+        "To require it, add this to the scenario:\n\n[require]\ncoverage = [\"{name}\"]\n"
+    ));
     Ok(text)
 }
 

@@ -52,7 +52,7 @@ pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandErr
         let (name, seed) = (&failure.plan.scenario.name, failure.plan.seed);
         let branches = words::count(args.branches, "branch", "branches");
         output::note(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
-        output::note(&format!("          {branches} from each moment"));
+        output::note(&format!("          {branches} from each branch point"));
     }
     let started = Instant::now();
     let mut go_on = |moments| {
@@ -118,7 +118,7 @@ fn curve(found: &Explored, events: &[Event]) -> Curve {
 
 /// Describes the last of `events` in one short line.
 fn happened(events: &[Event]) -> String {
-    let Some(last) = events.last() else { return "nothing but heartbeats".to_owned() };
+    let Some(last) = events.last() else { return "only heartbeats and timers".to_owned() };
     let last = words::cut(&format!("{} {}", text::who(&last.kind), text::what(&last.kind)), 60);
     match events.len() {
         1 => last,
@@ -136,13 +136,11 @@ fn human(found: &Curve, fails_at: Nanos, color: bool) -> String {
         let time = text::exact_time(*at);
         out.push_str(&format!("  {time:<9}  {percent:>4}%    {low:>3}-{high:<3}   |{bar}\n"));
     }
-    out.push_str(
-        "\n  P(fail) if only these random numbers change (low: the failure depends on them)\n",
-    );
+    out.push_str("\n  P(fail) when one source of randomness is reseeded (low means it matters)\n");
     for (name, percent) in &found.parts {
         out.push_str(&format!("  {name:<9}  {percent:>4}%\n"));
     }
-    let end = format!("it fails at {}", text::time(fails_at));
+    let end = format!("the run fails at {}", text::time(fails_at));
     out + &format!("{}  {end}\n", output::label("done", Style::Good, color))
 }
 

@@ -14,7 +14,9 @@ pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_owned(), value.trim().to_owned()))
         }
-        _ => Err(format!("`{text}` is not KEY=VALUE, such as limits.storm=20s")),
+        _ => Err(format!(
+            "invalid override `{text}`: expected KEY=VALUE, such as limits.duration=20s"
+        )),
     }
 }
 
@@ -63,7 +65,7 @@ pub(crate) fn stock(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Scenario, CommandError> {
-    let text = stock::named(stem).expect("the program carries it");
+    let text = stock::named(stem).expect("the built-in scenario exists");
     parse(&stock::file(stem), text.as_bytes(), overrides, color)
 }
 
@@ -120,7 +122,7 @@ fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), Com
     let line = text.lines().position(|line| line.contains(wrong));
     let place = line.map_or(String::new(), |line| format!(":{}", line + 1));
     let hint = explain::hint(wrong);
-    let message = "names no check of this program, or no kind of the check";
+    let message = "is not a known check or signature";
     Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }
 

@@ -29,7 +29,7 @@ fn answer((child, _lifeline): (Child, ChildStdin)) -> Result<String, CommandErro
     let output = child.wait_with_output().map_err(unusable)?;
     if !output.status.success() {
         return Err(CommandError::environment(format!(
-            "the fresh process ended with {}",
+            "the child process failed with {}",
             output.status
         )));
     }
@@ -69,7 +69,7 @@ pub(crate) fn rerun(header: &Header) -> Result<Rerun, CommandError> {
 /// any.
 pub(crate) fn difference(plan: &Plan, header: &Header) -> Result<Option<Difference>, CommandError> {
     let (mut child, _lifeline) = start(header, &["--trace"])?;
-    let stdout = child.stdout.take().expect("stdout is a pipe");
+    let stdout = child.stdout.take().expect("stdout was piped");
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let (_, difference) = record::compared(plan, &mut lines, &mut |_| {});
     // The child may be blocked writing events that are no longer needed.
@@ -92,13 +92,14 @@ fn start(header: &Header, flags: &[&str]) -> Result<(Child, ChildStdin), Command
     let mut line = String::new();
     header.write(&mut line);
     line.push('\n');
-    let mut stdin = child.stdin.take().expect("stdin is a pipe");
+    let mut stdin = child.stdin.take().expect("stdin was piped");
     stdin.write_all(line.as_bytes()).map_err(unusable)?;
     Ok((child, stdin))
 }
 
 fn unusable(error: impl std::fmt::Display) -> CommandError {
     CommandError::environment(format!(
-        "cannot verify in a fresh process: {error} (see --no-verify)"
+        "cannot verify the run in a fresh process: {error}; pass --no-verify to skip this \
+             step"
     ))
 }

@@ -33,7 +33,7 @@ pub(crate) fn gauntlet(args: &GauntletArgs, color: Color) -> Result<u8, CommandE
     let flaws = scenarios.huntable(args, flaws)?;
     if !args.output.quiet {
         let what = format!(
-            "gauntlet  {}, {} each, {} first, strategy {}",
+            "   bench  {}, {} each, starting with {}, strategy {}",
             words::count(flaws.len() as u64, "flaw", "flaws"),
             words::count(args.bases, "hunt", "hunts"),
             args.scenario.first().map_or(scenarios::FIRST, String::as_str),
@@ -52,7 +52,7 @@ pub(crate) fn gauntlet(args: &GauntletArgs, color: Color) -> Result<u8, CommandE
         // Print partial results, but don't write them to a file, where they could be mistaken for
         // complete ones.
         output::result(&gauntlet::human(&table))?;
-        output::note(" stopped  before the end: flaws and hunts are missing; no file was written");
+        output::note(" stopped  early; the results are incomplete, so no file was written");
         return Ok(code);
     }
     write(args, sut, &table)?;
@@ -129,9 +129,9 @@ fn hunts(
                         signals,
                     ) {
                         Ok(None) => break,
-                        Ok(Some(hunt)) => done.lock().expect("no panic").push((number, hunt)),
+                        Ok(Some(hunt)) => done.lock().expect("lock poisoned").push((number, hunt)),
                         Err(stop) => {
-                            failed.lock().expect("no panic").get_or_insert(stop);
+                            failed.lock().expect("lock poisoned").get_or_insert(stop);
                             next.store(total, Ordering::Relaxed);
                         }
                     }
@@ -141,10 +141,10 @@ fn hunts(
         }
     });
     bar.finish_and_clear();
-    if let Some(stop) = failed.into_inner().expect("no panic") {
+    if let Some(stop) = failed.into_inner().expect("lock poisoned") {
         return Err(stop);
     }
-    let mut done = done.into_inner().expect("no panic");
+    let mut done = done.into_inner().expect("lock poisoned");
     done.sort_by_key(|(number, _)| *number);
     let mut done = done.into_iter().peekable();
     let mut rows = Vec::new();
@@ -171,8 +171,8 @@ fn jobs(args: &GauntletArgs) -> usize {
 }
 
 fn bar(args: &GauntletArgs, hunts: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{pos:>8} of {len} hunts  {wide_bar}  {elapsed}");
-    let bar = ProgressBar::new(hunts).with_style(style.expect("a constant template"));
+    let style = ProgressStyle::with_template("{pos:>8} of {len} trials  {wide_bar}  {elapsed}");
+    let bar = ProgressBar::new(hunts).with_style(style.expect("the template is valid"));
     if args.output.quiet {
         bar.set_draw_target(ProgressDrawTarget::hidden());
     }
@@ -183,7 +183,7 @@ fn table_of(path: &Path) -> Result<Table, CommandError> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| CommandError::bad_input(format!("{}: {error}", path.display())))?;
     Table::read(&text).map_err(|error| {
-        CommandError::bad_input(format!("{}: no table of a gauntlet: {error}", path.display()))
+        CommandError::bad_input(format!("{}: invalid benchmark results: {error}", path.display()))
     })
 }
 
@@ -232,7 +232,7 @@ fn print(
     let style = if code == exit::PASS { Style::Good } else { Style::Bad };
     let flaws = best.len() + missed.len();
     text.push_str(&format!(
-        "\n{}  {} of {flaws} flaws, CPU time in the geometric mean {}   wall {}\n",
+        "\n{}  {} of {flaws} bugs, geometric mean CPU time {}   wall {}\n",
         output::label("found", style, color.on_stdout()),
         flaws - missed.len(),
         gauntlet::table::seconds(mean),

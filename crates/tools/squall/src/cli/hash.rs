@@ -78,7 +78,7 @@ fn print_lines(plan: &Plan) -> Result<(), CommandError> {
     let mut failed = Ok(());
     program::run(plan, &mut |event| {
         squall_trace::write_line(event, &mut text);
-        text.write_char('\n').expect("a String takes everything");
+        text.write_char('\n').expect("writing to a String cannot fail");
         if text.len() >= 1 << 16 && failed.is_ok() {
             failed = output::result(&text);
             text.clear();

@@ -77,7 +77,7 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
         let is = if there.len() == 1 { "is" } else { "are" };
         let names = there.join(", ");
         return Err(CommandError::bad_input(format!(
-            "{names} {is} there already; nothing was written"
+            "{names} {is} already present with different contents; nothing was written"
         )));
     }
     let mut text = write_all(&directory, &files, color)?;
@@ -87,13 +87,17 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     };
     text.push_str(&match args.system {
         Some(_) => {
-            format!("    next  {here}cargo test\n          and then the numbers in src/lib.rs\n")
+            format!(
+                "    next  {here}cargo test\n          then follow the numbered comments in \
+                 src/lib.rs\n"
+            )
         }
         None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
         None if squall.is_some() => format!("    next  {here}squall run storm\n"),
         None => format!(
-            "    next  {here}squall run storm\n      CI  squall init --squall ADDRESS\n          \
-             adds a workflow for GitHub, which installs squall from that git repository\n"
+            "    next  {here}squall run storm\n      CI  squall init --squall \
+                 GIT_URL\n          adds a GitHub workflow that installs squall from that \
+                 repository\n"
         ),
     });
     output::result(&text)?;
@@ -112,7 +116,10 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
         text.push_str(&format!("{label}  {}\n", shown.join(name).display()));
     }
     if ignore(&directory.join(".gitignore"))? {
-        text.push_str(&format!("{label}  {} (a line)\n", shown.join(".gitignore").display()));
+        text.push_str(&format!(
+            "{label}  {} (added one line)\n",
+            shown.join(".gitignore").display()
+        ));
     }
     Ok(text)
 }
@@ -121,7 +128,7 @@ fn of_repository(workflow: Option<String>) -> Files {
     let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(
         crate::cli::program::declared_options(),
     ))
-    .expect("no odd keys");
+    .expect("a JSON value is serializable");
     let mut files = vec![
         (SCENARIO, include_str!("init/scenario.toml").to_owned()),
         ("scenarios/scenario.schema.json", schema + "\n"),
@@ -135,7 +142,7 @@ fn of_repository(workflow: Option<String>) -> Files {
 fn of_histories(squall: Option<&str>) -> Result<Files, CommandError> {
     let address = squall.ok_or_else(|| {
         CommandError::bad_input(
-            "--squall says where the workflow gets squall from: the address of a git repository",
+            "missing --squall <SOURCE>: the git URL that the workflow installs squall from",
         )
     })?;
     let workflow = workflow(include_str!("init/check.yml"), address)?;
@@ -147,19 +154,19 @@ fn of_histories(squall: Option<&str>) -> Result<Files, CommandError> {
 fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
     let bad = |why: &str| {
         CommandError::bad_input(format!(
-            "--squall {address}: {why}; expected the address of a git repository"
+            "invalid --squall value `{address}`: {why}; expected the URL of a git repository"
         ))
     };
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/@+%".contains(c);
     if !address.contains("://") || !address.chars().all(is_plain) {
-        return Err(bad("this is no address"));
+        return Err(bad("not a URL"));
     }
     let mut git = Command::new("git");
     git.args(["ls-remote", "--exit-code", "--", address, "HEAD"]).env("GIT_TERMINAL_PROMPT", "0");
-    let output = git.output().map_err(|error| bad(&format!("git does not start: {error}")))?;
+    let output = git.output().map_err(|error| bad(&format!("cannot run git: {error}")))?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let revision = said.split_whitespace().next().filter(|_| output.status.success());
-    let revision = revision.ok_or_else(|| bad("git cannot read it"))?;
+    let revision = revision.ok_or_else(|| bad("`git ls-remote` failed"))?;
     Ok(text.replace("SOURCE", address).replace("REVISION", revision))
 }
 
@@ -171,7 +178,7 @@ fn of_system(name: &str, [squall, kit]: &[String; 2]) -> Files {
         .replace("KIT_SOURCE", kit)
         .replace("SOURCE", squall);
     let mut files = of_repository(Some(include_str!("init/system/workflow.yml").to_owned()));
-    let one = "# 3, as soon as your library elects a leader.\nnodes = 1\n";
+    let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
     files[0].1 = files[0].1.replace("nodes = 3\n", one);
     files.extend([
         ("Cargo.toml", manifest),
@@ -187,10 +194,7 @@ fn of_system(name: &str, [squall, kit]: &[String; 2]) -> Files {
 /// There is no default source, because a guessed registry name could belong to another crate.
 fn source(text: Option<&str>) -> Result<[String; 2], CommandError> {
     let text = text.ok_or_else(|| {
-        CommandError::bad_input(
-            "--squall says where the crate gets squall from: a checkout, the address of a git \
-             repository, or a version",
-        )
+        CommandError::bad_input("missing --squall <SOURCE>: a local path, a git URL or a version")
     })?;
     if text.contains("://") {
         return Ok([(); 2].map(|()| format!("git = {text:?}")));
@@ -205,7 +209,10 @@ fn source(text: Option<&str>) -> Result<[String; 2], CommandError> {
             manifest.contains("name = \"squall\"")
         });
     let package = package.and_then(|directory| directory.canonicalize().ok()).ok_or_else(|| {
-        CommandError::bad_input(format!("--squall {text}: there is no crate squall; expected a version, a directory or an address"))
+        CommandError::bad_input(format!(
+            "cannot find the squall crate in `{text}`; --squall expects a local path, a git URL \
+             or a version"
+        ))
     })?;
     let kit = package.join("../../sdk/kit");
     let kit = kit.canonicalize().unwrap_or(kit);
@@ -219,7 +226,11 @@ fn crate_name(text: &str) -> Result<String, String> {
     let is_free = !["squall", "test", "core", "std", "alloc"].contains(&text);
     match is_name && is_free {
         true => Ok(text.to_owned()),
-        false => Err("expected the name of a crate: small letters, digits and `-`".to_owned()),
+        false => Err(
+            "expected a crate name that starts with a lowercase letter, contains only a-z, 0-9, \
+             `-` and `_`, and is not reserved"
+                .to_owned(),
+        ),
     }
 }
 

@@ -83,7 +83,8 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
             if wanted.peek().is_none() {
                 let program = program::command();
                 output::note(&format!(
-                    "no event matches; `{program} list events` has the kinds, for queries like k:raft.role"
+                    "no events match; see `{program} list events` for the kinds to use in \
+                         filters such as k:raft.role"
                 ));
             }
             list(wanted, args.format)?;
@@ -182,7 +183,7 @@ pub(crate) fn read(path: &Path, color: Color) -> Result<Vec<Event>, CommandError
         events.extend(line.event);
     }
     if reader.truncated() {
-        output::note(&format!("warning: {name}: cut after line {last}; the rest is missing"));
+        output::note(&format!("warning: {name} is truncated after line {last}"));
     }
     Ok(events)
 }
@@ -190,7 +191,7 @@ pub(crate) fn read(path: &Path, color: Color) -> Result<Vec<Event>, CommandError
 fn time(text: &str) -> Result<Nanos, CommandError> {
     let expected = || {
         CommandError::bad_input(format!(
-            "`{text}` is not a time with its unit, such as 1.4905s or 20ms"
+            "invalid time `{text}`: expected a number and a unit, such as 1.4905s or 20ms"
         ))
     };
     squall_trace::query::duration(text).ok_or_else(expected)

@@ -74,6 +74,9 @@ fn end(signal: i32, name: &str) -> ! {
     for path in files.iter() {
         let _ = fs::remove_file(path);
     }
-    output::note(&format!(" stopped  by {name}{}; no partial file is left", progress::how_far()));
+    output::note(&format!(
+        " stopped  by {name}{}; partial files were removed",
+        progress::how_far()
+    ));
     std::process::exit(ENDED_BY + signal);
 }

@@ -113,7 +113,7 @@ fn values(schema: &Value, value: &Value) -> String {
     match value["type"].as_str() {
         Some("integer") => match value["maximum"].as_u64().filter(|most| *most < options_max()) {
             Some(most) => format!("{least} to {most}"),
-            None => format!("from {least}"),
+            None => format!("at least {least}"),
         },
         Some("boolean") => "true | false".to_owned(),
         Some("string") => "text".to_owned(),

@@ -148,7 +148,7 @@ fn run_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandEr
     let plan = squall_testbed::plan(&case.scenario, case.seed);
     let header = record::header(&plan, &[]);
     let traced = record::traced(&plan, &header, Vec::new(), &mut |_| {});
-    let (_, trace) =
-        traced.map_err(|error| CommandError::environment(format!("cannot trace: {error}")))?;
+    let (_, trace) = traced
+        .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
     Ok(trace)
 }

@@ -33,7 +33,7 @@ pub(crate) struct ProgressCounter {
 
 /// The history events that the linearizability checker has processed for the current key.
 pub(crate) static CHECKED: ProgressCounter =
-    ProgressCounter::nothing("event of a key", "events of a key");
+    ProgressCounter::nothing("event of the current key", "events of the current key");
 
 /// The corpus files that have been verified.
 pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::nothing("file", "files");
@@ -79,7 +79,7 @@ pub(crate) fn how_far() -> String {
         0 => String::new(),
         events => {
             let at = squall_trace::text::time(AT.load(Ordering::Relaxed));
-            format!(", after {}, at sim {at}", words::count(events, "event", "events"))
+            format!(", after {}, at simulated time {at}", words::count(events, "event", "events"))
         }
     }
 }

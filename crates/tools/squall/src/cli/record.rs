@@ -124,10 +124,13 @@ impl Difference {
     pub(crate) fn human(&self, color: bool) -> String {
         let label = output::label("NONDET", Style::Bad, color);
         if self.recorded.is_none() && self.now.is_none() {
-            return format!("{label}  two runs of one plan differed, and a third one agrees\n");
+            return format!(
+                "{label}  two runs of the same plan differed, but repeating the comparison \
+                 found no difference\n"
+            );
         }
         let line = |line: &Option<String>| {
-            line.as_deref().map_or("nothing, it is over".to_owned(), |line| words::cut(line, 300))
+            line.as_deref().map_or("(end of trace)".to_owned(), |line| words::cut(line, 300))
         };
         format!(
             "{label}  diverged at event {} (sim {})\n          recorded  {}\n          now       \

@@ -114,7 +114,7 @@ fn read(path: &Path) -> Result<RecordedRun, CommandError> {
     let header = reader.header().clone();
     let plan = record::plan(path, &header)?;
     let Some(footer) = reader.footer().cloned() else {
-        let place = format!("line {}: the trace is cut here: its last line is missing", last + 1);
+        let place = format!("line {}: the trace is truncated (its footer is missing)", last + 1);
         return Err(CommandError::bad_input(format!("{name}: {place}")));
     };
     Ok(RecordedRun { header, plan, footer, lines })
@@ -156,15 +156,15 @@ impl ReplayResult<'_> {
         let again = detail("reproduce", &program::reproduce(name, *seed, overrides));
         if *code == exit::GONE {
             return format!(
-                "{}  does not reproduce: {was} is gone, the verdict is {now}\n          {built}; \
-                 first difference at event {} (sim {})\n{again}",
+                "{}  does not reproduce: expected {was}, but the verdict is now \
+                     {now}\n          {built}; first difference at event {} (sim {})\n{again}",
                 output::label("GONE", Style::Open, color),
                 difference.seq,
                 squall_trace::text::time(difference.at),
             );
         }
         let head = difference.human(color);
-        format!("{head}          the verdict was {was} and is {now}; {built}\n{again}")
+        format!("{head}          the verdict was {was} and is now {now}; {built}\n{again}")
     }
 
     fn json(&self, path: &Path) -> String {
@@ -220,7 +220,7 @@ fn built(recorded: &RecordedRun) -> String {
     let (then, now): (Vec<_>, Vec<_>) =
         pairs.filter(|(then, now)| then != now && is_known(then)).unzip();
     match then.is_empty() {
-        true => "recorded with the build that runs now".to_owned(),
+        true => "recorded with this same build".to_owned(),
         false => format!("recorded with {}, now {}", then.join(", "), now.join(", ")),
     }
 }

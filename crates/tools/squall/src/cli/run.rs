@@ -185,10 +185,10 @@ fn banner(plan: &Plan, seed: Seed, is_stock: bool, color: Color) -> String {
     let scenario = &plan.scenario;
     let build = record::build(scenario);
     let about = format!(
-        "{}{}  seed {seed}{}  {} {}  {}, {}, storm {}",
+        "{}{}  seed {seed}{}  {} {}  {}, {}, duration {}",
         scenario.name,
         if is_stock { " (built in)" } else { "" },
-        scenario.flaw.as_ref().map_or(String::new(), |flaw| format!("  flaw {flaw}")),
+        scenario.flaw.as_ref().map_or(String::new(), |flaw| format!("  injected bug {flaw}")),
         build.system,
         build.system_version,
         words::count(scenario.cluster.nodes, "node", "nodes"),

@@ -108,8 +108,8 @@ pub(crate) fn trace_of(target: &str) -> Result<PathBuf, CommandError> {
     if path.is_dir() {
         return in_directory(path).ok_or_else(|| {
             CommandError::bad_input(format!(
-                "{target} is a directory without a {TRACE}: name a file, or the \
-                 directory of a run"
+                "{target} is a directory that contains no {TRACE}; specify a file or a run \
+                     directory"
             ))
         });
     }
@@ -118,18 +118,22 @@ pub(crate) fn trace_of(target: &str) -> Result<PathBuf, CommandError> {
         let latest = runs.into_iter().max_by_key(|(_, path)| modified(path));
         return latest
             .map(|(_, path)| path)
-            .ok_or_else(|| CommandError::bad_input(format!("no run is kept in {DIRECTORY}")));
+            .ok_or_else(|| CommandError::bad_input(format!("no saved runs found in {DIRECTORY}")));
     }
     let found: Vec<&(String, PathBuf)> =
         runs.iter().filter(|(id, _)| !target.is_empty() && id.starts_with(target)).collect();
     match found.as_slice() {
         [(_, path)] => Ok(path.clone()),
         [] => Err(CommandError::bad_input(format!(
-            "`{target}` is not a trace file, a run directory or a run in {DIRECTORY}"
+            "cannot find `{target}`: it is not a file, a run directory or a run ID in \
+                 {DIRECTORY}"
         ))),
         several => {
             let ids: Vec<&str> = several.iter().map(|(id, _)| id.as_str()).collect();
-            Err(CommandError::bad_input(format!("`{target}` may be any of {}", ids.join(", "))))
+            Err(CommandError::bad_input(format!(
+                "run ID `{target}` is ambiguous: it matches {}",
+                ids.join(", ")
+            )))
         }
     }
 }
@@ -151,9 +155,10 @@ pub(crate) fn tidy() {
     let directories = old.iter().skip(RUNS_MAX).filter_map(|path| path.parent());
     let removed = directories.filter(|path| fs::remove_dir_all(path).is_ok()).count();
     if removed > 0 {
-        let runs = words::count(removed as u64, "older run", "older runs");
+        let runs = words::count(removed as u64, "old run", "old runs");
         output::note(&format!(
-            "    tidy  {runs} removed from {DIRECTORY}; a file `{KEEP}` beside a trace keeps it"
+            " cleanup  {runs} removed from {DIRECTORY}; to protect a run, create a file \
+                 named `{KEEP}` in its directory"
         ));
     }
 }

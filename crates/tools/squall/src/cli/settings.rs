@@ -118,7 +118,8 @@ fn completed(
     let (mut command, mut matches, mut place) = (&squall, &matches, 1);
     while let Some((name, inner)) = matches.subcommand() {
         let found = typed[place..].iter().position(|word| word == name);
-        (command, matches) = (command.find_subcommand(name).expect("it was matched"), inner);
+        (command, matches) =
+            (command.find_subcommand(name).expect("clap matched this subcommand"), inner);
         place += found.expect("it was typed") + 1;
     }
     // Hidden commands are started by a parent process, which passes every flag explicitly.
@@ -134,7 +135,7 @@ fn completed(
     let mut arguments = typed;
     arguments.splice(place..place, words.into_iter().map(OsString::from));
     let added = added.into_iter().map(|(_, setting)| setting.clone()).collect();
-    FOUND.set(found).expect("arguments are read once");
+    FOUND.set(found).expect("the arguments are parsed only once");
     Ok((arguments, added))
 }
 
@@ -200,7 +201,7 @@ fn written(arg: &Arg, setting: &Setting) -> Result<Vec<String>, CommandError> {
         "1" | "true" | "yes" | "on" => Ok(vec![format!("--{name}")]),
         "0" | "false" | "no" | "off" => Ok(Vec::new()),
         other => Err(CommandError::bad_input(format!(
-            "{origin}: --{name} is on or off, and `{other}` is neither: expected true or false"
+            "invalid value `{other}` for --{name} in {origin}: expected true or false"
         ))),
     }
 }
@@ -229,7 +230,7 @@ pub(crate) fn listed() -> String {
     let mut text = String::new();
     let mut seen = BTreeSet::new();
     for Setting { name, values, origin } in FOUND.get().into_iter().flatten() {
-        let hidden = if seen.insert(name) { "" } else { ", hidden by the one above" };
+        let hidden = if seen.insert(name) { "" } else { " (overridden)" };
         text.push_str(&format!("{name:<20} {:<28} {origin}{hidden}\n", values.join(" ")));
     }
     text
@@ -245,9 +246,11 @@ pub(crate) fn warn(squall: &Command) {
             let names: Vec<&str> = known.iter().map(String::as_str).collect();
             let hint = match squall_trace::nearest(&name, &names) {
                 Some(near) => format!("did you mean {near}?"),
-                None => "a flag such as --wall-limit is SQUALL_WALL_LIMIT".to_owned(),
+                None => {
+                    "variables are named after flags: --wall-limit is SQUALL_WALL_LIMIT".to_owned()
+                }
             };
-            output::note(&format!("warning: {name} is not a setting, and is not read; {hint}"));
+            output::note(&format!("warning: ignoring unknown environment variable {name}; {hint}"));
         }
     }
 }

@@ -152,7 +152,8 @@ fn attempt(plan: &Plan, observer: &mut dyn FnMut(&squall_trace::Event)) -> squal
 /// Builds the error for a failure that no longer reproduces.
 pub(crate) fn gone(signature: &str, now: &str) -> CommandError {
     let message = format!(
-        "error: does not reproduce: {signature} is gone, the verdict of this build is {now}"
+        "error: the failure does not reproduce: expected {signature}, but the verdict is \
+             now {now}"
     );
     CommandError { code: exit::GONE, message }
 }
@@ -164,7 +165,8 @@ pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandErr
         let Case { title, expect, scenario, seed, .. } = case::load(source, &[], color)?;
         let CaseExpect::Fail { signature } = expect else {
             return Err(CommandError::bad_input(format!(
-                "{name} expects to pass: nothing to shrink"
+                "cannot use {name}: the case expects to pass, and this command needs a \
+                     failure"
             )));
         };
         let plan = program::founded(&squall_testbed::plan(&scenario, seed)).into_owned();
@@ -175,7 +177,9 @@ pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandErr
     }
     let (plan, footer) = replay::ends(source)?;
     let Some(signature) = footer.signature else {
-        return Err(CommandError::bad_input(format!("{name} did not fail: nothing to shrink")));
+        return Err(CommandError::bad_input(format!(
+            "cannot use {name}: the run did not fail, and this command needs a failure"
+        )));
     };
     let title = words::cut(&words::one_line(&footer.reason), TITLE_MAX);
     Ok(Failure { title, signature, plan })
@@ -208,7 +212,8 @@ fn verified(failure: &Failure, shrunk: &Shrunk, color: Color) -> Result<Case, Co
     let (outcome, report) = case::run(&case)?;
     if outcome != CaseOutcome::Held {
         let code = outcome.exit();
-        let message = format!("error: the shrunk case does not hold: {}", outcome.name());
+        let message =
+            format!("error: the shrunk case failed verification with outcome `{}`", outcome.name());
         return Err(CommandError { code, message });
     }
     // Use the shrunk run's message as the title, because node names and times may have changed.
@@ -226,7 +231,7 @@ fn verified(failure: &Failure, shrunk: &Shrunk, color: Color) -> Result<Case, Co
 fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
     let mut text = case.to_text();
     if !ranges.is_empty() {
-        text.push_str("\n# What may vary, each with everything else as it is:\n");
+        text.push_str("\n# The failure still occurs if any one of these is varied:\n");
         text.extend(ranges.iter().map(|range| format!("#   {range}\n")));
     }
     runs::write_whole(path, |out| out.write_all(text.as_bytes()))?;
@@ -244,7 +249,7 @@ fn slipped(
         let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
         let name: String = signature.chars().map(plain).collect();
         let to = path.with_file_name(format!("slipped-{name}.case.toml"));
-        let title = format!("{signature}, found while {} was shrunk", failure.signature);
+        let title = format!("{signature}, found while shrinking {}", failure.signature);
         write(&to, &case_of(&title, signature, candidate, Size::default()), &[])?;
         written.push((signature.clone(), to));
     }

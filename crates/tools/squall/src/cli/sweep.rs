@@ -94,8 +94,8 @@ fn fits(plan: &SweepPlan) -> Result<(), CommandError> {
         return plan.scenarios.iter().try_for_each(has_its_options);
     }
     Err(CommandError::bad_input(format!(
-        "the plan was made by build {} of squall {}, this is build {build}: all workers of a plan \
-         run the same program",
+        "the plan was created by build {} of squall {}, but this is build {build}; use the \
+             same binary for planning and for every shard",
         plan.build, plan.squall
     )))
 }
@@ -109,7 +109,8 @@ pub(super) fn has_its_options(planned: &squall_sweep::PlannedScenario) -> Result
         return Ok(());
     }
     Err(CommandError::bad_input(format!(
-        "the plan was made for the options {}, and now the program has {now}: these are other runs",
+        "the system's options have changed since the plan was created: they were {} and are \
+             now {now}; create a new plan",
         planned.options
     )))
 }
@@ -125,20 +126,20 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
                 Ok(detected.shard)
             }
             Ok(None) => Err(CommandError::bad_input(
-                "--shard auto: no variable of a cluster or CI system says which shard this is; use \
-                 --shard M/N",
+                "--shard auto: no supported cluster or CI system was detected; use --shard \
+                     M/N",
             )),
             Err(problem) => Err(CommandError::bad_input(format!("--shard auto: {problem}"))),
         },
         (Some(ShardArg::Explicit(shard)), _, Some(shards)) if shard.count() != shards => Err(
-            CommandError::bad_input(format!("--shard {shard} and --shards {shards} contradict")),
+            CommandError::bad_input(format!("--shard {shard} conflicts with --shards {shards}")),
         ),
         (Some(ShardArg::Explicit(shard)), ..) => Ok(shard),
         (None, Some(index), Some(shards)) => {
             Shard::new(index, shards).map_err(CommandError::bad_input)
         }
         (None, _, Some(_)) => {
-            Err(CommandError::bad_input("--shards needs --shard-index, the index of this shard"))
+            Err(CommandError::bad_input("--shards requires --shard-index or --shard auto"))
         }
         (None, _, None) => {
             // Never shard implicitly: a wrong guess would skip seeds without anyone noticing.
@@ -146,8 +147,8 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
                 detect(None).is_ok_and(|found| found.is_none_or(|found| found.shard.count() == 1));
             if !is_alone {
                 output::note(
-                    "warning: this seems to be one of several processes, and each runs all seeds; \
-                     --shard auto shares them",
+                    "warning: this looks like one of several parallel jobs, and each will \
+                         run every seed; pass --shard auto to divide the seeds between them",
                 );
             }
             Ok(Shard::WHOLE)
@@ -188,7 +189,7 @@ impl Sink {
         if args.out.as_deref() == Some(Path::new("-")) {
             if args.result.format == Format::Json {
                 return Err(CommandError::bad_input(
-                    "--out - and --format json both write to stdout",
+                    "cannot combine --out - with --format json, because both write to stdout",
                 ));
             }
             return Ok(Sink::Stdout);
@@ -204,10 +205,10 @@ impl Sink {
         for refused in set.refused() {
             if let squall_sweep::set::RecordProblem::OtherPlan(_) = refused.why {
                 return Err(CommandError::bad_input(format!(
-                    "{refused}; remove it, or use another --out"
+                    "{refused}; delete it or choose a different --out directory"
                 )));
             }
-            output::note(&format!("warning: {refused}; its chunk is run again"));
+            output::note(&format!("warning: {refused}; the chunk will be rerun"));
         }
         Ok(())
     }
@@ -242,7 +243,7 @@ fn run(
     let (total, found) = stop.runs(plan, set);
     let mut progress = Progress::begin(args.progress, color, plan.expectations(), (total, found));
     if found > 0 {
-        progress.say(&format!(" resumed  {found} of {total} runs were done before"));
+        progress.say(&format!(" resumed  {found} of {total} runs were already complete"));
     }
     stop.done(set).for_each(|record| progress.earlier(&record));
     let started = Instant::now();
@@ -265,7 +266,8 @@ fn run(
             }
             Ok(PoolEvent::Died { chunk }) => {
                 progress.say(&format!(
-                    "warning: a worker died in chunk {chunk}; its seeds are run one by one"
+                    "warning: a worker died in chunk {chunk}; rerunning its seeds one at a \
+                         time"
                 ));
             }
             Ok(PoolEvent::Broken(error)) => {

@@ -57,8 +57,9 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
         );
     }
     let (options, program) = (args.options()?, program(args)?);
-    let signals = Signals::gently()
-        .map_err(|error| CommandError::environment(format!("cannot listen to signals: {error}")))?;
+    let signals = Signals::gently().map_err(|error| {
+        CommandError::environment(format!("cannot install signal handlers: {error}"))
+    })?;
     let place = DataDirectory::new(args.keep.as_deref())?;
     if !args.output.quiet {
         banner(&plan, seed, &program, color);
@@ -75,7 +76,7 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
             Err(Error::Environment(why)) => return Err(CommandError::environment(why)),
             Err(Error::Interrupted) => {
                 let label = output::label("UNKNOWN", Style::Open, color.on_stderr());
-                output::note(&format!("{label}  interrupted: nothing was judged"));
+                output::note(&format!("{label}  interrupted before anything was checked"));
                 return Ok(signals.exit().unwrap_or(exit::UNKNOWN));
             }
         };
@@ -114,7 +115,7 @@ fn judge(found: &Foreign, effort: Effort, signals: &Signals) -> Explained {
     let explained = loop {
         match judged.recv_timeout(POLL_INTERVAL) {
             Ok(explained) => break Some(explained),
-            Err(RecvTimeoutError::Disconnected) => panic!("the judge panicked"),
+            Err(RecvTimeoutError::Disconnected) => panic!("the checker thread panicked"),
             Err(RecvTimeoutError::Timeout) => looks += u32::from(signals.came()),
         }
         if looks == POLLS_MAX {
@@ -123,9 +124,9 @@ fn judge(found: &Foreign, effort: Effort, signals: &Signals) -> Explained {
     };
     match explained {
         Some(Explained::Unknown(_)) | None if signals.came() => {
-            Explained::Unknown("interrupted before the history was judged".to_owned())
+            Explained::Unknown("interrupted before the history was checked".to_owned())
         }
-        explained => explained.expect("only a signal ends the wait"),
+        explained => explained.expect("the wait only ends early after a signal"),
     }
 }
 
@@ -149,7 +150,8 @@ fn needs_a_store(plan: &Plan) -> Result<(), CommandError> {
     }
     let name = &plan.scenario.name;
     Err(CommandError::bad_input(format!(
-        "clients of {name} call objects, and raftkv is a store: --set workload.model=kv"
+        "scenario `{name}` needs operations that raftkv does not support; pass `--set \
+             workload.model=kv`"
     )))
 }
 
@@ -159,13 +161,13 @@ fn program(args: &TortureArgs) -> Result<PathBuf, CommandError> {
         let path = path.canonicalize().ok().filter(|_| is_there);
         return path.ok_or_else(|| {
             let path = args.program.as_deref().unwrap_or(Path::new("")).display();
-            CommandError::bad_input(format!("--program {path}: there is no such program"))
+            CommandError::bad_input(format!("cannot find the --program executable `{path}`"))
         });
     }
     Program::find(std::env::current_exe().ok().as_deref()).ok_or_else(|| {
         CommandError::bad_input(
-            "there is no raftkv beside squall, and none in PATH: build it with \
-             `cargo build --release --bin raftkv`, or name it with --program PATH",
+            "cannot find raftkv next to squall or in PATH; build it with `cargo build \
+                 --release --bin raftkv`, or pass --program PATH",
         )
     })
 }
@@ -173,7 +175,7 @@ fn program(args: &TortureArgs) -> Result<PathBuf, CommandError> {
 fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
     let scenario = &plan.scenario;
     output::note(&format!(
-        "{}  {}  seed {}  {}  {}, {}, storm {}, {}",
+        "{}  {}  seed {}  {}  {}, {}, duration {}, {}",
         output::label("torture", Style::Plain, color.on_stderr()),
         scenario.name,
         seed,
@@ -184,7 +186,8 @@ fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
         words::count(plan.faults.len() as u64, "fault planned", "faults planned"),
     ));
     output::note(
-        "          the plan follows from the seed; real time does not, and nothing replays",
+        "          the seed fixes the plan, but real timing varies, so the run cannot be \
+             replayed",
     );
     for difference in squall_torture::differences(plan) {
         output::note(&format!("    note  {difference}"));
@@ -280,8 +283,10 @@ mod tests {
         let signals = Signals::default();
         signals.flag().store(true, std::sync::atomic::Ordering::Relaxed);
         let started = std::time::Instant::now();
-        let Explained::Unknown(why) = judge(&found, effort, &signals) else { panic!("it judged") };
+        let Explained::Unknown(why) = judge(&found, effort, &signals) else {
+            panic!("expected an inconclusive result")
+        };
         assert!(why.contains("interrupted"), "{why}");
-        assert!(started.elapsed() < Duration::from_secs(60), "it did not wait for the judge");
+        assert!(started.elapsed() < Duration::from_secs(60), "the signal should end the wait");
     }
 }

@@ -143,7 +143,7 @@ pub(crate) fn left_out(left_out: &BTreeMap<LeftOut, u64>) -> Vec<String> {
         let times = if *times > 1 { format!(" ({times})") } else { String::new() };
         reasons.entry(why).or_default().push(format!("{what}{times}"));
     }
-    let line = |(why, what): (&str, Vec<String>)| format!("left out: {why}: {}", what.join(", "));
+    let line = |(why, what): (&str, Vec<String>)| format!("skipped: {why}: {}", what.join(", "));
     reasons.into_iter().map(line).collect()
 }
 

@@ -112,7 +112,7 @@ mod tests {
         let many = [20, 14, 25, 90, 31, 33, 52, 70, 28, 0];
         assert_eq!(change(&few, &many), Some(Change::Harder));
         assert_eq!(change(&many, &few), Some(Change::Easier));
-        assert_eq!(change(&few[..7], &many), None, "too few hunts to tell");
+        assert_eq!(change(&few[..7], &many), None, "seven trials are too few to compare");
     }
 
     #[test]

@@ -44,7 +44,7 @@ fn cells(row: &FlawHunts) -> [String; 4] {
 fn found(row: &FlawHunts) -> String {
     let odd = match row.found() - row.as_expected() {
         0 => String::new(),
-        odd => format!(", {odd} not as expected"),
+        odd => format!(", {odd} with an unexpected signature"),
     };
     format!("{}  {}{odd}", row.scenario, signature(row)).trim_end().to_owned()
 }
@@ -86,8 +86,8 @@ pub fn seconds(us: u64) -> String {
 #[must_use]
 pub fn markdown(table: &Table, about: impl Fn(&str) -> (String, String)) -> String {
     let mut text = String::from(
-        "| flaw | what is wrong | from | scenario | seeds | CPU | first signature |\n\
-         |---|---|---|---|---|---|---|\n",
+        "| Bug | Description | Origin | Scenario | Seeds | CPU time | Most frequent \
+             signature |\n|---|---|---|---|---|---|---|\n",
     );
     let best = table.best();
     for row in &best {
@@ -120,12 +120,10 @@ pub fn changes(changes: &[DetectionChange]) -> String {
         let what = match changed.change {
             Change::Harder => "harder to find",
             Change::Easier => "easier to find",
-            Change::Lost => "not found any more",
-            Change::Gone => "not in this table",
+            Change::Lost => "no longer found",
+            Change::Gone => "missing from the new results",
         };
-        text.push_str(&format!(
-            "  {flaw} in {scenario}: {what}, seeds in the median {before} -> {now}\n"
-        ));
+        text.push_str(&format!("  {flaw} in {scenario}: {what}, median seeds {before} -> {now}\n"));
     }
     text
 }

@@ -31,7 +31,7 @@ pub(super) fn situations(text: &mut String, summary: &Summary) {
         return;
     }
     text.push_str("\n### Situations\n\n");
-    text.push_str("| situation | required by | seeds | share | | times | first |\n");
+    text.push_str("| coverage point | required by | seeds | share | | hits | first reached |\n");
     text.push_str("|---|---|---:|---:|---|---:|---|\n");
     for row in &shown {
         let name = match row.missing_in.is_empty() {
@@ -61,7 +61,7 @@ pub(super) fn situations(text: &mut String, summary: &Summary) {
         .filter_map(|row| Some(format!("`{}` ({})", row.name, cell(row.needs.as_ref()?))))
         .collect();
     if !needs.is_empty() {
-        text.push_str(&format!("\nImpossible in these scenarios: {}.\n", needs.join(", ")));
+        text.push_str(&format!("\nUnreachable in these scenarios: {}.\n", needs.join(", ")));
     }
 }
 
@@ -72,8 +72,11 @@ pub(super) fn matrix(text: &mut String, summary: &Summary) {
     if faults.is_empty() {
         return;
     }
-    text.push_str("\n### Situations by fault\n\n");
-    text.push_str("Seeds that came into a situation while a fault of this kind was on.\n\n| |");
+    text.push_str("\n### Coverage by fault\n\n");
+    text.push_str(
+        "The number of seeds that reached each coverage point while a fault of each kind was \
+         active.\n\n| |",
+    );
     for fault in &faults {
         text.push_str(&format!(" {fault} |"));
     }
@@ -89,7 +92,7 @@ pub(super) fn matrix(text: &mut String, summary: &Summary) {
                 Some(seeds) => write!(text, " {} |", grouped(*seeds)),
                 None => write!(text, " · |"),
             }
-            .expect("a String");
+            .expect("writing to a String cannot fail");
         }
         text.push('\n');
     }
@@ -101,8 +104,11 @@ pub(super) fn associations(text: &mut String, summary: &Summary) {
     if found.is_empty() {
         return;
     }
-    text.push_str("\n### What failures go together with\n\n");
-    text.push_str("| signature | scenario | drawn | P(fail, if drawn) | P(fail, if not) |\n");
+    text.push_str("\n### Failure correlations\n\n");
+    text.push_str(
+        "| signature | scenario | random choice | failure rate with it | failure rate without \
+         it |\n",
+    );
     text.push_str("|---|---|---|---:|---:|\n");
     for one in found.iter().take(ASSOCIATIONS_MAX) {
         let share = |(part, whole): (u64, u64)| {
@@ -126,11 +132,12 @@ pub(super) fn recoveries(text: &mut String, summary: &Summary) {
     if rows.is_empty() {
         return;
     }
-    text.push_str("\n### Virtual time to recover\n\n");
+    text.push_str("\n### Simulated time to recover\n\n");
     text.push_str(
-        "From the moment at which all that is needed works again to the first answer.\n\n",
+        "Measured from the moment when the cluster is able to make progress again until its \
+             first response.\n\n",
     );
-    text.push_str("| scenario | times | p50 | p99 | max |\n|---|---:|---:|---:|---:|\n");
+    text.push_str("| scenario | recoveries | p50 | p99 | max |\n|---|---:|---:|---:|---:|\n");
     for (name, found) in rows {
         let (p50, p99, max) = (time(found.p50), time(found.p99), time(found.max));
         let count = grouped(found.count);
@@ -147,8 +154,8 @@ pub(super) fn counters(text: &mut String, summary: &Summary) {
     if sums.is_empty() {
         return;
     }
-    text.push_str("\n<details><summary>How much happened in a run</summary>\n\n");
-    text.push_str("| | least | mean | most |\n|---|---:|---:|---:|\n");
+    text.push_str("\n<details><summary>Statistics per run</summary>\n\n");
+    text.push_str("| | min | mean | max |\n|---|---:|---:|---:|\n");
     for (name, spread) in sums {
         let mean = spread.sum / summary.run.max(1);
         let (least, mean, most) = (grouped(spread.least), grouped(mean), grouped(spread.most));

@@ -58,7 +58,8 @@ impl SweepPlan {
         let block = chunk % self.blocks();
         let from = block * self.chunk;
         let to = self.seeds.count().min(from + self.chunk);
-        let scenario = usize::try_from(chunk / self.blocks()).expect("scenarios fit in memory");
+        let scenario =
+            usize::try_from(chunk / self.blocks()).expect("the scenario index fits in usize");
         Some(Work::Seeds { scenario, from, to })
     }
 
@@ -71,9 +72,7 @@ impl SweepPlan {
     pub fn scenario_of(&self, work: Work) -> (&PlannedScenario, u64) {
         match work {
             Work::Seeds { scenario, from, to } => (&self.scenarios[scenario], to - from),
-            Work::Canary => {
-                (&self.canary, self.canary.within().expect("checked when the plan was made"))
-            }
+            Work::Canary => (&self.canary, self.canary.within().expect("the canary was validated")),
         }
     }
 

@@ -24,7 +24,7 @@ impl ChunkRecord {
 }
 
 fn json(line: &impl serde::Serialize) -> String {
-    let mut text = serde_json::to_string(line).expect("records are plain data");
+    let mut text = serde_json::to_string(line).expect("a record is serializable");
     text.push('\n');
     text
 }
@@ -92,7 +92,7 @@ impl Assembler {
         let text: String = lines.iter().map(|(_, text)| text.as_str()).collect();
         let unlike = format!("{line}\n") != json(&footer);
         if unlike || checksum(&text, &footer) != footer.check {
-            return RecordLine::Damaged(chunk, "its checksum does not fit".to_owned());
+            return RecordLine::Damaged(chunk, "checksum mismatch".to_owned());
         }
         let findings = lines.into_iter().map(|(finding, _)| finding).collect();
         let footer = Footer { check: String::new(), ..footer };

@@ -56,7 +56,8 @@ pub fn run(
         let result = match supervision.journal.begin_alone(chunk, place) {
             true => SeedResult::Ended(
                 None,
-                "the whole sweep was ended from outside each time it ran".to_owned(),
+                "the whole sweep was killed externally on every attempt to run this seed"
+                    .to_owned(),
             ),
             false => run_seed(program, plan, chunk, place, supervision, on_seed)?,
         };
@@ -107,7 +108,7 @@ fn run_seed(
             WorkerReply::Record(part) => return Ok(SeedResult::Record(part)),
             WorkerReply::Died(_) if (supervision.stopped)() => return Ok(SeedResult::Stopped),
             WorkerReply::Died(_) if (supervision.hung)(seed) => {
-                let cause = "it did not come to an end (see --wall-limit)".to_owned();
+                let cause = "the run did not finish within --wall-limit".to_owned();
                 return Ok(SeedResult::Ended(Some("sut/hung"), cause));
             }
             WorkerReply::Died(status) => status,
@@ -118,11 +119,11 @@ fn run_seed(
             return Ok(match is_from_outside(status) {
                 true => SeedResult::Ended(
                     None,
-                    format!("the process that ran it was ended from outside each time: {cause}"),
+                    format!("the worker process was killed externally on every attempt: {cause}"),
                 ),
                 false => SeedResult::Ended(
                     Some("sut/aborted"),
-                    format!("the process that ran it died: {cause}"),
+                    format!("the worker process crashed: {cause}"),
                 ),
             });
         }
@@ -141,7 +142,7 @@ fn ended(
 ) -> RunRecord {
     let work = plan.work(chunk).expect("the chunk is in the plan");
     let (planned, _) = plan.scenario_of(work);
-    let scenario = planned.parse().expect("the plan was checked");
+    let scenario = planned.parse().expect("the plan was validated");
     let knobs = (program.knobs)(&scenario, seed);
     let verdict = if sig.is_some() { FindingVerdict::Fail } else { FindingVerdict::Unknown };
     let mut finding = Finding::new(chunk, &planned.name, seed, verdict, cause);
@@ -169,7 +170,7 @@ fn cause(status: ExitStatus) -> String {
             6 => "SIGABRT".to_owned(),
             7 | 10 => "SIGBUS".to_owned(),
             8 => "SIGFPE".to_owned(),
-            9 => "SIGKILL, perhaps because memory ran out".to_owned(),
+            9 => "SIGKILL (possibly out of memory)".to_owned(),
             11 => "SIGSEGV".to_owned(),
             24 => "SIGXCPU".to_owned(),
             31 => "SIGSYS".to_owned(),

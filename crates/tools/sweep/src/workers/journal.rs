@@ -76,7 +76,7 @@ impl Journal {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<String, u64>) -> T) -> T {
-        let mut begun = self.begun.lock().expect("no panic while it is held");
+        let mut begun = self.begun.lock().expect("lock poisoned");
         let value = change(&mut begun);
         if let Some(path) = &self.path {
             // Best effort: failing to update the file must not stop the sweep.
@@ -92,7 +92,7 @@ fn write(path: &Path, begun: &BTreeMap<String, u64>) -> std::io::Result<()> {
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let partial = path.with_file_name(format!(".tmp-{name}-{}", std::process::id()));
-    fs::write(&partial, serde_json::to_string(begun).expect("plain data"))?;
+    fs::write(&partial, serde_json::to_string(begun).expect("the counts are serializable"))?;
     fs::rename(partial, path)
 }
 
@@ -103,16 +103,16 @@ mod tests {
     #[test]
     fn what_is_under_way_at_every_end_is_run_alone_and_then_not_at_all() {
         let directory = std::env::temp_dir().join(format!("squall-journal-{}", std::process::id()));
-        fs::create_dir_all(&directory).expect("a directory");
+        fs::create_dir_all(&directory).expect("cannot create directory");
         let open = || Journal::open(&directory, Shard::WHOLE);
         let alone: Vec<bool> = (0..4).map(|_| open().begin(7)).collect();
         assert_eq!(alone, [false, false, true, true]);
         let never: Vec<bool> = (0..6).map(|_| open().begin_alone(7, 3)).collect();
         assert_eq!(never, [false, false, false, false, false, true]);
         open().end(7);
-        assert!(!open().begin(7), "it ended well");
+        assert!(!open().begin(7), "completing a chunk resets its count");
         open().end(7);
-        assert_eq!(fs::read_dir(&directory).expect("it is there").count(), 0);
+        assert_eq!(fs::read_dir(&directory).expect("cannot read directory").count(), 0);
         fs::remove_dir_all(directory).expect("removed");
     }
 }

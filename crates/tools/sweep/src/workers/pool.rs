@@ -113,7 +113,7 @@ impl WorkerPool {
         self.shared.killed.store(true, Ordering::SeqCst);
         for busy in self.shared.busy().iter() {
             if let Some(child) = &busy.child {
-                let _ = child.lock().expect("no panic while it is held").kill();
+                let _ = child.lock().expect("lock poisoned").kill();
             }
         }
     }
@@ -126,7 +126,7 @@ impl WorkerPool {
             self.shared.hung().extend(busy.chunk.map(|chunk| (chunk, *seed)));
             busy.at = None;
             if let Some(child) = &busy.child {
-                let _ = child.lock().expect("no panic while it is held").kill();
+                let _ = child.lock().expect("lock poisoned").kill();
             }
         }
     }
@@ -152,18 +152,18 @@ impl WorkerPool {
 
 impl Shared {
     fn busy(&self) -> std::sync::MutexGuard<'_, Vec<Busy>> {
-        self.busy.lock().expect("no panic while it is held")
+        self.busy.lock().expect("lock poisoned")
     }
 
     fn hung(&self) -> std::sync::MutexGuard<'_, BTreeSet<(u64, u64)>> {
-        self.hung.lock().expect("no panic while it is held")
+        self.hung.lock().expect("lock poisoned")
     }
 
     fn next(&self) -> Option<u64> {
         if self.closing.load(Ordering::Relaxed) {
             return None;
         }
-        self.chunks.lock().expect("no panic while it is held").pop_front()
+        self.chunks.lock().expect("lock poisoned").pop_front()
     }
 
     fn killed(&self) -> bool {

@@ -51,8 +51,8 @@ impl WorkerHandle {
                 command.stderr(Stdio::null()).spawn()
             })
             .map_err(|error| io::Error::other(format!("cannot start a worker: {error}")))?;
-        let mut stdin = child.stdin.take().expect("stdin is a pipe");
-        let stdout = BufReader::new(child.stdout.take().expect("stdout is a pipe"));
+        let mut stdin = child.stdin.take().expect("stdin was piped");
+        let stdout = BufReader::new(child.stdout.take().expect("stdout was piped"));
         // If the worker has already died, the first request will detect it.
         let _ = stdin.write_all(plan.write().as_bytes());
         Ok(WorkerHandle { child: Arc::new(Mutex::new(child)), stdin: Some(stdin), stdout })
@@ -65,7 +65,7 @@ impl WorkerHandle {
     /// Panics if another thread panicked while holding the process handle.
     #[must_use]
     pub fn id(&self) -> u32 {
-        self.child.lock().expect("no panic while it is held").id()
+        self.child.lock().expect("lock poisoned").id()
     }
 
     /// Returns a handle that another thread can use to kill the worker.
@@ -114,8 +114,8 @@ impl WorkerHandle {
 
     /// Waits for a worker that has closed its pipes, and returns its exit status.
     fn reap(&mut self) -> io::Result<WorkerReply> {
-        let mut child = self.child.lock().expect("no panic while it is held");
-        let lost = |error| io::Error::other(format!("a worker was lost: {error}"));
+        let mut child = self.child.lock().expect("lock poisoned");
+        let lost = |error| io::Error::other(format!("cannot wait for a worker: {error}"));
         let status = match child.try_wait().map_err(lost)? {
             Some(status) => status,
             None => child.wait().map_err(lost)?,

@@ -44,22 +44,22 @@ fn worker() -> io::Result<Command> {
 
 /// Builds a plan with three seeds in one chunk.
 fn plan() -> SweepPlan {
-    let scenario =
-        squall_scenario::parse_scenario("calm", "about = 'calm'", &[]).expect("a scenario");
+    let scenario = squall_scenario::parse_scenario("calm", "about = 'calm'", &[])
+        .expect("the scenario is valid");
     let planned = PlannedScenario::new("calm", &scenario);
     let word = || "test".to_owned();
     let version = Build { squall: word(), system: word(), ..Build::default() };
     let program = squall_sweep::ProgramInfo { command: word(), version, build: word() };
     let seeds = Seeds::Range { first: 0, end: 3 };
     SweepPlan::new(&program, vec![planned.clone()], &[], seeds, Some(3), Verify::None, planned)
-        .expect("a plan")
+        .expect("the plan is valid")
 }
 
 /// Runs the chunk in isolation, with the worker for seed 1 dying `deaths` times. `watch` receives
 /// the crash record's contents as each seed starts.
 fn run_alone(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecord {
     let directory = std::env::temp_dir().join(format!("squall-{name}-{}", std::process::id()));
-    fs::create_dir_all(&directory).expect("a directory");
+    fs::create_dir_all(&directory).expect("cannot create directory");
     DIRECTORY.set(directory.clone());
     let write = |name: &str, text: &str| fs::write(directory.join(name), text).expect("written");
     (0..deaths).for_each(|death| write(&format!("dies-1-{death}"), ""));
@@ -74,9 +74,9 @@ fn run_alone(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> C
     let file = directory.join("inflight-0-1");
     let mut begun = |seed, _| watch(seed, read(&file));
     let record = isolate::run(PROGRAM, &plan, 0, &supervision, &mut begun);
-    assert_eq!(read(&file), "", "a seed that is done is struck out");
+    assert_eq!(read(&file), "", "completed seeds should be removed from the crash record");
     fs::remove_dir_all(directory).expect("removed");
-    record.expect("workers start").expect("nobody stops it")
+    record.expect("cannot start a worker").expect("the sweep is never canceled")
 }
 
 fn read(path: &Path) -> String {

@@ -31,7 +31,7 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
     let signatures = vec!["linearizable/*".to_owned()];
     let canary = planned("canary", Expect::Fail { signatures, within: 9 });
     SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), Verify::Sample, canary)
-        .expect("a plan")
+        .expect("the plan is valid")
 }
 
 /// Fabricates the result of a run. Like a real one, it depends only on the scenario and seed.
@@ -40,13 +40,13 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         sig: sig.to_owned(),
         t: Some(seed % 7 * 400_000_000),
         knobs: BTreeSet::from(["crash".to_owned()]),
-        ..Finding::new(chunk, scenario, seed, verdict, &format!("seed {seed} broke it"))
+        ..Finding::new(chunk, scenario, seed, verdict, &format!("seed {seed} failed"))
     };
     let finding = match seed % 11 {
         3 => Some(found(FindingVerdict::Fail, "linearizable/stale-read")),
         7 if scenario == "b" => Some(found(FindingVerdict::Fail, "sut/halted")),
         9 => Some(Finding {
-            message: "nothing to judge".into(),
+            message: "nothing to check".into(),
             ..found(FindingVerdict::Unknown, "")
         }),
         _ => None,
@@ -69,7 +69,11 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
             Vec::new()
         },
         exercised: vec![("linearizable", true), ("lease", seed == 2)],
-        left_out: if seed % 4 == 1 { vec![("transfer".into(), "nobody can")] } else { Vec::new() },
+        left_out: if seed % 4 == 1 {
+            vec![("transfer".into(), "not supported")]
+        } else {
+            Vec::new()
+        },
         knobs: BTreeSet::from(["crash".to_owned()]),
         recoveries,
         finding,
@@ -78,7 +82,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
 
 /// Builds a chunk's record from two parts, split after `cut` seeds, or in one piece if `cut` is 0.
 fn record_cut(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
-    let work = plan.work(chunk).expect("a chunk");
+    let work = plan.work(chunk).expect("the chunk is in the plan");
     let name = plan.scenario_of(work).0.name.clone();
     let (from, to) = plan.places(work);
     let part = |from: u64, to: u64| {
@@ -107,10 +111,11 @@ fn record(plan: &SweepPlan, chunk: u64) -> ChunkRecord {
 fn sum(plan: &SweepPlan, texts: &[String]) -> Summary {
     let mut set = RecordSet::new(plan);
     for (number, text) in texts.iter().enumerate() {
-        set.read(&format!("file {number}"), text.as_bytes()).expect("it is in memory");
+        set.read(&format!("file {number}"), text.as_bytes())
+            .expect("reading from memory cannot fail");
     }
     assert_eq!(set.refused(), []);
-    squall_sweep::merge(&set, &Shard::WHOLE.order(plan), "finish it")
+    squall_sweep::merge(&set, &Shard::WHOLE.order(plan), "RESUME")
 }
 
 proptest! {
@@ -123,14 +128,14 @@ proptest! {
         let plan = plan(&["a", "b", "c"][..scenarios], seeds, chunk);
         let mut owned: Vec<u64> = Vec::new();
         for index in 0..shards {
-            owned.extend(Shard::new(index, shards).expect("a shard").order(&plan));
+            owned.extend(Shard::new(index, shards).expect("the shard is valid").order(&plan));
         }
         owned.sort_unstable();
         prop_assert_eq!(&owned, &(0..plan.chunks()).collect::<Vec<_>>());
         // Apart from the canary, the chunks cover each seed of each scenario exactly once.
         let mut runs: Vec<(usize, u64)> = Vec::new();
         for chunk in owned {
-            match plan.work(chunk).expect("a chunk") {
+            match plan.work(chunk).expect("the chunk is in the plan") {
                 Work::Seeds { scenario, from, to } => {
                     runs.extend((from..to).map(|place| (scenario, plan.seeds.at(place))));
                 }
@@ -154,7 +159,7 @@ proptest! {
         let one: String = plan.order().iter().map(|c| record(&plan, *c).write()).collect();
         let mut texts: Vec<String> = Vec::new();
         for index in 0..shards {
-            let shard = Shard::new(index, shards).expect("a shard");
+            let shard = Shard::new(index, shards).expect("the shard is valid");
             for chunk in shard.order(&plan) {
                 texts.push(record_cut(&plan, chunk, cut).write());
                 // Duplicate some chunks, as if a job that was still alive had been retried.
@@ -177,7 +182,7 @@ proptest! {
         prop_assume!(bytes[at] != to);
         bytes[at] = to;
         let mut set = RecordSet::new(&plan);
-        set.read("altered", bytes.as_slice()).expect("it is in memory");
+        set.read("altered", bytes.as_slice()).expect("reading from memory cannot fail");
         prop_assert_eq!(set.get(0), None);
         prop_assert!(!set.refused().is_empty());
     }
@@ -189,7 +194,7 @@ proptest! {
         let text = record(&plan, 0).write();
         let torn = &text[..at.index(text.len())];
         let mut set = RecordSet::new(&plan);
-        set.read("torn", torn.as_bytes()).expect("it is in memory");
+        set.read("torn", torn.as_bytes()).expect("reading from memory cannot fail");
         prop_assert_eq!(set.get(0), None);
         prop_assert_eq!(set.refused().len(), 1);
     }
@@ -231,7 +236,7 @@ fn failures_are_grouped() {
     let crash = &summary.scenarios[1].knobs["crash"];
     assert_eq!((crash.seeds, crash.failing["sut/halted"]), (110, 10));
     // Each seed has `seed % 3` recoveries, which adds up to 109, with durations of up to 109 ms.
-    let recovery = summary.scenarios[0].recovery.as_ref().expect("there were outages");
+    let recovery = summary.scenarios[0].recovery.as_ref().expect("the runs had recoveries");
     assert_eq!(recovery.count, 109);
     let within = |reported: u64, millis: u64| {
         (millis..=millis + millis / 8).contains(&(reported / 1_000_000))
@@ -240,7 +245,7 @@ fn failures_are_grouped() {
     assert!(within(recovery.max, 109), "{recovery:?}");
     let seen = summary.scenarios[0].situations["two-leaders"];
     assert_eq!((seen.seeds, seen.first), (37, 0));
-    let canary = summary.canary.as_ref().expect("it was run");
+    let canary = summary.canary.as_ref().expect("the canary was run");
     assert_eq!((canary.caught, canary.seed, canary.seeds), (true, Some(3), 4));
     let text = squall_sweep::text::human(&summary);
     assert!(text.lines().last().is_some_and(|l| l.ends_with("squall run b --seed 7")), "{text}");
@@ -265,7 +270,7 @@ fn sum_of(expected: &str, within: u64) -> Summary {
         Verify::Sample,
         whole.canary.clone(),
     );
-    let plan = plan.expect("a plan");
+    let plan = plan.expect("the plan is valid");
     let texts: Vec<String> = (0..plan.chunks()).map(|chunk| record(&plan, chunk).write()).collect();
     sum(&plan, &texts)
 }
@@ -284,13 +289,18 @@ fn what_a_scenario_expects_is_no_failure() {
 #[test]
 fn an_expected_failure_that_never_comes_is_one() {
     let missed = sum_of("durability/acked-write-lost", 22);
-    let sentence = missed.missed().next().expect("it is missed").1.to_owned();
+    let sentence = missed
+        .missed()
+        .next()
+        .expect("the expected failure should be reported as missed")
+        .1
+        .to_owned();
     assert!(
-        sentence.contains("must fail with durability/acked-write-lost within 22"),
+        sentence.contains("should fail with durability/acked-write-lost within 22"),
         "{sentence}"
     );
     assert_eq!(missed.conclusion, Conclusion::Failure);
-    assert!(squall_sweep::text::human(&missed).contains("! missed  b must fail"), "{missed:?}");
+    assert!(squall_sweep::text::human(&missed).contains("! missed  b should fail"), "{missed:?}");
     assert!(squall_sweep::junit(&missed, &["sut"]).contains("expected/missed"));
     // With fewer runs than `within`, the failure isn't reported as missed.
     assert!(sum_of("durability/acked-write-lost", 23).missed().next().is_none());
@@ -303,9 +313,9 @@ fn what_is_missing_is_named_with_the_command_that_runs_it() {
     let summary = sum(&plan, &texts);
     assert_eq!(summary.conclusion, Conclusion::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
-    assert_eq!(summary.chunks.finish.as_deref(), Some("finish it"));
+    assert_eq!(summary.chunks.finish.as_deref(), Some("RESUME"));
     let text = squall_sweep::text::human(&summary);
-    assert!(text.contains("missing  2 of 4 chunks: 0 2\n  finish  finish it"), "{text}");
+    assert!(text.contains("missing  2 of 4 chunks: 0 2\n  resume  RESUME"), "{text}");
 }
 
 #[test]
@@ -322,7 +332,7 @@ fn two_records_of_a_chunk_that_differ_are_nondeterminism_in_any_order() {
     assert_eq!(there, back);
     assert_eq!(there.conclusion, Conclusion::Nondeterminism);
     assert_eq!(there.nondeterminism.len(), 1);
-    assert!(there.nondeterminism[0].message.contains("2 different records of chunk 0"));
+    assert!(there.nondeterminism[0].message.contains("2 conflicting records for chunk 0"));
 }
 
 #[test]
@@ -343,12 +353,13 @@ fn records_of_another_plan_and_ones_that_do_not_fit_are_refused() {
     let ours = plan(&["a"], seeds(), 2);
     let theirs = plan(&["b"], seeds(), 2);
     let mut set = RecordSet::new(&ours);
-    set.read("theirs", record(&theirs, 0).write().as_bytes()).expect("it is in memory");
+    set.read("theirs", record(&theirs, 0).write().as_bytes())
+        .expect("reading from memory cannot fail");
     assert_eq!(set.refused()[0].why, RecordProblem::OtherPlan(theirs.plan.clone()));
     // This record has the right plan ID but is missing a seed.
     let mut short = ChunkRecord::new(&ours.plan, 0, "a", 0);
     short.push(run(&ours, 0, "a", 0));
-    set.read("short", short.write().as_bytes()).expect("it is in memory");
+    set.read("short", short.write().as_bytes()).expect("reading from memory cannot fail");
     assert!(
         matches!(&set.refused()[1].why, RecordProblem::Damaged(how) if how.contains("2 seeds of a"))
     );
@@ -371,7 +382,7 @@ fn records_are_found_among_other_lines_and_mixed_with_each_other() {
         }
     }
     let mut set = RecordSet::new(&plan);
-    set.read("stream", mixed.as_bytes()).expect("it is in memory");
+    set.read("stream", mixed.as_bytes()).expect("reading from memory cannot fail");
     assert_eq!(set.refused(), []);
     assert!(set.contains(0) && set.contains(1));
 }
@@ -382,8 +393,8 @@ fn a_plan_that_was_changed_is_refused() {
     let text = plan.write();
     assert_eq!(SweepPlan::read(&text), Ok(plan.clone()));
     let changed = text.replace("[4,9,2]", "[4,9,3]");
-    assert!(SweepPlan::read(&changed).is_err_and(|p| p.0.contains("was changed")));
-    assert!(SweepPlan::read("{}").is_err_and(|p| p.0.contains("not a plan")));
+    assert!(SweepPlan::read(&changed).is_err_and(|p| p.0.contains("has been modified")));
+    assert!(SweepPlan::read("{}").is_err_and(|p| p.0.contains("invalid sweep plan")));
     let backwards = Seeds::Range { first: 9, end: 3 };
     for (seeds, chunk, problem) in [
         (backwards, 2, "backwards"),

@@ -41,9 +41,9 @@ impl Cluster {
     /// Deletes the data directory of a process that is not running.
     pub(crate) fn wipe(&mut self, wipe: Wipe, fault: FaultId) {
         let node = wipe.node;
-        assert!(!self.process(node).is_up(), "n{node} loses its disk while it runs");
+        assert!(!self.process(node).is_up(), "n{node} must be stopped before its disk is wiped");
         if let Err(error) = std::fs::remove_dir_all(&self.process(node).directory) {
-            eprintln!("warning: the directory of n{node} cannot be removed: {error}");
+            eprintln!("warning: cannot delete the data directory of n{node}: {error}");
         }
         self.wipe = Some(wipe);
         let kind =
@@ -55,8 +55,10 @@ impl Cluster {
     pub(crate) fn open_wipe(&self) -> Option<String> {
         let Wipe { node, successor } = self.wipe?;
         Some(match self.processes[node as usize - 1].life {
-            Life::Refused => format!("n{successor} has not replaced n{node}, which lost its disk"),
-            _ => format!("n{node} has lost its disk, and was not refused"),
+            Life::Refused => {
+                format!("n{successor} has not yet replaced n{node}, which lost its disk")
+            }
+            _ => format!("n{node} lost its disk but was not rejected by its peers"),
         })
     }
 

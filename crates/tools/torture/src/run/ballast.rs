@@ -19,7 +19,9 @@ impl Run<'_> {
     pub(super) fn write_ballast(&self, count: u64) -> Result<(), Error> {
         for (key, value) in (0..count).map(pair) {
             if self.ask_leader(&Op::Put { key, value })?.is_none() {
-                return Err(Error::Environment("the cluster does not take the ballast".into()));
+                return Err(Error::Environment(
+                    "the cluster did not accept the filler data".into(),
+                ));
             }
         }
         Ok(())
@@ -29,7 +31,8 @@ impl Run<'_> {
     /// unreadable.
     pub(super) fn read_ballast(&self, count: u64) -> Result<Option<Violation>, Error> {
         for (key, value) in (0..count).map(pair) {
-            let message = format!("{} could not be read as it was written", key.escape_ascii());
+            let message =
+                format!("filler key {} is unreadable or has the wrong value", key.escape_ascii());
             if self.ask_leader(&Op::Get { key })? != Some(Output::Value(Some(value))) {
                 return Ok(Some(self.finding(crate::FINAL_READ, message, Vec::new())));
             }

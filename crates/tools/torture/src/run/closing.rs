@@ -23,7 +23,10 @@ impl Run<'_> {
                 scope.spawn(move || client.read_all(share, TIMEOUT))
             });
             let readers: Vec<_> = readers.collect();
-            readers.into_iter().flat_map(|reader| reader.join().expect("no panic")).collect()
+            readers
+                .into_iter()
+                .flat_map(|reader| reader.join().expect("a client thread panicked"))
+                .collect()
         });
         if self.stop.load(Ordering::Relaxed) {
             return Err(Error::Interrupted);
@@ -32,7 +35,7 @@ impl Run<'_> {
             return Ok(Vec::new());
         }
         let message = format!(
-            "{} of {keys} keys could not be read at the end, though all was healed",
+            "{} of {keys} keys could not be read after all faults were healed",
             missing.len()
         );
         Ok(vec![self.finding(crate::FINAL_READ, message, missing)])
@@ -50,8 +53,8 @@ impl Run<'_> {
         }
         let (count, clients) = (missing.len(), clients.len());
         let message = format!(
-            "{count} of {clients} clients could not complete a write at the end, though all was \
-             healed"
+            "{count} of {clients} clients could not complete a write after all faults were \
+                 healed"
         );
         Ok(vec![self.finding(crate::FINAL_WRITE, message, missing)])
     }
@@ -63,7 +66,10 @@ fn write_all(clients: &mut [Client<'_>], within: Duration) -> Vec<OpId> {
     std::thread::scope(|scope| {
         let writers = clients.iter_mut().map(|client| scope.spawn(|| client.write_at_end(within)));
         let writers: Vec<_> = writers.collect();
-        writers.into_iter().filter_map(|writer| writer.join().expect("no panic")).collect()
+        writers
+            .into_iter()
+            .filter_map(|writer| writer.join().expect("a client thread panicked"))
+            .collect()
     })
 }
 
@@ -86,7 +92,7 @@ mod tests {
 
     /// Starts a server that sends the same response to every request, and returns its URL.
     fn serve(answer: &'static str) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is available");
         let server = format!("http://{}", listener.local_addr().expect("bound"));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -114,8 +120,8 @@ mod tests {
     fn missing(answer: &'static str, mix: &str) -> usize {
         let workload = format!("mix = {mix}\nsessions = false\nop-timeout = '50ms'\n");
         let text = format!("about = 'x'\n[workload]\n{workload}");
-        let scenario =
-            squall_scenario::parse_scenario("test.toml", &text, &[]).expect("a scenario");
+        let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
+            .expect("the scenario is valid");
         let (never, servers) = (AtomicBool::new(false), [serve(answer)]);
         let field = Field {
             workload: &scenario.workload,
@@ -134,7 +140,7 @@ mod tests {
         let writes = "{ get = 1, put = 1 }";
         assert_eq!(missing(TAKEN, writes), 0);
         assert_eq!(missing(REFUSED, writes), 2);
-        assert_eq!(missing(TOO_LARGE, writes), 0, "no cluster would take it");
-        assert_eq!(missing(REFUSED, "{ get = 1 }"), 0, "clients that never write");
+        assert_eq!(missing(TOO_LARGE, writes), 0, "an oversized write is not a liveness failure");
+        assert_eq!(missing(REFUSED, "{ get = 1 }"), 0, "a read-only workload has no final writes");
     }
 }

@@ -20,12 +20,12 @@ impl Run<'_> {
             let disagreement = self.disagreement();
             if disagreement.is_none() {
                 let took = begun.elapsed().as_millis();
-                (self.log)(&format!("settled {when} in {took} ms"));
+                (self.log)(&format!("converged {when} in {took} ms"));
                 return Ok(Vec::new());
             }
             if let Some(words) = disagreement.filter(|_| begun.elapsed() > patience) {
                 let message = format!(
-                    "{when} the members did not agree within {}s: {words}",
+                    "{when}, the members did not converge within {}s: {words}",
                     patience.as_secs()
                 );
                 return Ok(vec![self.finding(crate::NOT_SETTLED, message, Vec::new())]);
@@ -47,7 +47,7 @@ impl Run<'_> {
         let down: NodeSet = down.collect();
         for id in down.union(left.intersection(members)).iter() {
             if let Err(error) = cluster.start(id) {
-                (self.log)(&format!("n{id} cannot be started: {error}"));
+                (self.log)(&format!("cannot start n{id}: {error}"));
             }
         }
     }
@@ -79,11 +79,11 @@ fn is_settled(views: &[View]) -> bool {
 
 /// Formats a server's status for a violation message.
 fn in_words(view: &View) -> String {
-    let leads = if view.leads { " leads" } else { "" };
+    let leads = if view.leads { " (leader)" } else { "" };
     let View { id, term, commit, applied, digest, voters, .. } = view;
     format!(
-        "n{id}{leads} in term {term}, commit {commit}, applied {applied}, state {digest:04x}, \
-         voters {voters}"
+        "n{id}{leads} in term {term}, commit {commit}, applied {applied}, digest \
+             {digest:04x}, voters {voters}"
     )
 }
 
@@ -111,12 +111,15 @@ mod tests {
     fn all_members_must_have_applied_what_is_committed() {
         let settled = [view(1, false, 9), view(2, true, 9), view(3, false, 9)];
         assert!(is_settled(&settled));
-        assert!(!is_settled(&settled[..2]), "n3 is away");
+        assert!(!is_settled(&settled[..2]), "n3 is missing");
         assert!(!is_settled(&[view(1, false, 8), view(2, true, 9), view(3, false, 9)]));
         assert!(!is_settled(&[view(1, false, 9), view(2, false, 9), view(3, false, 9)]));
         assert!(!is_settled(&[view(1, true, 9), view(2, true, 9), view(3, false, 9)]));
         let other = View { digest: 6, ..view(3, false, 9) };
-        assert!(!is_settled(&[view(1, false, 9), view(2, true, 9), other]), "n3 has another state");
+        assert!(
+            !is_settled(&[view(1, false, 9), view(2, true, 9), other]),
+            "n3 has a different digest"
+        );
         assert!(!is_settled(&[]));
     }
 }

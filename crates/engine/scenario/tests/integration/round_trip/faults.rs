@@ -271,7 +271,7 @@ pub(crate) fn swarm() -> impl Strategy<Value = Swarm> {
 fn when() -> impl Strategy<Value = When> {
     let query = select(vec!["k:raft.role node:n2 candidate", "type:Append from:n1 -to:n3"]);
     let what = prop_oneof![
-        query.prop_map(|text| Trigger::Event(Query::parse(text).expect("it is sound"))),
+        query.prop_map(|text| Trigger::Event(Query::parse(text).expect("valid filter"))),
         select(Situation::ALL.to_vec()).prop_map(Trigger::Situation),
     ];
     let numbers = (1..=u32::MAX, nanos(), 1..=1_000_u32, nanos());

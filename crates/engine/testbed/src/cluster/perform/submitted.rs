@@ -12,7 +12,11 @@ impl<S: System> Slot<S> {
 
     /// Blocks the node until all of its submissions have completed.
     pub(super) fn await_submissions(&mut self) {
-        assert!(self.submissions.is_busy() && !self.busy, "n{} waits for nothing", self.id);
+        assert!(
+            self.submissions.is_busy() && !self.busy,
+            "n{} cannot wait for submissions in this state",
+            self.id
+        );
         self.busy = true;
         self.submissions.is_awaited = true;
     }
@@ -67,7 +71,8 @@ impl<S: System> Slot<S> {
             } else if debt > 0 {
                 return self.pass_time(world);
             } else {
-                let ended = self.submissions.waiting.pop_front().expect("one is under way");
+                let ended =
+                    self.submissions.waiting.pop_front().expect("a submission is in flight");
                 self.post_end(&ended, None);
             }
         }
@@ -85,7 +90,7 @@ impl<S: System> Slot<S> {
     /// Applies a submitted operation to the disk. If it fails, all pending submissions fail with
     /// it.
     fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
-        let cause = self.submissions.waiting.front().expect("it was submitted").cause;
+        let cause = self.submissions.waiting.front().expect("a submission is in flight").cause;
         let Err(error) = self.change_disk(world, effect, cause) else { return };
         let failure = DiskFailure::of(effect, error);
         for submission in std::mem::take(&mut self.submissions.waiting) {

@@ -41,7 +41,7 @@ impl<S: System> Injector<'_, '_, S> {
         deadline: Nanos,
         cause: u64,
     ) {
-        let admin = steps.pop_front().expect("there is a step");
+        let admin = steps.pop_front().expect("at least one step remains");
         let index = self.nemesis.admin.operations.len();
         let id = OpId { client: 0, number: index as u64 + 1 };
         let cause =
@@ -154,10 +154,9 @@ impl<S: System> Injector<'_, '_, S> {
             Admin::Transfer { .. } => Liveness::NoTransfer,
             Admin::Reconfigure { .. } => Liveness::NoMemberChange,
         };
-        let refused =
-            op.refused.map_or(String::new(), |why| format!("; the last answer was {why}"));
+        let refused = op.refused.map_or(String::new(), |why| format!(" (last response: {why})"));
         let (what, begun) = (nemesis::describe(&op.admin), squall_trace::text::time(op.begun));
-        let words = format!("\"{what}\" was asked for since {begun} and was not done{refused}");
+        let words = format!("the request \"{what}\" has been pending since {begun}{refused}");
         Some(Finding::new(kind, words).since(Some(op.cause)).of_op(OpId { client: 0, number }))
     }
 

@@ -1,6 +1,6 @@
 //! Bugs in `little_raft` 0.2.0. Each test drives node 1 of three, one loop iteration at a time.
 
-#![expect(clippy::disallowed_types, reason = "the library asks for `Arc<Mutex>`")]
+#![expect(clippy::disallowed_types, reason = "the library requires `Arc<Mutex>`")]
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};
@@ -53,7 +53,7 @@ fn a_longer_log_and_a_newer_one_get_no_vote() {
 /// The election timer must only be reset by the leader's messages and by granting a vote (*Raft,
 /// figure 2*).
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the library reads the clock itself")]
+#[expect(clippy::disallowed_methods, reason = "the library reads the real clock")]
 fn a_refused_vote_restarts_the_timeout() {
     let timeout = Duration::from_millis(50);
     let mut refused = Instant::now();
@@ -66,7 +66,10 @@ fn a_refused_vote_restarts_the_timeout() {
         }
     });
     run_with(timeout, 0, turns);
-    assert!(refused.elapsed() >= timeout, "its time was over, and it waits again");
+    assert!(
+        refused.elapsed() >= timeout,
+        "the refused vote should have restarted the expired timer"
+    );
 }
 
 /// A node that sees a later term must become a follower (*Raft §5.1*).

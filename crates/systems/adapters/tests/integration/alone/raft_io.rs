@@ -75,7 +75,9 @@ fn a_transfer_to_a_lost_node_never_ends() {
 fn a_probe_of_an_earlier_term_confirms_reads() {
     let mut nodes = elected_pair();
     let probes = (0..2).flat_map(|id| nodes[0].step(Event::Read { id }).unwrap());
-    let Some(Action::Send { message: late, .. }) = probes.last() else { panic!("no probe") };
+    let Some(Action::Send { message: late, .. }) = probes.last() else {
+        panic!("expected a read probe")
+    };
     nodes[0] = restarted(&nodes[0]);
     while !nodes[0].is_leader() {
         nodes[1].step(Event::Tick).unwrap();

@@ -14,7 +14,7 @@ type Node = RawNode<MemStorage>;
 fn start(config: &Config, voters: &[u64], learners: &[u64]) -> Node {
     let state = ConfState::from((voters.to_vec(), learners.to_vec()));
     let storage = MemStorage::new_with_conf_state(state);
-    RawNode::new(config, storage, &Logger::root(Discard, o!())).expect("the options are valid")
+    RawNode::new(config, storage, &Logger::root(Discard, o!())).expect("the configuration is valid")
 }
 
 /// Processes all `Ready` batches using the documentation's seven steps, and returns the outgoing
@@ -96,7 +96,7 @@ fn a_learner_of_a_later_term_is_lost() {
         learner.step(message(MessageType::MsgAppend, 2, 4)).unwrap();
         assert_eq!(proceed(&mut learner).len(), answers);
         tick(&mut learner, 1_000);
-        assert!(proceed(&mut learner).is_empty(), "it asks for no vote");
+        assert!(proceed(&mut learner).is_empty(), "a learner should not start an election");
     }
 }
 
@@ -197,7 +197,7 @@ fn the_documented_steps_never_leave_a_joint_configuration() {
         proceed(&mut node);
         acknowledge(&mut node);
     }
-    assert!(node.raft.raft_log.committed > 20, "it writes the entry again and again");
+    assert!(node.raft.raft_log.committed > 20, "the leader should keep appending the entry");
     assert!(!node.raft.prs().conf().to_conf_state().voters_outgoing.is_empty());
 }
 

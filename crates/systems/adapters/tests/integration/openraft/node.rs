@@ -172,7 +172,7 @@ impl RaftStateMachine<Types> for World {
 
 impl RaftSnapshotBuilder<Types> for World {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, Failure> {
-        unreachable!("there is nothing to be kept")
+        unreachable!("these tests never trigger a snapshot")
     }
 }
 

@@ -67,10 +67,12 @@ impl System for Guarded {
     fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
         let Capabilities { sessions, lease_reads, .. } = self.offers;
         match &input {
-            Input::Request { request: Request::OpenSession, .. } => assert!(sessions, "a session"),
+            Input::Request { request: Request::OpenSession, .. } => {
+                assert!(sessions, "sessions are not supported")
+            }
             Input::Request { request: Request::Op { read, session, .. }, .. } => {
-                assert!(sessions || session.is_none(), "a session");
-                assert!(lease_reads || *read != ReadMode::Lease, "a read by lease");
+                assert!(sessions || session.is_none(), "sessions are not supported");
+                assert!(lease_reads || *read != ReadMode::Lease, "lease reads are not supported");
             }
             _ => {}
         }

@@ -141,7 +141,11 @@ pub(crate) fn storms<E: Engine>(seeds: Range<u64>, load: Load, not_borne: &[Disk
         let is_borne = !not_borne.contains(&kind);
         assert_eq!(failures.is_empty(), is_borne, "{}: {failures:#?}", kind.name());
         let is_common = answered > 100 * (seeds.end - seeds.start);
-        assert!(struck > 0 && is_common, "{}: {struck} struck, {answered} answers", kind.name());
+        assert!(
+            struck > 0 && is_common,
+            "{}: {struck} injected faults, {answered} responses",
+            kind.name()
+        );
         assert!(crashed.contains("sync"), "{}: crashes in {crashed:?}", kind.name());
     }
 }

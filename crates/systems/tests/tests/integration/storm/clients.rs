@@ -28,7 +28,7 @@ fn asked(load: &str) -> (Vec<u64>, usize) {
 fn a_lull_is_quiet_and_a_rush_is_not() {
     let usual = asked("to = 'n1'").0.len();
     let (lull, after) = asked("pace = 'none'");
-    assert!(lull.is_empty() && after > 0, "{lull:?} in the lull, {after} after it");
+    assert!(lull.is_empty() && after > 0, "{lull:?} during the pause, {after} operations after it");
     let rush = asked("pace = { closed = { think = '0s' } }").0.len();
     let calm = asked("pace = { closed = { think = '200ms' } }").0.len();
     assert!(3 * calm < usual && usual < rush, "{calm}, {usual}, {rush} operations");

@@ -56,7 +56,7 @@ fn a_crash_falls_on_the_effect_that_was_asked_for() {
             );
             let crashes = crashes(&run(&scenario(&crash)));
             assert_eq!(crashes.len(), 1, "effect {effect}, {place}");
-            assert_ne!(crashes[0].2, None, "it fell on an effect");
+            assert_ne!(crashes[0].2, None, "the crash should interrupt an effect");
             during.insert(crashes[0].2);
         }
     }
@@ -74,9 +74,12 @@ fn a_crash_loop_crashes_again_and_ends() {
     let crashes = crashes(&events);
     assert!(crashes.len() >= 8, "{crashes:?}");
     assert!(crashes.iter().all(|(at, ..)| (1_000 * MS..2_000 * MS).contains(at)), "{crashes:?}");
-    assert!(crashes.iter().any(|(.., during, _)| during.is_some()), "some fall on an effect");
+    assert!(
+        crashes.iter().any(|(.., during, _)| during.is_some()),
+        "some crashes should interrupt an effect"
+    );
     let starts = events.iter().filter(|event| matches!(event.kind, Kind::Start { node: 2, .. }));
-    assert_eq!(starts.count(), crashes.len() + 1, "each is followed by a start");
+    assert_eq!(starts.count(), crashes.len() + 1, "every crash should be followed by a restart");
 }
 
 #[test]
@@ -131,7 +134,11 @@ fn most_away(events: &[Event]) -> usize {
 fn a_budget_bounds_who_is_away_at_the_same_time() {
     let crashes = "[limits]\nstorm = '4s'\n[[swarm]]\ncrash = { every = '50ms', \
                    for = ['100ms', '400ms'], target = ['any', 'all'] }\n";
-    assert_eq!(most_away(&run(&scenario(crashes))), 5, "without a budget all go");
+    assert_eq!(
+        most_away(&run(&scenario(crashes))),
+        5,
+        "without a budget, all nodes should go down"
+    );
     let bound = |k| run(&scenario(&format!("[budget]\nunavailable = {k}\n{crashes}")));
     assert_eq!(most_away(&bound(2)), 2);
     assert_eq!(most_away(&bound(1)), 1);
@@ -166,7 +173,7 @@ fn each_seed_draws_its_own_strengths() {
         assert_eq!(knob("links-2.reorder"), Some(100_000));
         let crashes = plan.faults.iter().filter(|f| matches!(f.fault, Fault::Crash(_))).count();
         assert_eq!(knob("crash") == Some(1), crashes > 0, "seed {seed}");
-        on += knob("links").expect("it is drawn");
+        on += knob("links").expect("the knob is listed");
         let Some(loss) = knob("links.loss") else { continue };
         assert!((100_000..=300_000).contains(&loss), "{loss}");
         losses.insert(loss);
@@ -231,12 +238,13 @@ fn turning_one_kind_off_leaves_the_others_as_they_were() {
 #[test]
 fn every_fault_of_a_plan_is_a_known_variant() {
     let text = include_str!("../../../../../../scenarios/swarm.toml");
-    let everything = squall_scenario::parse_scenario("swarm.toml", text, &[]).expect("it is sound");
+    let everything =
+        squall_scenario::parse_scenario("swarm.toml", text, &[]).expect("valid scenario");
     for seed in 0..20 {
         for planned in squall_testbed::plan(&everything, seed).faults {
             let kind =
                 squall_scenario::FAULTS.iter().find(|kind| kind.name == planned.fault.kind());
-            let known = (kind.expect("it is declared").variants)();
+            let known = (kind.expect("the fault kind is declared").variants)();
             let own = planned.fault.variants();
             assert_eq!(own.is_empty(), known.is_empty(), "{}", planned.fault.kind());
             assert!(own.iter().all(|variant| known.contains(variant)), "{own:?}");

@@ -25,7 +25,7 @@ fn bytes_cost_time_on_disks_and_in_nodes() {
         let answers = answers(&run(slow));
         assert!(
             0 < answers && 3 * answers < 2 * free,
-            "{slow}: {answers} answers instead of {free}"
+            "{slow}: {answers} responses, compared with {free} without the limit"
         );
     }
 }
@@ -41,5 +41,5 @@ fn a_message_that_is_too_large_is_refused() {
             _ => {}
         }
     }
-    assert!(refused > 0 && refused == sent, "{refused} of {sent} are refused");
+    assert!(refused > 0 && refused == sent, "{refused} of {sent} oversized messages were dropped");
 }

@@ -81,7 +81,7 @@ fn a_stopped_node_answers_what_waits_and_comes_back() {
     let [(gone, node)] = stops(&stopped)[..] else { panic!("{:?}", stops(&stopped)) };
     assert_eq!(crashes(&stopped), []);
     assert!((1_020 * MS..1_030 * MS).contains(&gone), "{gone}");
-    assert!(unknown_at(&stopped, gone) >= 3, "what was proposed is answered");
+    assert!(unknown_at(&stopped, gone) >= 3, "pending proposals should be answered");
     assert_eq!(starts(&stopped, node), [gone + 300 * MS]);
     let killed = events(&cut_off("kill"));
     assert_eq!(crashes(&killed), [(1_020 * MS, CrashKind::Kill)]);
@@ -92,7 +92,7 @@ fn a_stopped_node_answers_what_waits_and_comes_back() {
 fn the_halt_names_the_fault_as_its_cause_and_the_start_the_halt() {
     let events = events(&cut_off("stop"));
     let find = |is: &dyn Fn(&Kind) -> bool| {
-        events.iter().find(|event| is(&event.kind)).expect("it happened")
+        events.iter().find(|event| is(&event.kind)).expect("the event exists")
     };
     let fault = find(&|kind| matches!(kind, Kind::FaultStart { name, .. } if name == fault::CRASH));
     let halt = find(&|kind| matches!(kind, Kind::Halt { .. }));
@@ -118,11 +118,15 @@ fn a_stop_waits_for_the_sync_that_is_under_way() {
         };
         let last = events.iter().rfind(is_sync).map(|event| event.at);
         if gone > 1_000 * MS {
-            assert_eq!(last, Some(gone), "seed {seed}: it goes when the sync has ended");
+            assert_eq!(
+                last,
+                Some(gone),
+                "seed {seed}: the node should exit when the sync completes"
+            );
             waited += 1;
         }
     }
-    assert!(waited >= 4, "{waited} of 8 were in a sync");
+    assert!(waited >= 4, "only {waited} of 8 stops arrived during a sync");
 }
 
 #[test]
@@ -150,7 +154,7 @@ fn a_node_that_does_not_stop_is_killed_in_its_time() {
     assert_eq!((stops(&events), crashes(&events)), (vec![], vec![(6_000 * MS, CrashKind::Kill)]));
     assert_eq!(starts(&events, 2), [6_100 * MS]);
     let ticks = crate::storm::watch::clock_of(&events, 2).len();
-    assert!((680..=690).contains(&ticks), "{ticks}: it goes on until then");
+    assert!((680..=690).contains(&ticks), "{ticks} ticks: the node should run until it is killed");
 }
 
 #[test]
@@ -161,7 +165,7 @@ fn a_node_that_stops_at_the_end_of_the_storm_is_back_for_what_follows() {
          how = 'stop' }",
     );
     assert_eq!(stops(&events), [(2_000 * MS, 2)]);
-    assert_eq!(starts(&events, 2), [2_000 * MS], "nobody waits for 50 s");
+    assert_eq!(starts(&events, 2), [2_000 * MS], "healing should cancel the 50 s downtime");
 }
 
 #[test]
@@ -172,7 +176,7 @@ fn a_loop_of_stops_stops_again_and_again() {
     );
     let stops = stops(&events);
     assert!(stops.len() >= 6 && stops.iter().all(|(_, node)| *node == 2), "{stops:?}");
-    assert_eq!(crashes(&events), [], "none falls on an effect");
+    assert_eq!(crashes(&events), [], "graceful stops should not be recorded as crashes");
     assert_eq!(starts(&events, 2).len(), stops.len());
 }
 
@@ -212,7 +216,10 @@ fn stops_are_drawn_and_stay_within_the_budget() {
     let (events, _) = run(&plan);
     assert!(stops(&events).len() >= 3 && crashes(&events).len() >= 3);
     let (most, leaders) = most_away(&events);
-    assert!(most <= 2 && leaders > 0, "{most} away, {leaders} leaders ended");
+    assert!(
+        most <= 2 && leaders > 0,
+        "{most} nodes were down at once, and {leaders} leaders were terminated"
+    );
 }
 
 /// Returns the maximum number of nodes that were down at once during the fault phase, and the
@@ -242,7 +249,7 @@ fn who_is_about_to_stop_counts_as_away() {
     let stops = "[disk]\nsync = '80ms'\n[limits]\nstorm = '6s'\n[[swarm]]\ncrash = { \
                  every = '20ms', for = '200ms', target = 'any', how = 'stop' }\n";
     let most = |lines: &str| most_away(&events(&format!("{lines}{stops}"))).0;
-    assert!(most("") > 1, "without a budget more go");
+    assert!(most("") > 1, "without a budget, several nodes should be down at once");
     assert_eq!(most("[budget]\nunavailable = 1\n"), 1);
 }
 
@@ -260,9 +267,9 @@ fn a_run_with_stops_is_replayed_from_its_header() {
         squall_trace::write_line(event, &mut trace);
     }
     let read = squall_trace::reader(trace.as_bytes()).and_then(|reader| reader.read_all());
-    let Recording { header, events: read, .. } = read.expect("what was written can be read");
+    let Recording { header, events: read, .. } = read.expect("the trace can be read back");
     assert_eq!(read, events);
-    let again = Plan::recorded(&header).expect("what was written can be read");
+    let again = Plan::recorded(&header).expect("the header contains a valid plan");
     assert_eq!(again, plan);
     assert_eq!(run(&again).1, hash);
 }

@@ -34,9 +34,16 @@ fn a_drifting_clock_shows_another_time_and_ticks_at_its_rate() {
         }
         let all = clock_of(&events, 2);
         let [after, last] = [all[all.len() - 40], all[all.len() - 1]];
-        assert_eq!(last.1 - after.1, last.0 - after.0, "{way}: true again, what it gained stays");
+        assert_eq!(
+            last.1 - after.1,
+            last.0 - after.0,
+            "{way}: the clock should run at the normal rate after the fault"
+        );
         assert_ne!(last.0, last.1, "{way}");
-        assert!(clock_of(&events, 3).iter().all(|(at, shown)| at == shown), "only n2");
+        assert!(
+            clock_of(&events, 3).iter().all(|(at, shown)| at == shown),
+            "other clocks should be unaffected"
+        );
     }
 }
 
@@ -60,23 +67,23 @@ fn stalled_ticks_do_not_come() {
     let stall = "[[fault]]\ntick-stall = { at = '1s', for = '500ms', node = 'n2' }";
     let events = watch(stall);
     let times = clock_of(&events, 2);
-    assert_eq!(during(&times), [], "n2 does not tick");
-    assert!(times.iter().any(|(at, _)| *at > 1_500 * MS), "n2 ticks again");
-    assert_eq!(during(&clock_of(&events, 3)).len(), 46, "n3 ticks all the time");
+    assert_eq!(during(&times), [], "n2 should not tick during the stall");
+    assert!(times.iter().any(|(at, _)| *at > 1_500 * MS), "n2 should tick after the stall");
+    assert_eq!(during(&clock_of(&events, 3)).len(), 46, "n3 should be unaffected");
 }
 
 #[test]
 fn a_paused_node_does_nothing_until_it_goes_on() {
     let events = watch("[[fault]]\npause = { at = '1s', for = '500ms', node = 'n1' }");
     let times = clock_of(&events, 1);
-    assert_eq!(during(&times), [], "n1 does nothing");
-    let first = times.iter().find(|(at, _)| *at > 1_480 * MS).expect("n1 goes on");
-    assert_eq!(*first, (1_500 * MS, 1_500 * MS), "the tick that waited comes at once");
+    assert_eq!(during(&times), [], "n1 should send nothing while paused");
+    let first = times.iter().find(|(at, _)| *at > 1_480 * MS).expect("n1 resumes");
+    assert_eq!(*first, (1_500 * MS, 1_500 * MS), "the queued tick should be handled on resume");
     let took = events.iter().filter(|event| {
         (1_020 * MS..1_480 * MS).contains(&event.at)
             && matches!(event.kind, Kind::Receive { message, .. } if message.to == 1)
     });
-    assert!(took.count() > 80, "its mailbox takes messages meanwhile");
+    assert!(took.count() > 80, "messages should queue up during the pause");
 }
 
 #[test]
@@ -84,7 +91,7 @@ fn a_paused_node_has_a_full_mailbox() {
     let lines = "[net]\nmailbox = 10\n[[fault]]\npause = { at = '1s', for = '500ms', node = 'n1' }";
     let events = watch(lines);
     let dropped: Vec<_> = drops(&events, DropReason::Queue).collect();
-    assert!((80..=95).contains(&dropped.len()), "{} of about 90", dropped.len());
+    assert!((80..=95).contains(&dropped.len()), "{} drops, expected about 90", dropped.len());
     assert!(dropped.iter().all(|(at, to)| *to == 1 && *at > 1_000 * MS && *at < 1_500 * MS));
 }
 
@@ -107,9 +114,9 @@ fn a_clogged_link_bursts() {
         });
         received.count()
     };
-    assert_eq!(at(1_020 * MS, 1_500 * MS), 0, "the link holds all");
-    assert!(at(1_500 * MS, 1_500 * MS + 1) >= 48, "and releases all at once");
-    assert_eq!(drops(&events, DropReason::Partition).count(), 0, "nothing is lost");
+    assert_eq!(at(1_020 * MS, 1_500 * MS), 0, "the clogged link should deliver nothing");
+    assert!(at(1_500 * MS, 1_500 * MS + 1) >= 48, "held messages should arrive at once");
+    assert_eq!(drops(&events, DropReason::Partition).count(), 0, "a clog should not drop messages");
 }
 
 #[test]
@@ -130,7 +137,7 @@ fn one_way_cuts_one_directed_link() {
         Kind::FaultStart { detail, .. } => Some(detail.links.clone()),
         _ => None,
     });
-    let cut = cut.expect("it starts");
+    let cut = cut.expect("the fault starts");
     let links: std::collections::BTreeSet<_> = events
         .iter()
         .filter_map(|event| match &event.kind {
@@ -149,13 +156,16 @@ fn one_way_cuts_one_directed_link() {
 fn flipped_bits_are_refused_by_the_checksum() {
     let events = watch("[net]\ncorrupt = 0.2");
     let corrupted = count(&events, |kind| matches!(kind, Kind::Corrupt { .. }));
-    assert!((80..=160).contains(&corrupted), "{corrupted} of 600 at a fifth");
+    assert!((80..=160).contains(&corrupted), "{corrupted} corrupted messages, expected about 120");
     let refused = drops(&events, DropReason::Corrupt).count();
-    assert!(corrupted.abs_diff(refused) <= 5, "{refused} of {corrupted}; some are on their way");
+    assert!(
+        corrupted.abs_diff(refused) <= 5,
+        "{refused} of {corrupted} corrupted messages were rejected"
+    );
     for event in &events {
         let Kind::Corrupt { message, .. } = event.kind else { continue };
         let taken = |kind: &Kind| matches!(kind, Kind::Receive { message: m, .. } if *m == message);
-        assert_eq!(count(&events, taken), 0, "{message:?} was damaged and taken");
+        assert_eq!(count(&events, taken), 0, "{message:?} was corrupted but delivered");
     }
 }
 

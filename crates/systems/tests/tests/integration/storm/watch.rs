@@ -55,7 +55,8 @@ impl System for Watch {
     }
 
     fn decode(bytes: &[u8]) -> Result<u64, String> {
-        let bytes = bytes.try_into().map_err(|_| format!("{} bytes, not 8", bytes.len()))?;
+        let bytes =
+            bytes.try_into().map_err(|_| format!("expected 8 bytes, found {}", bytes.len()))?;
         Ok(u64::from_le_bytes(bytes))
     }
 }

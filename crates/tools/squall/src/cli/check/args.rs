@@ -127,9 +127,9 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
         _ => 0,
     };
     let number = digits.parse::<u64>().ok().filter(|_| unit > 0);
-    number
-        .and_then(|number| number.checked_mul(unit))
-        .ok_or_else(|| "expected a whole number and a unit: 64KiB, 512MiB, 2GiB".to_owned())
+    number.and_then(|number| number.checked_mul(unit)).ok_or_else(|| {
+        "expected a whole number and a unit, such as 64KiB, 512MiB or 2GiB".to_owned()
+    })
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ fn keys(found: &Foreign) -> u64 {
 fn size(found: &Foreign) -> String {
     let operations = found.history.operations.len() as u64;
     format!(
-        "{} on {}, {} unknown",
+        "{} on {}, {} with unknown outcome",
         words::count(operations, "operation", "operations"),
         words::count(keys(found), "key", "keys"),
         words::grouped(unknown(found)),
@@ -118,11 +118,12 @@ impl CheckResult<'_> {
             .map(|placed| format!("{} ({})", placed.id, words::optional(placed.held.as_deref())));
         let order = placed.collect::<Vec<_>>().join(", ");
         if !order.is_empty() {
-            let order = format!("{order}, then not {}", proof.next);
+            let order = format!("{order}; {} cannot come next", proof.next);
             out += &format!("\n{}", detail("order", &words::folded(&order, 13, 13)));
         }
         let prefix = format!(
-            "{} of {} on key {} can be explained; the next one, of {}, cannot",
+            "the first {} of {} on key {} are linearizable; adding the response to {} makes \
+                 the history invalid",
             words::grouped(proof.explained as u64),
             words::count(proof.answers as u64, "answer", "answers"),
             words::bytes(&proof.key),
@@ -130,7 +131,7 @@ impl CheckResult<'_> {
         );
         out += &detail("prefix", &words::folded(&prefix, 13, 13));
         if self.found.history.initial.is_none() && violation.kind == "value-never-written" {
-            out += &detail("hint", "--initial VALUE sets the value of every key at the beginning");
+            out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }
         let meaning = format!("{} explain {}", program::command(), violation.signature());
         out + &detail("meaning", &meaning)

@@ -61,19 +61,20 @@ pub(crate) fn add(
     if let (CaseExpect::Fail { signature }, CaseOutcome::Gone) = (&case.expect, outcome) {
         let now = case::ending(&report);
         let message = format!(
-            "error: {name} does not reproduce: {signature} was expected, and the verdict of this build is \
-             {now}; if that is the fix: --expect pass"
+            "error: {name} does not reproduce: expected {signature}, but the verdict is now \
+                 {now}; if the bug has been fixed, use --expect pass"
         );
         return Err(CommandError { code: exit::GONE, message });
     }
     if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Differs {
-        let message = format!("error: {name}: the verdict of this build is {}", outcome.name());
+        let message =
+            format!("error: cannot add {name}: the outcome of running it is `{}`", outcome.name());
         return Err(CommandError { code: outcome.exit(), message });
     }
     case.recorded = Some(recorded(&case.scenario, &report));
     let path = directory.join(place(&case, &report));
     if path.exists() {
-        return Err(CommandError::bad_input(format!("{} is there already", path.display())));
+        return Err(CommandError::bad_input(format!("{} already exists", path.display())));
     }
     // Editors use the `#:schema` directive for validation and completion.
     let schema = directory.join(SCHEMA).is_file();
@@ -90,13 +91,11 @@ pub(crate) fn add(
     if moves(&source, directory, &case) {
         fs::remove_file(&source)
             .map_err(|error| CommandError::environment(format!("cannot remove {name}: {error}")))?;
-        text.push_str(&format!("          instead of {name}\n"));
+        text.push_str(&format!("          replaces {name}\n"));
     }
     if outcome == CaseOutcome::Failed {
         let now = case::ending(&report);
-        text.push_str(&format!(
-            "          it does not hold yet: the verdict of this build is {now}\n"
-        ));
+        text.push_str(&format!("          this case does not pass yet: it fails with {now}\n"));
     }
     output::result(&text)?;
     Ok(exit::PASS)
@@ -141,9 +140,9 @@ fn expectation(
     match (args.expect, signature) {
         (Some(Expected::Pass), was) | (None, was @ None) => Ok(CaseExpect::Pass { was }),
         (_, Some(signature)) => Ok(CaseExpect::Fail { signature }),
-        (Some(Expected::Fail), None) => {
-            Err(CommandError::bad_input("this run did not fail: there is no signature to expect"))
-        }
+        (Some(Expected::Fail), None) => Err(CommandError::bad_input(
+            "cannot use --expect fail: the run did not fail, so it has no signature",
+        )),
     }
 }
 
@@ -154,7 +153,9 @@ fn proved(case: &Case, color: Color) -> Result<(CaseOutcome, Report), CommandErr
     let (outcome, report) = case::run(&read)?;
     let hash = squall_trace::hash_text(report.hash);
     if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
-        return Err(CommandError::bad_input("this run depends on more than a case can hold"));
+        return Err(CommandError::bad_input(
+            "cannot save this run as a case: the case produces a different trace",
+        ));
     }
     Ok((outcome, report))
 }

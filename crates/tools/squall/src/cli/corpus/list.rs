@@ -28,7 +28,7 @@ pub(crate) fn list(
     for entry in entries(directory)? {
         let path = entry.path().display();
         let line = match (&entry, args.result.format) {
-            (Entry::Trace(_), Format::Human) => format!("{path:<60} replays event by event"),
+            (Entry::Trace(_), Format::Human) => format!("{path:<60} golden trace"),
             (Entry::Trace(_), Format::Json) => {
                 json!({ "type": "golden", "path": path.to_string() }).to_string()
             }

@@ -35,7 +35,7 @@ pub(crate) fn prune(
 ) -> Result<u8, CommandError> {
     let cases = cases(directory, color)?;
     let drop = superfluous(&cases, args.keep);
-    let word = if args.yes { "removed" } else { "would go" };
+    let word = if args.yes { "removed" } else { "surplus" };
     let label = output::label(word, Style::Open, color.on_stdout());
     for path in &drop {
         if args.yes {
@@ -46,9 +46,9 @@ pub(crate) fn prune(
         output::result(&format!("{label}  {}\n", path.display()))?;
     }
     let kept = words::count((cases.len() - drop.len()) as u64, "case", "cases");
-    let hint = if drop.is_empty() || args.yes { "" } else { "; nothing was removed (--yes)" };
+    let hint = if drop.is_empty() || args.yes { "" } else { "; pass --yes to delete them" };
     output::result(&format!(
-        "{}  {kept} to keep, {} too many{hint}\n",
+        "{}  {kept} to keep, {} redundant{hint}\n",
         output::label("corpus", Style::Plain, color.on_stdout()),
         drop.len(),
     ))?;

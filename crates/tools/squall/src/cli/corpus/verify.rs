@@ -47,7 +47,7 @@ pub(crate) fn verify(
     let started = Instant::now();
     let entries = entries(directory)?;
     if entries.is_empty() {
-        let message = format!("error: nothing is kept in {}", directory.display());
+        let message = format!("error: no cases or traces found in {}", directory.display());
         return Err(CommandError { code: exit::NOTHING, message });
     }
     let mut outcomes = Vec::new();
@@ -69,7 +69,7 @@ pub(crate) fn verify(
     let held = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::Held).count();
     let text = match args.result.format {
         Format::Human => format!(
-            "{}  {held} of {} held in {}\n",
+            "{}  {held} of {} verified in {}\n",
             output::label("corpus", Style::Plain, color.on_stdout()),
             words::count(outcomes.len() as u64, "file", "files"),
             words::wall(started.elapsed()),
@@ -123,16 +123,14 @@ fn human(verified: &VerifiedFile, color: bool) -> String {
     let VerifiedFile { path, expect, outcome, now, note } = verified;
     let (label, style, what) = match outcome {
         CaseOutcome::Held => ("held", Style::Good, format!("{expect}{note}")),
-        CaseOutcome::Gone => {
-            ("GONE", Style::Open, format!("expected {expect}, and it is {now}{note}"))
-        }
-        CaseOutcome::Failed => {
-            ("FAIL", Style::Bad, format!("expected {expect}, and it is {now}{note}"))
-        }
+        CaseOutcome::Gone => ("GONE", Style::Open, format!("expected {expect}, got {now}{note}")),
+        CaseOutcome::Failed => ("FAIL", Style::Bad, format!("expected {expect}, got {now}{note}")),
         CaseOutcome::Unknown => {
-            ("UNKNOWN", Style::Open, format!("expected {expect}, and the verdict is unknown"))
+            ("UNKNOWN", Style::Open, format!("expected {expect}, but the run was inconclusive"))
         }
-        CaseOutcome::Differs => ("NONDET", Style::Bad, format!("expected {expect}; other events")),
+        CaseOutcome::Differs => {
+            ("NONDET", Style::Bad, format!("expected {expect}, but the events differ between runs"))
+        }
     };
     let mut text = format!("{}  {path}  {what}\n", output::label(label, style, color));
     if *outcome != CaseOutcome::Held {

@@ -52,5 +52,5 @@ pub(crate) struct GauntletArgs {
 /// Returns a parser that accepts the strategy names.
 fn strategies() -> impl TypedValueParser<Value = Strategy> {
     PossibleValuesParser::new(Strategy::ALL.map(Strategy::name))
-        .map(|name| Strategy::named(&name).expect("one of them"))
+        .map(|name| Strategy::named(&name).expect("clap validated the name"))
 }

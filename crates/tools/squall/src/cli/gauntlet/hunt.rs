@@ -109,7 +109,8 @@ fn passes_without(
         Some(sig) => Err(CommandError {
             code: crate::cli::exit::FAIL,
             message: format!(
-                "error: {} seed {last} fails without a flaw too: {sig}; squall {again}",
+                "error: {} seed {last} also fails without the injected bug: {sig}; \
+                     reproduce with `squall {again}`",
                 scenario.name
             ),
         }),

@@ -77,11 +77,11 @@ impl HuntScenarios {
         let (ids, scenarios) = (ids.join(", "), args.scenario.join(", "));
         if !args.flaws.is_empty() {
             return Err(CommandError::bad_input(format!(
-                "no `[expect] recovery` in {scenarios}, and nothing else finds {ids}"
+                "cannot detect {ids}: no `[expect] recovery` bounds in {scenarios}"
             )));
         }
         if !args.output.quiet {
-            output::note(&format!("left out  {ids}: no `[expect] recovery` in {scenarios}"));
+            output::note(&format!(" skipped  {ids}: no `[expect] recovery` bounds in {scenarios}"));
         }
         Ok(flaws)
     }

@@ -7,10 +7,8 @@ use crate::cli::output::{self, CommandError};
 use crate::cli::{program, words};
 
 /// The first prompt, which is answered with a number.
-const SUBJECTS: &str = "What is under test?
-  1  the Raft node that comes with squall
-  2  a Raft of your own, in Rust
-  3  histories that tests of yours record, in any language";
+const SUBJECTS: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
+     implementation, in Rust\n  3  histories recorded by your own tests, in any language";
 
 /// Prompts for the arguments if none were given and this is an interactive terminal; otherwise
 /// returns them unchanged.
@@ -20,7 +18,7 @@ pub(super) fn completed(args: InitArgs) -> Result<InitArgs, CommandError> {
         return Ok(args);
     }
     let args = answered(args, &mut io::stdin().lock(), &mut io::stderr())?;
-    output::note(&format!("\nWithout questions: {} init{}\n", program::command(), flags(&args)));
+    output::note(&format!("\nEquivalent command: {} init{}\n", program::command(), flags(&args)));
     Ok(args)
 }
 
@@ -34,7 +32,7 @@ fn answered(
         // A failure to show the prompt is harmless; end of input is handled below.
         let _ = write!(output, "{question}: ").and_then(|()| output.flush());
         if input.read_line(&mut line).unwrap_or_default() == 0 {
-            return Err(CommandError::bad_input("this needs an answer; nothing was written"));
+            return Err(CommandError::bad_input("unexpected end of input; nothing was written"));
         }
         match check(line.trim()) {
             Ok(()) => return Ok(line.trim().to_owned()),
@@ -44,7 +42,7 @@ fn answered(
     let said = |stop: CommandError| stop.message;
     let is_subject = |text: &str| match ["1", "2", "3"].contains(&text) {
         true => Ok(()),
-        false => Err("Expected a number from 1 to 3.".to_owned()),
+        false => Err("Enter a number from 1 to 3.".to_owned()),
     };
     let is_repository = |text: &str| workflow("", text).map(drop).map_err(said);
     match &*ask(&format!("{SUBJECTS}\n1, 2 or 3"), &is_subject)? {
@@ -56,16 +54,15 @@ fn answered(
             let name = ask(&format!("Name of the new crate [{NAME}]"), &is_name)?;
             args.system = Some(if name.is_empty() { NAME.to_owned() } else { name });
             let is_source = |text: &str| source(Some(text)).map(drop).map_err(said);
-            let question = "Where it gets squall from: a checkout, an address of git or a version";
+            let question = "Source of the squall dependency (local path, git URL or version)";
             args.squall = Some(ask(question, &is_source)?);
         }
         "3" => {
             args.histories = true;
-            args.squall =
-                Some(ask("Git repository from which CI installs squall", &is_repository)?);
+            args.squall = Some(ask("Git URL that CI installs squall from", &is_repository)?);
         }
         _ => {
-            let question = "Git repository from which CI installs squall [no CI]";
+            let question = "Git URL that CI installs squall from [leave empty for no CI]";
             let address = ask(question, &|text| match text {
                 "" => Ok(()),
                 address => is_repository(address),
@@ -103,9 +100,9 @@ mod tests {
         assert_eq!(flags(&asked("1\n\n").0.expect("answered")), "");
         let (args, printed) = asked("2\nMy Raft\noar-raft\n1.2\n");
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
-        assert!(printed.contains("expected the name of a crate"), "{printed}");
+        assert!(printed.contains("expected a crate name"), "{printed}");
         let (args, printed) = asked("4\n3\nnowhere\n");
         assert!(args.is_err_and(|stop| stop.message.contains("nothing was written")));
-        assert!(printed.contains("from 1 to 3") && printed.contains("no address"), "{printed}");
+        assert!(printed.contains("from 1 to 3") && printed.contains("not a URL"), "{printed}");
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn program(command: &str) -> Result<&'static Sut, String> {
         return Ok(program);
     }
     let mut words = command.split_whitespace().map(str::to_owned);
-    let path = words.next().ok_or("`exec:` needs the path of a program behind it")?;
+    let path = words.next().ok_or("missing path after `exec:`; expected exec:PATH [ARGUMENTS]")?;
     let arguments: Vec<String> = words.collect();
     let Declared { name, version, contract } = Declared::ask(&path, &arguments)?;
     let config = move |scenario: &Scenario| Config {

@@ -44,13 +44,14 @@ fn human(case: &Case, outcome: CaseOutcome, report: &Report, color: bool) -> Str
             ("FAIL", Style::Bad, format!("{signature}  as expected, {same}"))
         }
         (CaseOutcome::Gone, _) => {
-            let text = format!("does not reproduce: expected {expect}, the verdict is {now}");
+            let text =
+                format!("does not reproduce: expected {expect}, but the verdict is now {now}");
             ("GONE", Style::Open, format!("{text}\n          {same}"))
         }
         (CaseOutcome::Failed, _) => ("FAIL", Style::Bad, format!("{now}  expected pass, {same}")),
         (CaseOutcome::Unknown, _) => ("UNKNOWN", Style::Open, format!("expected {expect}, {same}")),
         (CaseOutcome::Differs, _) => {
-            let text = format!("a fresh process ran other events; expected {expect}");
+            let text = format!("a fresh process produced different events; expected {expect}");
             ("NONDET", Style::Bad, text)
         }
     };

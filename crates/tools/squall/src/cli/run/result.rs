@@ -193,7 +193,8 @@ impl RunResult<'_> {
         let mut text: String =
             others.map(|sentence| detail("missed", &folded(sentence, DETAIL, DETAIL))).collect();
         if !sentences.is_empty() {
-            text += &detail("hint", "`optional = true` in a [[fault]] lets it do nothing");
+            text +=
+                &detail("hint", "set `optional = true` in the [[fault]] if it may have no effect");
         }
         text
     }
@@ -205,7 +206,7 @@ impl RunResult<'_> {
         let label = output::verdict(&self.report.verdict, color);
         let mut head = format!("{label}  {:<40} {}", first.signature(), self.clocks());
         if self.is_expected() {
-            head.push_str("\n          expected by the scenario");
+            head.push_str("\n          the scenario expects this failure");
         }
         if let Some(flaw) = program::flaw(&self.plan.scenario) {
             let planted = format!("planted: {}: {}", flaw.id, flaw.about);
@@ -224,7 +225,7 @@ impl RunResult<'_> {
         let verified = match self.verified {
             Verified::Same => {
                 let hash = squall_trace::hash_text(self.report.hash);
-                format!("run again in a fresh process, same hash {hash}")
+                format!("reproduced in a fresh process, same hash {hash}")
             }
             Verified::No | Verified::Differs(_) => "no (--no-verify)".to_owned(),
         };
@@ -292,10 +293,7 @@ fn others(violations: &[Violation]) -> Option<String> {
     let more = grouped(violations.len() as u64 - 1);
     match (violations.len(), signatures.is_empty()) {
         (1, _) => None,
-        (_, true) => Some(format!("{more} of the same kind follow.")),
-        _ => Some(format!(
-            "{more} more found in the same run, among them {}.",
-            signatures.join(", ")
-        )),
+        (_, true) => Some(format!("The run has {more} more with the same signature.")),
+        _ => Some(format!("The run has {more} more, including {}.", signatures.join(", "))),
     }
 }

@@ -29,9 +29,11 @@ pub(super) fn read(
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => match profile {
             None => return Ok(Vec::new()),
-            Some(profile) => return Err(bad(format!("there is none here, for profile {profile}"))),
+            Some(profile) => {
+                return Err(bad(format!("file not found, but profile `{profile}` was requested")));
+            }
         },
-        Err(error) => return Err(bad(format!("cannot be read: {error}"))),
+        Err(error) => return Err(bad(format!("cannot read the file: {error}"))),
     };
     settings(&text, profile, names).map_err(bad)
 }
@@ -50,7 +52,7 @@ fn settings(
         return Err(format!("unknown table `{key}`: expected [default] and [profile.NAME]"));
     }
     let table = |value: &Value, name: &str| {
-        value.as_table().cloned().ok_or_else(|| format!("`{name}` should be a table"))
+        value.as_table().cloned().ok_or_else(|| format!("`{name}` must be a table"))
     };
     let mut tables = Vec::new();
     let profiles = file.get("profile").map(|all| table(all, "profile")).transpose()?;
@@ -59,7 +61,7 @@ fn settings(
         tables.push((table(&value, &place)?, place, Some(&*name) == profile));
     }
     if let Some(name) = profile.filter(|_| !tables.iter().any(|(.., is_chosen)| *is_chosen)) {
-        return Err(format!("there is no [profile.{name}]"));
+        return Err(format!("cannot find [profile.{name}]"));
     }
     if let Some(value) = file.get("default") {
         tables.push((table(value, "default")?, "default".to_owned(), true));
@@ -85,7 +87,7 @@ fn setting(
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let hint = squall_trace::nearest(key, &names);
         let hint = hint.map_or(String::new(), |near| format!("; did you mean `{near}`?"));
-        return Err(format!("`{key}` in [{place}] is not the name of a flag{hint}"));
+        return Err(format!("unknown flag `{key}` in [{place}]{hint}"));
     }
     let items = match value {
         Value::Array(items) => &items[..],
@@ -99,11 +101,15 @@ fn setting(
             Value::Integer(_) | Value::Boolean(_) | Value::Float(_) => {
                 values.push(item.to_string())
             }
-            _ => return Err(format!("`{key}` in [{place}] should be a text, a number or a list")),
+            _ => {
+                return Err(format!(
+                    "`{key}` in [{place}] must be a string, number, boolean or list"
+                ));
+            }
         }
     }
     if values.is_empty() {
-        return Err(format!("`{key}` in [{place}] names nothing"));
+        return Err(format!("`{key}` in [{place}] is empty or matches no files"));
     }
     Ok(Setting { name: key.to_owned(), values, origin: format!("{NAME} [{place}]") })
 }
@@ -141,19 +147,16 @@ mod tests {
     #[test]
     fn a_slip_is_named_also_in_a_profile_that_is_not_used() {
         for (text, expected) in [
-            (
-                "[profile.x]\njbos = 2",
-                "`jbos` in [profile.x] is not the name of a flag; did you mean `jobs`?",
-            ),
+            ("[profile.x]\njbos = 2", "unknown flag `jbos` in [profile.x]; did you mean `jobs`?"),
             ("[defualt]\njobs = 2", "unknown table `defualt`"),
             ("jobs = 2", "unknown table `jobs`"),
-            ("[default]\njobs = { n = 2 }", "should be a text, a number or a list"),
-            ("[default]\nset = []", "names nothing"),
+            ("[default]\njobs = { n = 2 }", "must be a string, number, boolean or list"),
+            ("[default]\nset = []", "is empty"),
             ("[default", "TOML parse error"),
         ] {
             let message = read(text, None).expect_err(text);
             assert!(message.contains(expected), "{text}: {message}");
         }
-        assert_eq!(read(FILE, Some("prr")), Err("there is no [profile.prr]".to_owned()));
+        assert_eq!(read(FILE, Some("prr")), Err("cannot find [profile.prr]".to_owned()));
     }
 }

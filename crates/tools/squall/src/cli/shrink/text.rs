@@ -42,7 +42,7 @@ impl Line {
         }
         let Progress { step, runs, failing, size, .. } = progress;
         if self.line.is_shown() {
-            self.line.draw(|| format!("[{step}] {}, {runs} runs, {failing} fail", sizes(size)));
+            self.line.draw(|| format!("[{step}] {}, {runs} runs, {failing} failing", sizes(size)));
         } else if self.step != *step {
             self.step = step;
             output::note(&format!("          {step}: {} after {runs} runs", sizes(size)));
@@ -71,7 +71,7 @@ pub(super) fn human(result: &Smaller, color: bool) -> String {
     let [before, after] = &result.shrunk.size;
     let end = match result.shrunk.is_minimal {
         true => "nothing more can be removed",
-        false => "stopped before the end, a longer --budget removes more",
+        false => "stopped early, so a longer --budget may remove more",
     };
     let runs = words::grouped(result.shrunk.runs);
     let mut text = format!(

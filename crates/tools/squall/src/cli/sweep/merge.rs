@@ -17,7 +17,7 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     args.reports.check(&plan)?;
     let set = read(&plan, &args.from)?;
     for refused in set.refused() {
-        output::note(&format!("warning: {refused}; not counted"));
+        output::note(&format!("warning: {refused}; ignoring it"));
     }
     let order = Shard::WHOLE.order(&plan);
     let all = order.len();
@@ -41,7 +41,7 @@ pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
     let sweeps: Vec<Vec<PathBuf>> =
         if args.from.is_empty() { kept() } else { vec![args.from.clone()] };
     if sweeps.is_empty() {
-        return Err(CommandError::bad_input(format!("no sweep is kept in {}", store::DIRECTORY)));
+        return Err(CommandError::bad_input(format!("no sweeps found in {}", store::DIRECTORY)));
     }
     let mut code = exit::PASS;
     for from in &sweeps {
@@ -61,7 +61,7 @@ pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
             words::count(summary.fail, "seed", "seeds"),
         );
         if let Some(finish) = &chunks.finish {
-            text.push_str(&format!("  finish  {finish}\n"));
+            text.push_str(&format!("  resume  {finish}\n"));
             code = exit::INCOMPLETE;
         }
         output::result(&text)?;
@@ -86,7 +86,7 @@ fn plan(named: Option<&Path>, from: &[PathBuf]) -> Result<(SweepPlan, PathBuf), 
     };
     if named.is_none() && !path.is_file() {
         return Err(CommandError::bad_input(format!(
-            "there is no {}: name it with --plan",
+            "cannot find {}; specify the plan with --plan",
             path.display()
         )));
     }
@@ -112,7 +112,9 @@ fn read<'a>(plan: &'a SweepPlan, from: &[PathBuf]) -> Result<RecordSet<'a>, Comm
         matches!(refused.why, squall_sweep::set::RecordProblem::OtherPlan(_))
     };
     match set.refused().iter().find(other) {
-        Some(refused) => Err(CommandError::bad_input(format!("{refused} (this is {})", plan.plan))),
+        Some(refused) => {
+            Err(CommandError::bad_input(format!("{refused} (expected plan {})", plan.plan)))
+        }
         None => Ok(set),
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
             runs::write_whole(path, |out| out.write_all(text.as_bytes()))?;
             let (name, chunks) = (&asked.plan.plan, asked.plan.chunks());
             output::note(&format!(
-                "    plan  {name}  {}  {chunks} chunks of {}  {}",
+                "    plan  {name}  {}  {chunks} chunks of {} seeds  {}",
                 asked.words(),
                 asked.plan.chunk,
                 path.display()
@@ -69,9 +69,7 @@ impl NewPlan {
 /// Loads the scenarios and creates a plan for this build.
 pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, CommandError> {
     if what.scenarios.is_empty() {
-        return Err(CommandError::bad_input(
-            "no scenario to sweep; `squall list scenarios` shows what there is",
-        ));
+        return Err(CommandError::bad_input("no scenario specified; see `squall list scenarios`"));
     }
     let set = what.overrides.all();
     let mut version = None;
@@ -85,7 +83,7 @@ pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, Comm
     let (seeds, words) = seeds(what)?;
     let canary = canary(what, color)?;
     WorkerFault::read(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
-    let version = version.expect("there is a scenario");
+    let version = version.expect("there is at least one scenario");
     let program = ProgramInfo { command: program::command(), version, build: build()? };
     let verify = what.verify.into();
     let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
@@ -112,27 +110,34 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
         let base = what.seed.unwrap_or_else(Seed::random);
         let number = what.number.or(number).unwrap_or(NUMBER);
         let end = base.value.checked_add(number).ok_or_else(|| {
-            CommandError::bad_input(format!("{number} seeds from {} go beyond 2^64", base.value))
+            CommandError::bad_input(format!(
+                "{number} seeds starting at {} would exceed the largest seed, 2^64 - 1",
+                base.value
+            ))
         })?;
-        let words = format!("{number} seeds from base {base}");
+        let words = format!("{number} seeds starting at {base}");
         return Ok((Seeds::Range { first: base.value, end }, words));
     }
     if let Some(seed) = what.seed {
         return Err(CommandError::bad_input(format!(
-            "--seeds {text} says which seeds, and so does --seed {seed}"
+            "--seeds {text} conflicts with --seed {seed}; --seed can only be combined with \
+                 a count"
         )));
     }
     if let Some(path) = text.strip_prefix('@') {
         let list = list(Path::new(path))?;
-        let words = format!("{} seeds of {path}", list.len());
+        let words = format!("{} seeds from {path}", list.len());
         return Ok((Seeds::List(list), words));
     }
-    let refusal =
-        || CommandError::bad_input(format!("`{text}` is not N, A..B, such as 0..1000, or @FILE"));
+    let refusal = || {
+        CommandError::bad_input(format!(
+            "invalid --seeds value `{text}`: expected a count, a range such as 0..1000, or @FILE"
+        ))
+    };
     let (first, end) = text.split_once("..").ok_or_else(refusal)?;
     let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
     let (first, end) = (number(first)?, number(end)?);
-    let words = format!("{} seeds from base {first}", end.saturating_sub(first));
+    let words = format!("{} seeds starting at {first}", end.saturating_sub(first));
     Ok((Seeds::Range { first, end }, words))
 }
 
@@ -141,7 +146,7 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
 pub(super) fn seeds_of(plan: &SweepPlan, shard: Shard) -> String {
     let mut listed: Vec<Vec<u64>> = vec![Vec::new(); plan.scenarios.len()];
     for chunk in shard.order(plan) {
-        let work = plan.work(chunk).expect("a plan has work for its chunks");
+        let work = plan.work(chunk).expect("the chunk is in the plan");
         if let Work::Seeds { scenario, from, to } = work {
             listed[scenario].extend((from..to).map(|place| plan.seed(work, place)));
         }
@@ -161,7 +166,7 @@ pub(super) fn seeds_of(plan: &SweepPlan, shard: Shard) -> String {
 fn list(path: &Path) -> Result<Vec<u64>, CommandError> {
     let at = path.display();
     let text = std::fs::read_to_string(path)
-        .map_err(|error| CommandError::bad_input(format!("cannot read seeds of {at}: {error}")))?;
+        .map_err(|error| CommandError::bad_input(format!("cannot read seed file {at}: {error}")))?;
     let mut seeds = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let line = line.split('#').next().unwrap_or_default().trim();
@@ -169,7 +174,7 @@ fn list(path: &Path) -> Result<Vec<u64>, CommandError> {
             continue;
         }
         let seed = line.parse().map_err(|_| {
-            CommandError::bad_input(format!("{at}:{}: `{line}` is not a seed", number + 1))
+            CommandError::bad_input(format!("{at}:{}: invalid seed `{line}`", number + 1))
         })?;
         seeds.push(seed);
     }
@@ -192,7 +197,9 @@ pub(crate) fn build() -> Result<String, CommandError> {
         }
     });
     let hash = hashed.map_err(|error| {
-        CommandError::environment(format!("cannot read this program to name its build: {error}"))
+        CommandError::environment(format!(
+            "cannot read the executable to compute its build ID: {error}"
+        ))
     })?;
     Ok(format!("{hash:016x}"))
 }

@@ -178,7 +178,7 @@ impl Progress {
 
 fn bar(total: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("[{bar:20}] {pos}/{len}  {msg}")
-        .expect("the template is right")
+        .expect("the template is valid")
         .progress_chars("=> ");
     let bar = ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr());
     bar.with_style(style)
@@ -193,7 +193,7 @@ fn slow(busy: &[Busy]) -> String {
         .filter(|(_, _, since)| since.elapsed() >= SLOW)
         .take(SLOW_MAX)
         .map(|(scenario, seed, since)| {
-            format!("{scenario} {seed} ({}s, slow)", since.elapsed().as_secs())
+            format!("{scenario} seed {seed} ({}s, slow)", since.elapsed().as_secs())
         })
         .collect();
     if slow.is_empty() { String::new() } else { format!("\n          running {}", slow.join("  ")) }

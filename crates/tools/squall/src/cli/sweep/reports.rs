@@ -58,8 +58,8 @@ fn situation(name: &str) -> Result<Situation, String> {
     Situation::named(name).ok_or_else(|| {
         let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
         match squall_trace::nearest(name, &names) {
-            Some(near) => format!("there is one named `{near}`"),
-            None => "see `squall list situations`".to_owned(),
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "unknown coverage point; see `squall list coverage`".to_owned(),
         }
     })
 }
@@ -77,7 +77,8 @@ impl ReportArgs {
             }
             if let (Some(Some(need)), true) = (needs.first(), needs.iter().all(Option::is_some)) {
                 return Err(CommandError::bad_input(format!(
-                    "--require {}: no scenario here can reach it, because it needs {need}",
+                    "no scenario in this sweep can reach the coverage point `{}`: it needs \
+                         {need}",
                     situation.name()
                 )));
             }
@@ -94,7 +95,7 @@ impl ReportArgs {
         let line = text.lines().next_back().unwrap_or_default();
         let summary = serde_json::from_str(line);
         summary.map(Some).map_err(|error| {
-            bad(format!("expected what `squall sweep --format json` has printed: {error}"))
+            bad(format!("expected the output of `squall sweep --format json`: {error}"))
         })
     }
 

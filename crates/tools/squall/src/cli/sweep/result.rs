@@ -41,7 +41,7 @@ pub(crate) fn findings(
         return Ok(());
     }
     for finding in &record.findings {
-        let line = serde_json::to_string(finding).expect("plain data");
+        let line = serde_json::to_string(finding).expect("a finding is serializable");
         output::result(&format!("{line}\n"))?;
     }
     Ok(())
@@ -55,15 +55,15 @@ pub(crate) fn pace(runs: u64, wall: Duration, used: &[Usage]) {
     let seconds = wall.as_secs_f64().max(0.001);
     let rate = runs as f64 / seconds;
     let (runs, wall) = (words::count(runs, "run", "runs"), words::wall(wall));
-    let mut text = format!("    pace  {runs} in {wall}, {rate:.0} a second");
+    let mut text = format!("   speed  {runs} in {wall} ({rate:.0} per second)");
     let largest = |of: fn(&Usage) -> u64| used.iter().map(of).max();
     if let (Some(first), Some(last)) = (largest(|u| u.first_kib), largest(|u| u.last_kib)) {
         let cpu: Duration = used.iter().map(|used| used.cpu).sum();
         let share = 100.0 * cpu.as_secs_f64() / (seconds * used.len() as f64);
         let workers = words::count(used.len() as u64, "worker", "workers");
         text.push_str(&format!(
-            "; {workers} busy for {share:.0} % of it, with at most {:.1} MiB after the first chunk \
-             and {:.1} after the last",
+            "; {workers} at {share:.0} % CPU, using up to {:.1} MiB after the first chunk \
+                 and {:.1} MiB after the last",
             first as f64 / 1024.0,
             last as f64 / 1024.0,
         ));
@@ -85,13 +85,13 @@ pub(crate) fn end(
         Sink::Store(store) => {
             finish(set.plan(), &store.directory().join(store::PLAN), store.directory())
         }
-        Sink::Stdout => "start the same command again".to_owned(),
+        Sink::Stdout => "run the same command again".to_owned(),
     };
     let mut summary = squall_sweep::merge(set, &counted, &finish);
     summary.stopped = stopped;
     args.reports.require(&mut summary)?;
     if stop.signalled() && !summary.chunks.missing.is_empty() {
-        output::note(" stopped  by a signal; what is done is stored");
+        output::note(" stopped  by a signal; completed chunks have been saved");
     }
     let text = text(&summary, args.result.format);
     match sink {
@@ -147,11 +147,11 @@ pub(crate) fn code(summary: &Summary, worker: bool, no_seeds: NoSeeds) -> u8 {
         Conclusion::Blind => result(exit::BLIND),
         Conclusion::Nothing if worker || no_seeds == NoSeeds::Pass => exit::PASS,
         Conclusion::Nothing if no_seeds == NoSeeds::Warn => {
-            output::note("warning: there was nothing to run");
+            output::note("warning: there were no seeds to run");
             exit::PASS
         }
         Conclusion::Nothing => {
-            output::note("error: there was nothing to run (see --no-seeds)");
+            output::note("error: there were no seeds to run; pass --no-seeds pass to allow this");
             exit::NOTHING
         }
         Conclusion::Pass => exit::PASS,

@@ -56,7 +56,7 @@ impl Signals {
     /// Returns the conventional exit code (130 or 143) if a signal has been received.
     pub(crate) fn exit(&self) -> Option<u8> {
         let number = self.number.load(Ordering::Relaxed) as i32;
-        self.came().then(|| u8::try_from(ENDED_BY + number).expect("128 and 2 or 15"))
+        self.came().then(|| u8::try_from(ENDED_BY + number).expect("130 and 143 fit in a u8"))
     }
 
     /// Returns whether a signal has been received.

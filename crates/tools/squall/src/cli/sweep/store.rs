@@ -52,11 +52,10 @@ impl Store {
         match fs::read_to_string(&path) {
             Ok(text) if text == plan.write() => {}
             Ok(text) => {
-                let other =
-                    SweepPlan::read(&text).map_or("one that cannot be read".into(), |p| p.plan);
+                let other = SweepPlan::read(&text).map_or("(unreadable)".into(), |p| p.plan);
                 return Err(CommandError::bad_input(format!(
-                    "{} holds records of another plan, {other} (this one is {}): choose another \
-                     --out, or remove it",
+                    "{} contains results for a different plan, {other} (expected {}); \
+                         delete it or choose a different --out directory",
                     directory.display(),
                     plan.plan
                 )));
@@ -120,8 +119,8 @@ fn unwritable(path: &Path, error: &io::Error) -> CommandError {
     let path = path.display();
     if is_full(error) {
         let message = format!(
-            "error: no room to write {path}: {error}\n       what is stored is whole; make room and \
-             start again with the same --out"
+            "error: not enough space to write {path}: {error}\n       completed chunks are \
+                 intact; free some space and rerun with the same --out"
         );
         return CommandError { code: exit::INCOMPLETE, message };
     }

@@ -47,7 +47,8 @@ pub(crate) fn keep(
             if hash != format!("{:016x}", report.hash) {
                 let _ = std::fs::remove_file(&path);
                 output::note(&format!(
-                    "  NONDET  {name} seed {seed} had another hash when its trace was written"
+                    "  NONDET  {name} seed {seed} produced a different hash when it was \
+                         rerun to record its trace"
                 ));
                 kept.differed += 1;
                 continue;
@@ -89,6 +90,6 @@ fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<String> {
 
 fn plan(plan: &SweepPlan, scenario: &str, seed: u64) -> squall_scenario::Plan {
     let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
-    let scenario = planned.expect("it failed, so it is in the plan").parse();
-    squall_testbed::plan(&scenario.expect("the plan was checked"), seed)
+    let scenario = planned.expect("the scenario of a finding is in the plan").parse();
+    squall_testbed::plan(&scenario.expect("the plan was validated"), seed)
 }

@@ -34,7 +34,7 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
     std::panic::set_hook(Box::new(note_panic));
     let mut lines = io::stdin().lock().lines().map_while(Result::ok);
     let text =
-        lines.next().ok_or_else(|| CommandError::bad_input("a plan is expected on stdin"))?;
+        lines.next().ok_or_else(|| CommandError::bad_input("expected a sweep plan on stdin"))?;
     let plan = SweepPlan::read(&text).map_err(CommandError::bad_input)?;
     let scenario = |planned: &squall_sweep::PlannedScenario| {
         let scenario = planned.parse().map_err(CommandError::bad_input)?;
@@ -51,7 +51,9 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
     for line in lines {
         let numbers: Vec<u64> = line.split(' ').map_while(|word| word.parse().ok()).collect();
         let [chunk, from, to] = numbers[..] else {
-            return Err(CommandError::bad_input(format!("`{line}` is not CHUNK FROM TO")));
+            return Err(CommandError::bad_input(format!(
+                "invalid request `{line}`: expected CHUNK FROM TO"
+            )));
         };
         match worker.answer(chunk, from, to) {
             Ok(record) => send(&record.write()),
@@ -100,7 +102,10 @@ impl Worker<'_> {
     /// Runs the seeds at indexes `from..to` of a chunk. The canary chunk stops at its first
     /// failure.
     fn answer(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
-        let work = self.plan.work(chunk).ok_or_else(|| CommandError::bad_input("no such chunk"))?;
+        let work = self
+            .plan
+            .work(chunk)
+            .ok_or_else(|| CommandError::bad_input("the chunk is not in the plan"))?;
         let mut record = self.plan.empty_record(chunk, from);
         for place in from..to {
             let seed = self.plan.seed(work, place);
@@ -156,7 +161,7 @@ impl Worker<'_> {
         }
         run.twice = again.is_some();
         if again.is_some_and(|again| again != hash) {
-            let message = "a fresh process ran other events";
+            let message = "a fresh process produced different events";
             let verdict = FindingVerdict::Nondeterministic;
             run.finding = Some(Finding {
                 verified: Some(false),

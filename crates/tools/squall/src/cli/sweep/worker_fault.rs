@@ -27,8 +27,12 @@ impl WorkerFault {
     /// Parses the `HOW:SEED` value of `--worker-fault`.
     pub(crate) fn read(text: Option<&str>) -> Result<Self, String> {
         let Some(text) = text else { return Ok(WorkerFault(None)) };
-        let expected =
-            || format!("`{text}` is not abort:, kill:, hang:, panic: or differ: and a seed");
+        let expected = || {
+            format!(
+                "invalid worker fault `{text}`: expected HOW:SEED, where HOW is abort, kill, \
+                 hang, panic or differ"
+            )
+        };
         let (how, seed) = text.split_once(':').ok_or_else(expected)?;
         let how = match how {
             "abort" => FaultKind::Abort,
@@ -51,7 +55,7 @@ impl WorkerFault {
             Some((FaultKind::Hang, at)) if at == seed => loop {
                 std::thread::park();
             },
-            Some((FaultKind::Panic, at)) if at == seed => panic!("planted panic at seed {seed}"),
+            Some((FaultKind::Panic, at)) if at == seed => panic!("injected panic at seed {seed}"),
             _ => {}
         }
     }

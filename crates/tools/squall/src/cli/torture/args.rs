@@ -77,8 +77,9 @@ fn interface(name: &str) -> Result<NamedInterface, String> {
         "raftkv" => None,
         "raftexample" => Some(Templates::raftexample()),
         path => {
-            let text = std::fs::read_to_string(path)
-                .map_err(|error| format!("neither raftkv nor raftexample, and no file: {error}"))?;
+            let text = std::fs::read_to_string(path).map_err(|error| {
+                format!("expected raftkv, raftexample or a readable TOML file: {error}")
+            })?;
             Some(text.parse()?)
         }
     };
@@ -93,7 +94,7 @@ impl TortureArgs {
     pub(crate) fn options(&self) -> Result<Options, CommandError> {
         if self.client_tls && !squall_torture::HAS_TLS {
             return Err(CommandError::bad_input(
-                "--client-tls: this program was built without TLS; build it with --features squall/tls",
+                "--client-tls requires TLS support; rebuild with `--features squall/tls`",
             ));
         }
         let interface = self.interface.interface.clone();

@@ -17,13 +17,18 @@ impl DataDirectory {
     /// directory.
     pub(super) fn new(keep: Option<&Path>) -> Result<Self, CommandError> {
         let fail = |path: &Path, error| {
-            CommandError::environment(format!("cannot make {}: {error}", path.display()))
+            CommandError::environment(format!(
+                "cannot create directory {}: {error}",
+                path.display()
+            ))
         };
         if let Some(path) = keep {
             let holds = |path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
             if holds(path) {
                 let path = path.display();
-                return Err(CommandError::bad_input(format!("--keep {path}: it is not empty")));
+                return Err(CommandError::bad_input(format!(
+                    "the --keep directory {path} is not empty"
+                )));
             }
             fs::create_dir_all(path).map_err(|error| fail(path, error))?;
             return Ok(DataDirectory { path: path.to_owned(), is_kept: true });
@@ -37,7 +42,7 @@ impl DataDirectory {
                 Err(error) => return Err(fail(&path, error)),
             }
         }
-        unreachable!("there are more names than directories")
+        unreachable!("the loop only ends by returning")
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -69,8 +74,9 @@ mod tests {
         fs::write(path.join("x"), "x").expect("written");
         let kept = path.join("kept");
         drop(DataDirectory::new(Some(&kept)).expect("made"));
-        fs::write(kept.join("x"), "x").expect("it is still there");
-        let refused = DataDirectory::new(Some(&kept)).expect_err("it is not empty");
+        fs::write(kept.join("x"), "x").expect("the --keep directory should survive");
+        let refused =
+            DataDirectory::new(Some(&kept)).expect_err("a non-empty directory should be rejected");
         assert!(refused.message.contains("not empty"), "{refused:?}");
         drop(place);
         assert!(!path.exists());

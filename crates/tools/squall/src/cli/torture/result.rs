@@ -83,13 +83,14 @@ impl TortureResult<'_> {
         let (made, not_made) = counts.changes;
         let (connections, broken) = self.report.connections;
         text += &format!(
-            "          {} ok, {} failed, {} unknown; {}, {}, {made} of {} made; {} broken of {}\n",
+            "          {} ok, {} failed, {} unknown; {}, {}, {made} of {} completed; {} of \
+                 {} broken\n",
             words::grouped(counts.ok),
             words::grouped(counts.failed),
             words::grouped(counts.unknown),
             words::count(counts.kills, "kill", "kills"),
             words::count(counts.starts, "start", "starts"),
-            words::count(made + not_made, "change of members", "changes of members"),
+            words::count(made + not_made, "membership change", "membership changes"),
             words::grouped(broken),
             words::count(connections + broken, "connection", "connections"),
         );
@@ -122,7 +123,7 @@ impl TortureResult<'_> {
     pub(super) fn json(&self) -> Value {
         let counts = counts(self.report);
         let check: Value =
-            serde_json::from_str(&self.checked().json()).expect("a check writes JSON");
+            serde_json::from_str(&self.checked().json()).expect("the check result is valid JSON");
         let overrides: Vec<String> =
             self.overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
         json!({

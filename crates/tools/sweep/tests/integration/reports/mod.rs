@@ -1,5 +1,5 @@
 //! Golden tests for every report format. Set `SQUALL_RECORD=1` to update the golden files.
-#![allow(clippy::disallowed_methods, reason = "these tests are of files")]
+#![allow(clippy::disallowed_methods, reason = "golden tests read and write files")]
 
 mod summaries;
 
@@ -22,7 +22,7 @@ fn golden(name: &str, text: &str) {
         fs::write(&path, text).unwrap();
     }
     let recorded = fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(text, recorded, "{name}: SQUALL_RECORD=1 records it");
+    assert_eq!(text, recorded, "{name} is outdated; set SQUALL_RECORD=1 to update it");
 }
 
 fn annotations(summary: &Summary) -> Vec<String> {
@@ -69,7 +69,7 @@ fn markdown_stays_below_what_github_takes() {
     let mut summary = failing();
     summary.signatures[0].story = vec!["ü".repeat(100_000); 10];
     let text = markdown(&summary);
-    assert!(text.len() < 1 << 20 && text.ends_with("the rest is left out.\n"), "{}", text.len());
+    assert!(text.len() < 1 << 20 && text.ends_with("was truncated.\n"), "{}", text.len());
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn junit_is_read_back() {
     let skipped = |suite| named(suite, |status| matches!(status, TestCaseStatus::Skipped { .. }));
     assert_eq!(skipped(0), ["election-safety", "lease"]);
     assert_eq!(skipped(2), [""; 0]);
-    assert_eq!(failed(0), ["situation joint-survives-leader", "decided"]);
+    assert_eq!(failed(0), ["coverage joint-survives-leader", "decided"]);
     assert_eq!(failed(1), ["linearizable", "testbed"]);
     assert_eq!(failed(2), [""; 0]);
     assert_eq!(report.failures, 4);
@@ -136,7 +136,9 @@ fn a_recovery_that_is_too_slow_is_in_every_report() {
     summary.scenarios[0].recovery = failing().scenarios[1].recovery.clone();
     summary.require(&[]).unwrap();
     assert_eq!(summary.conclusion, Conclusion::Failure);
-    let [annotation] = &annotations(&summary)[..] else { panic!("one is enough") };
+    let [annotation] = &annotations(&summary)[..] else {
+        panic!("expected exactly one annotation")
+    };
     assert!(annotation.starts_with("::error title=chaos%3A recovery too slow,"), "{annotation}");
     for text in [annotation, &junit(&summary, &CHECKS), &markdown(&summary)] {
         assert!(text.contains(sentence) && text.contains(rerun), "{text}");
@@ -214,14 +216,14 @@ fn fits(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
         _ => true,
     };
     if !one || !is_kind || named.is_some_and(|names| !names.contains(value)) {
-        return Err(format!("{at}: {value} is not of {schema}"));
+        return Err(format!("{at}: {value} does not match {schema}"));
     }
     if let (Value::Array(items), Some(schema)) = (value, schema.get("items")) {
         return items.iter().try_for_each(|item| fits(schema, item, &format!("{at}[]")));
     }
     let Value::Object(fields) = value else { return Ok(()) };
     for name in schema.get("required").and_then(Value::as_array).into_iter().flatten() {
-        fields.get(name.as_str().unwrap()).ok_or(format!("{at}: no {name}"))?;
+        fields.get(name.as_str().unwrap()).ok_or(format!("{at}: missing field {name}"))?;
     }
     fields.iter().try_for_each(|(name, value)| {
         let at = format!("{at}/{name}");
@@ -230,7 +232,7 @@ fn fits(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
         let numbered =
             schema.get("patternProperties").and_then(|all| all.as_object()?.values().next());
         let others = numbered.or(schema.get("additionalProperties"));
-        let schema = own.or(others).ok_or(format!("{at}: unknown"))?;
+        let schema = own.or(others).ok_or(format!("{at}: unknown field"))?;
         fits(schema, value, &at)
     })
 }
